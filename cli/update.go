@@ -26,6 +26,7 @@ or dnf. The plan names the packages, a new kernel, and each removal.
 
 Guests take turns, and restart only if they need to. Each must stay healthy and pass
 verify before the next. A failure ends the update, and the same command continues.
+If a machine does not come back from its update, no other gets those versions.
 
 With --hosts, the hosts follow, one at a time. A host reboots only for a new kernel.
 Nothing is changed if any host has a repository that fails, a new major release, or
@@ -40,6 +41,7 @@ Ceph.` + upkeepExits,
 	}
 	runFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.All, "hosts", false, "update all hosts too")
+	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "allow the versions with which the guest or host `NAME` has failed")
 	cmd.Flags().BoolVar(&noRestart, "no-restart", false, "only install, and reboot nothing")
 	return cmd
 }

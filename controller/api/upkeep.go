@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -47,6 +48,10 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	if err != nil {
 		return req, err
 	}
+	ask.Despite = in.GetOperation().GetDespite()
+	if err := s.checkDespite(ctx, ask.Despite); err != nil {
+		return req, err
+	}
 	ask.NoRestart, req.Options.NoRestart = in.GetNoRestart(), in.GetNoRestart()
 	last := func(host string) int { return map[bool]int{true: 1}[s.Fleet.RunsController(host)] }
 	slices.SortFunc(ask.Hosts, func(a, b string) int { return cmp.Or(last(a)-last(b), strings.Compare(a, b)) })
@@ -55,6 +60,20 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	}
 	req.Command = typedCommand(in, rpc.SpecOf(ctx))
 	return s.Planner.WithStages(ctx, req, ask, all)
+}
+
+// checkDespite refuses the name of a machine that was never updated. The machine may have left its Spec since.
+func (s *Service) checkDespite(ctx context.Context, names []string) error {
+	all, err := s.Fleet.Store.Maintenance.All(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if all[records.GuestMachine(name)].Run == 0 && all[records.HostMachine(name)].Run == 0 {
+			return errdefs.Errorf(errdefs.ErrNotFound, "--despite: no update of %s has failed; %v", cutName(name), wayout.Status.See())
+		}
+	}
+	return nil
 }
 
 // upkeepOf sorts the names of an operation into guests and hosts. A name that both have means both.
@@ -73,11 +92,11 @@ func upkeepOf(op *controllerv1.Operation, all []*spec.Spec) (plan.Upkeep, error)
 	}
 	for _, name := range op.GetNames() {
 		if !slices.Contains(guests, name) && !slices.Contains(hosts, name) {
-			return ask, errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no %s %s; see: hlctl status", what, cutName(name))
+			return ask, errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no %s %s; %v", what, cutName(name), wayout.Status.See())
 		}
 	}
 	if ask.Reboots && ask.Everyone {
-		return ask, errdefs.Errorf(errdefs.ErrInvalid, "reboot: name a host; see: hlctl hosts")
+		return ask, errdefs.Errorf(errdefs.ErrInvalid, "reboot: name a host; %v", wayout.Hosts.See())
 	}
 	ask.Guests = slices.DeleteFunc(guests, func(name string) bool { return !ask.Everyone && !slices.Contains(op.GetNames(), name) })
 	ask.Hosts = slices.DeleteFunc(hosts, func(name string) bool { return !op.GetAll() && !slices.Contains(op.GetNames(), name) })
@@ -108,6 +127,9 @@ func upkeepText(req *controllerv1.ApplyRequest) string {
 	}
 	if words = append(words, strings.Fields(strings.ReplaceAll(cutNames(op.GetNames()), ",", ""))...); op.GetAll() {
 		words = append(words, "--hosts")
+	}
+	for _, name := range op.GetDespite() {
+		words = append(words, "--despite", cutName(name))
 	}
 	if req.GetNoRestart() {
 		words = append(words, "--no-restart")

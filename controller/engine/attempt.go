@@ -48,6 +48,9 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		req, err = r.dispatch.Request(ctx, s)
 		return err
 	})
+	if err == nil {
+		err = r.storeStepBegin(s)
+	}
 	if err != nil {
 		return nil, outcome{err: err}, false // nothing was sent, so there is nothing to observe
 	}

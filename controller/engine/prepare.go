@@ -45,6 +45,9 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.storeDrain(ctx, w, p.GetDrain()); err != nil {
 		return err
 	}
+	if err := r.beginMaintenance(w, p); err != nil {
+		return err
+	}
 	r.stopped, r.fence = ctx.Done(), fence
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,

@@ -44,8 +44,9 @@ type run struct {
 	awaited   map[string]bool // guests that the run waits for
 	restoring string          // the snapshot, if the run is the second stage of a restore
 
-	specID  store.SpecID // set by prepare
-	givesUp sync.Mutex   // held by markRestoreStarted
+	specID  store.SpecID     // set by prepare
+	systems map[string]int32 // see systemOf
+	givesUp sync.Mutex       // held by markRestoreStarted
 
 	gate    sync.Once // see passGate
 	gateErr error
@@ -88,6 +89,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 			return nil, r.abort(ctx, err)
 		}
 	}
+	r.keepToApproval()
 	w, p, err := r.planWhenIdle(ctx)
 	if err != nil {
 		return nil, r.abort(ctx, err)
@@ -140,6 +142,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 		return nil, nil //nolint:nilnil // the summary reports the interruption
 	}
 	r.forgetDrains(w)
+	complete = r.endMaintenance(w, p, complete)
 	if len(r.succeeded) > 0 && len(r.failed) == 0 {
 		r.takeFirstSnapshot(w)
 	}

@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -57,25 +59,55 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 // noteWindow stores that the run has used its window, and words its result. A person's update that does not fail lets windows be
 // used again.
 func (r *run) noteWindow(p *homelabv1.Plan) {
-	op, table, failed := r.req.Options.Op, r.fleet.Store.Windows, len(r.failed) > 0
+	op := r.req.Options.Op
+	failed := len(r.failed) > 0
 	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || (len(goal.Blockers(p)) > 0 && !failed) {
 		return
 	}
-	last, err := table.Get(r.life, r.specID)
+	var err error
 	switch {
-	case err != nil:
 	case op.InWindow():
-		if last = (store.Window{Closed: op.Upkeep.WindowCloses}); failed {
-			last.StoppedBy = r.record.GetRun()
-		}
 		r.record.Result = r.windowResult(p)
-		err = table.Put(r.life, r.lock, r.specID, last)
-	case last.StoppedBy != 0 && !failed && len(op.On()) > 0:
-		err = table.Put(r.life, r.lock, r.specID, store.Window{Closed: last.Closed})
+		err = r.storeWindow(p)
+	case !failed && len(op.On()) > 0:
+		err = r.resumeWindows()
 	}
 	if err != nil {
 		r.fleet.Log.Warn("window not stored", "error", err)
 	}
+}
+
+// storeWindow stores that the window is used, at which guests it has failed, and which it has left out.
+func (r *run) storeWindow(p *homelabv1.Plan) (err error) {
+	op := r.req.Options.Op
+	reasons := whyLeftOut(p)
+	for guest := range installsIn(p) {
+		reasons[guest] = r.leftUndone
+	}
+	for _, s := range r.failed {
+		guest := cmp.Or(s.GetGuest(), s.GetThrough(), op.On()[0]) // a snapshot belongs to no guest
+		err = errors.Join(err, r.changeMaintenance(records.GuestMachine(guest), func(m *records.Maintenance) { m.StopWindows(r.record.GetRun()) }))
+	}
+	for _, guest := range op.On() {
+		if reasons[guest] != "" && !r.hasDone(guest, homelabv1.Action_ACTION_INSTALL) {
+			err = errors.Join(err, r.changeMaintenance(records.GuestMachine(guest), func(m *records.Maintenance) { m.MissWindow(reasons[guest]) }))
+		}
+	}
+	return errors.Join(err, r.fleet.Store.Windows.Put(r.life, r.lock, r.specID, store.Window{Closed: op.Upkeep.WindowCloses}))
+}
+
+// resumeWindows forgets the failures that keep the Spec from using its window.
+func (r *run) resumeWindows() error {
+	for _, guest := range r.req.Spec.GuestNames() {
+		if err := r.changeMaintenance(records.GuestMachine(guest), (*records.Maintenance).ResumeWindows); err != nil {
+			return err
+		}
+	}
+	last, err := r.fleet.Store.Windows.Get(r.life, r.specID)
+	if err != nil || last.StoppedBy == 0 {
+		return err
+	}
+	return r.fleet.Store.Windows.Put(r.life, r.lock, r.specID, store.Window{Closed: last.Closed})
 }
 
 // mostNames is how many guests a line of a notification names.
@@ -117,7 +149,7 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 		lines = append(lines, "The others wait for the next window: "+why)
 	}
 	head := fmt.Sprintf("Updates of %s: %s.", r.req.Spec.Name, cmp.Or(strings.Join(sums, "; "), "none installed"))
-	return strings.Join(slices.Concat([]string{head}, lines, []string{fmt.Sprint("See: hlctl runs show ", r.record.GetRun())}), "\n")
+	return strings.Join(slices.Concat([]string{head}, lines, []string{wayout.ShowRun.To("See", fmt.Sprint(r.record.GetRun())).String()}), "\n")
 }
 
 // budgetLines says which restarts a run in a window has deferred, and which went on although pods stayed.

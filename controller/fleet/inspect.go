@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // inspectTimeout bounds an inspection, which may download the lists of packages. It is shorter than the wait of hlctl for a plan.
@@ -114,7 +115,7 @@ func (f *Fleet) inspectOn(ctx context.Context, host string, req *agentv1.Inspect
 			}
 		}
 		if why = err.Error(); rpc.IsUnknownCall(err) {
-			why = "the agent of " + host + " is too old for that; to upgrade it: hlctl hosts upgrade"
+			why = "the agent of " + host + " is too old for that; " + wayout.UpgradeHosts.To("to upgrade it").String()
 		}
 	}
 	resp := &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}

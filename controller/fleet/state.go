@@ -34,6 +34,8 @@ type Stored struct {
 	replaced  map[string]records.ReplacedVM // by uuid
 	histories map[string]assess.History     // by guest
 	Request   Request
+	// Maintenance has the machines of all Specs.
+	Maintenance map[records.Machine]records.Maintenance
 }
 
 // SpecID returns the id under which the Spec's own records are stored.
@@ -86,6 +88,9 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 	maps.DeleteFunc(s.Drained, func(_ string, d records.Drain) bool { return slices.Contains(d.Returned, string(s.SpecID())) })
+	if s.Maintenance, err = f.Store.Maintenance.All(ctx); err != nil {
+		return Stored{}, err
+	}
 	s.replaced, err = f.Store.Replaced.All(ctx)
 	return s, err
 }
@@ -229,7 +234,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
-		Inspection: w.Request.Inspection,
+		Inspection: w.Request.Inspection, Maintenance: w.Maintenance,
 	}
 }
 

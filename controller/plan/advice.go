@@ -47,7 +47,8 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 				if next.Command == wayout.Apply && w.Command == wayout.Recreate {
 					beforeApply = obstacleOf(n)
 				}
-				if !met[key(next)] && next.Command != wayout.Destroy {
+				overrides := len(next.Flag("--despite")) > 0
+				if !met[key(next)] && next.Command != wayout.Destroy && !overrides {
 					met[key(next)] = true
 					visit(next)
 				}

@@ -20,6 +20,8 @@ type Upkeep struct {
 	Hosts     []string
 	Reboots   bool
 	NoRestart bool
+	// Despite names the machines whose failed updates no longer hold the others.
+	Despite []string
 }
 
 // Part is one run of a goal: an operation for one Spec.
@@ -69,6 +71,7 @@ type agenda struct {
 }
 
 func (a *agenda) part(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.Upkeep) Part {
+	u.Despite = a.Despite
 	if len(a.specs) > 1 {
 		u.Title += " (Spec " + st.Spec.Name + ")"
 	}

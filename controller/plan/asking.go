@@ -36,7 +36,7 @@ func Asking(want assess.Want, w wayout.Way) (assess.Want, bool) {
 		want.Operation = &assess.Operation{Kind: assess.OpUpgrade, Version: names[0], Pinned: names[0], Back: slices.Contains(w.Args, "--back")}
 		return want, true
 	case w.Command == wayout.Update:
-		want.Operation = &assess.Operation{Kind: assess.OpUpdate, Guests: names, Upkeep: &assess.Upkeep{}}
+		want.Operation = &assess.Operation{Kind: assess.OpUpdate, Guests: names, Upkeep: &assess.Upkeep{Despite: w.Flag("--despite")}}
 		return want, len(names) > 0
 	case slices.Contains(w.Args, "--all"):
 		want.Operation = &assess.Operation{Kind: op.Kind, Everyone: true}

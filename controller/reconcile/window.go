@@ -24,7 +24,10 @@ func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.
 		return
 	}
 	last, err := r.fleet.Store.Windows.Get(ctx, w.SpecID())
-	if used := last.StoppedBy != 0 || last.Closed.Equal(closes); err != nil || used {
+	if err != nil {
+		return
+	}
+	if w.FailedWindow(sp, last) != 0 || last.Closed.Equal(closes) {
 		return
 	}
 	if fact.IsNo(r.planner.MayUseWindow(sp, w, "")) || !r.lockIsFree(ctx) {

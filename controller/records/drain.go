@@ -11,7 +11,7 @@ type Drain struct {
 	BootID string `json:"bootId,omitempty"`
 	// Guests are those that ran on the host.
 	Guests []string `json:"guests,omitempty"`
-	// Ended is true if a user ended the drain, so the host need not reboot first.
+	// Ended is true if a user ended the drain, or the host was seen after its next boot.
 	Ended bool `json:"ended,omitempty"`
 	// Returned has the ids of the Specs for which the drain is over. It ends when no guest of another Spec waits.
 	Returned []string `json:"returned,omitempty"`

@@ -86,6 +86,7 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 		for _, s := range theirs.GetSteps() {
 			if s = proto.CloneOf(s); s.GetPackages() != nil {
 				s.Packages.Names = nil // the goal stores the preview
+				s.Packages.Versions = nil
 			}
 			next.Preview.Steps = append(next.Preview.Steps, s)
 		}

@@ -79,6 +79,7 @@ func Of(f Facts) *controllerv1.StatusResponse {
 	}
 	for _, s := range f.Specs {
 		addDrains(f.Hosts, s, f.Now)
+		f.addHostMaintenance(s.Assessed)
 	}
 	f.advise(resp)
 	return resp
@@ -94,6 +95,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	resp.Dropped = unmanaged(st, st.Dropped())
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
 		g.Busy = f.Busy(g.GetName())
+		g.Maintenance = f.maintenance(st, records.GuestMachine(g.GetName()))
 	}
 	addSnapshots(resp.GetCluster(), s.Snapshots, f.Paused, f.Now)
 	return resp

@@ -3,7 +3,9 @@ package store
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/homeiac/homelab/controller/records"
 )
@@ -23,6 +25,21 @@ func (t DrainTable) Put(ctx context.Context, lock *Lock, host string, d records.
 		return fmt.Errorf("store: drain of %s: %w", host, err)
 	}
 	return t.db.putLocked(ctx, lock, "drains/"+host, data)
+}
+
+// End notes that the drain of that time no longer keeps the host's guests off. It needs no lock.
+func (t DrainTable) End(ctx context.Context, host string, at time.Time) error {
+	_, err := changeJSON(ctx, t.db, "drains/"+host, func(d *records.Drain, found bool) error {
+		if !found || !d.At.Equal(at) {
+			return errUnchanged
+		}
+		d.Ended = true
+		return nil
+	})
+	if errors.Is(err, errUnchanged) {
+		return nil
+	}
+	return err
 }
 
 // Forget removes the drain of a host.

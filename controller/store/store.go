@@ -48,6 +48,7 @@ type Store struct {
 	Stories      StoryTable
 	Snapshots    SnapshotTable
 	Windows      WindowTable
+	Maintenance  MaintenanceTable
 	Workloads    WorkloadTable
 	Backups      BackupTable
 	Pause        PauseTable
@@ -109,6 +110,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Stories:      StoryTable{d},
 		Snapshots:    SnapshotTable{d},
 		Windows:      WindowTable{d},
+		Maintenance:  MaintenanceTable{d},
 		Workloads:    WorkloadTable{d},
 		Backups:      BackupTable{d},
 		Pause:        PauseTable{d},

@@ -11,7 +11,7 @@ import (
 type Window struct {
 	// Closed is its end.
 	Closed time.Time `json:"closed,omitzero"`
-	// StoppedBy is the run that failed in it, or 0. No window is used until a person has updated the Spec's guests.
+	// StoppedBy is the run that failed in it, or 0. Only earlier releases set it; see records.Maintenance.
 	StoppedBy int64 `json:"stoppedBy,omitempty"`
 }
 

@@ -57,12 +57,29 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 	if s.Selftest, err = w.selftest(ctx, set); err != nil {
 		return nil, nil, err
 	}
+	w.storeOutcomes(ctx, views, looks && s.GetRun() == 0)
 	w.firstSeen.update(s, w.fleet.Now())
 	if looks || w.latest.Load() != nil { // before the first check, the guests are unknown
 		w.latest.Store(s)
 		w.hooks.Published()
 	}
 	return views, s, nil
+}
+
+// storeOutcomes stores which drained hosts are back. With ofUpdates, it also stores how updates and reboots have ended.
+func (w *Watcher) storeOutcomes(ctx context.Context, views []view, ofUpdates bool) {
+	for _, v := range views {
+		if v.spec.Complete == nil {
+			continue
+		}
+		err := w.fleet.StoreReturns(ctx, v.spec.Complete, v.state)
+		if err == nil && ofUpdates {
+			err = w.fleet.StoreOutcomes(ctx, v.spec.Complete, v.state)
+		}
+		if err != nil && ctx.Err() == nil {
+			w.fleet.Log.Warn("outcome of maintenance not stored", "error", err)
+		}
+	}
 }
 
 // look returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
@@ -138,7 +155,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		if err != nil {
 			return status.Spec{}, err
 		}
-		s.State.WindowStoppedBy = window.StoppedBy
+		s.State.WindowStoppedBy = v.state.FailedWindow(sp, window)
 	}
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)
 	if runs.run == 0 {

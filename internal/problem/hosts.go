@@ -31,6 +31,7 @@ func (j *judge) judgeHosts() {
 		}
 	}
 	for _, h := range j.status.GetHosts() {
+		j.hostUpdate(h)
 		if !Answers(h) {
 			continue
 		}
@@ -50,6 +51,8 @@ func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
 	switch {
 	case h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
 		return nil
+	case h.GetMaintenance().GetOverdue() && !h.GetRemoved():
+		return j.overdue(h)
 	case drain != nil && !drain.GetBack():
 		p := j.addAdvised(HostDrained, hostSubject(h), "%s is drained", name)
 		p.Since = timeOf(drain.GetSince())
@@ -113,7 +116,8 @@ func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
 	for _, n := range h.GetObservation().GetPveNodes() {
 		for _, other := range j.status.GetHosts() {
 			p := j.ofHost[other.GetName()]
-			if !n.GetOnline() && p != nil && p.Kind == HostSilent && cmp.Or(other.GetObservation().GetNodeName(), other.GetName()) == n.GetName() {
+			isOff := p != nil && (p.Kind == HostSilent || p.Kind == HostOverdue)
+			if !n.GetOnline() && isOff && cmp.Or(other.GetObservation().GetNodeName(), other.GetName()) == n.GetName() {
 				return p
 			}
 		}

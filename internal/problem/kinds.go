@@ -29,6 +29,7 @@ const (
 	CopiesOnOneHost    Kind = "copies-on-one-host"
 
 	HostSilent      Kind = "host-silent"
+	HostOverdue     Kind = "host-overdue"
 	HostUnknown     Kind = "host-unknown"
 	AgentGone       Kind = "agent-gone"
 	AgentOtherRoot  Kind = "agent-other-root"
@@ -70,6 +71,10 @@ const (
 	ImagesOutdated  Kind = "images-outdated"
 	VerifyFailed    Kind = "verify-failed"
 	RebootNeeded    Kind = "reboot-needed"
+
+	UpdateFailed      Kind = "update-failed"
+	UpdateLeftOut     Kind = "update-left-out"
+	InstallUnfinished Kind = "install-unfinished"
 
 	ClusterDown       Kind = "cluster-down"
 	ClusterLost       Kind = "cluster-lost"
@@ -168,6 +173,7 @@ var Kinds = []KindInfo{
 	{CopiesOnOneHost, CheckBackups, "", Info, 0, "Only in `doctor`: one host has the last etcd snapshot, and no backup has reached another host or an off-site place. The controller's own backups do not count, because it usually runs on that host", "[send backups off-site](../guide/recovery.md#send-backups-off-site), or add a host"},
 
 	{HostSilent, CheckHosts, TopicHost, Critical, shortly, "Nothing answers at the agent's address. The other hosts continue", "switch it on, or check its network. If only the agent's port is closed, on the host: `hl-agent ports`"},
+	{HostOverdue, CheckHosts, TopicHost, Critical, 0, "The host is not back 20 minutes after homelab began its reboot", "look at its console. When it is back: `hlctl hosts undrain HOST`"},
 	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or apply a Spec that does not name it"},
 	{AgentGone, CheckHosts, TopicHost, Critical, shortly, "The host answers, but its agent does not", "on the host: `systemctl restart hl-agent`"},
 	{AgentOtherRoot, CheckHosts, TopicHost, Critical, shortly, "The agent missed a [new root certificate](certificates.md#replace-the-root-certificate), and has not caught up", "`hlctl hosts add root@ADDRESS --replace`"},
@@ -209,6 +215,9 @@ var Kinds = []KindInfo{
 	{ImagesOutdated, CheckGuests, "", Info, 0, "Guests wait for a new system disk: their image is newer now, or the Spec has changed what only a recreation changes, such as `cloudInit`", "`hlctl guests recreate --outdated`"},
 	{VerifyFailed, CheckGuests, "", Warning, 0, "A command of `verify` or `k3s.verify` has failed, so [no other guest is interrupted](upkeep.md#the-gate)", "correct the cause or the Spec, then `hlctl apply`"},
 	{RebootNeeded, CheckGuests, "", Info, 0, "A guest or a host has updates that count only after a reboot", "`hlctl update NAME`"},
+	{UpdateFailed, CheckGuests, "", Warning, shortly, "The update of a guest or a host did not finish, or the machine did not work afterwards. In that case [no other gets those versions](upkeep.md#a-failed-update)", "repair the machine, then `hlctl update NAME`"},
+	{UpdateLeftOut, CheckGuests, "", Warning, 0, "Three [windows](upkeep.md#a-window) have passed without the guest's update", "correct the cause, then `hlctl update GUEST`"},
+	{InstallUnfinished, CheckGuests, "", Warning, later, "A guest or a host has packages that are unpacked, but not set up", "`hlctl update NAME`"},
 
 	{ClusterDown, CheckCluster, TopicQuorum, Critical, 0, "etcd has no quorum. Running pods continue, but nothing can change", "`hlctl guests start` with all stopped servers, or switch on their hosts"},
 	{ClusterLost, CheckCluster, TopicQuorum, Critical, 0, "Too few servers exist for the cluster to ever answer again", "[restore a snapshot](k3s.md#restore-the-cluster-from-a-snapshot), or `hlctl apply --new-cluster` for an empty cluster"},

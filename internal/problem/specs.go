@@ -73,6 +73,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeGuests()
 	j.judgeCluster()
 	j.judgeVolumes()
+	j.judgeUpdates()
 	j.specState(s.GetSpecState())
 	j.failedGoal(s.GetSpecState())
 	j.window(s.GetSpecState())

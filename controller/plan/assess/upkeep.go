@@ -4,6 +4,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
 // Upkeep holds what a part of an update or a reboot needs beyond its host and its guests. The store keeps it as JSON.
@@ -14,6 +15,8 @@ type Upkeep struct {
 	Hosts []string `json:"hosts,omitempty"`
 	// Downloaded is true if an earlier part has downloaded the updates.
 	Downloaded bool `json:"downloaded,omitempty"`
+	// Despite names the machines whose failed updates a person has overridden.
+	Despite []string `json:"despite,omitempty"`
 	// WindowCloses is set if the controller updates by itself. No turn begins after it.
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
 	// Reboot is nil unless the part's host reboots.
@@ -23,7 +26,7 @@ type Upkeep struct {
 // Reboot describes the reboot of a host, which several parts carry out.
 type Reboot struct {
 	Reason string `json:"reason"`
-	// BootID is the boot that it ends.
+	// BootID is the boot in which it was planned.
 	BootID string `json:"bootId"`
 	// Begins is true in the part that sends the step: that of the host's last Spec.
 	Begins bool `json:"begins,omitempty"`
@@ -57,6 +60,8 @@ func (op *Operation) InWindow() bool {
 type Inspection struct {
 	Guests map[string]*homelabv1.Packages
 	Hosts  map[string]*homelabv1.HostInspection
+	// Unconfirmed has the guests in which a later part may install nothing, because the confirmed plan did not.
+	Unconfirmed map[string]bool
 }
 
 // Packages returns a guest's packages by the inspection, or else by the last look into it. It can be nil.
@@ -72,10 +77,16 @@ func HasUpdates(pk *homelabv1.Packages) bool {
 	return pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0 || pk.GetUnfinished()
 }
 
+// HasAllUpdates reports whether a machine is known to have nothing to install.
+func HasAllUpdates(pk *homelabv1.Packages) bool { return fact.IsYes(pk.GetKnown()) && !HasUpdates(pk) }
+
 // WhyReboot says why a machine is known to need a reboot after its updates, or returns "".
 func WhyReboot(pk *homelabv1.Packages) string {
 	if pk.GetKernel() != "" && !pk.GetKernelPinned() {
 		return "for kernel " + pk.GetKernel()
+	}
+	if pk.GetUnfinished() && pk.GetNextKernel() != "" {
+		return "for kernel " + pk.GetNextKernel()
 	}
 	return pk.GetRebootNeeded()
 }

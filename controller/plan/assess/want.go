@@ -37,6 +37,8 @@ type Want struct {
 	Paused    string // why all changes are paused; empty if they are not
 	// Drained are the hosts that a person drained, by name.
 	Drained map[string]records.Drain
+	// Maintenance has the outcome of the last update or reboot of each machine, in all Specs.
+	Maintenance map[records.Machine]records.Maintenance
 	// Removed are the hosts that a person removed for good, whether or not the Spec names them.
 	Removed map[string]bool
 	// Replaced are the VMs on such hosts that have successors, by uuid.

@@ -87,6 +87,7 @@ func All(st *assess.State) Result {
 	gateTurns(p)
 	noteNodeSettings(p)
 	warnOfDeletes(p)
+	warnOfOverrides(p)
 	warnOfMemory(p)
 	warnOfThinStorages(p)
 	noteFullEtcd(p)
@@ -102,10 +103,12 @@ type planner struct {
 	runningAt func() map[string][]string // State.RunningAt, which few plans need
 	overlap   func() string              // State.ClusterOverlap
 	holdups   func() []holdup            // findHoldups
+	holds     func() []hold              // findHolds
 }
 
 func newPlanner(st *assess.State) *planner {
 	p := &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
 	p.holdups = sync.OnceValue(func() []holdup { return findHoldups(p) })
+	p.holds = sync.OnceValue(func() []hold { return findHolds(p) })
 	return p
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/wayout"
 )
@@ -18,19 +19,14 @@ import (
 func takeHostTurn(p *planner, op assess.Operation) {
 	h, reboot := p.Fleet.Hosts[op.Host], op.Reboot()
 	installs, pk := slices.Contains(op.Upkeep.Hosts, h.Name), p.Want.Inspection.Hosts[h.Name].GetPackages()
-	if reboot != nil && hasRebooted(h, reboot) {
-		v := block.Unchanged("it has rebooted")
-		if installs && assess.HasUpdates(pk) { // somebody else may have done that
-			v = block.Warning("it has rebooted, and still has updates: " + countText(pk)).With(wayout.Update.To("to install them", h.Name))
-		}
-		p.noteHost(h.Name, v)
+	if reboot != nil && hasRebooted(p, h, reboot) && !resumeTurn(p, h, op) {
 		return
 	}
 	v := mayMaintain(p, h)
 	if installs {
 		v = cmp.Or(v, mayInstallPackages(pk))
 	}
-	v = cmp.Or(v, awaitOthers(p, ""))
+	v = cmp.Or(v, mayHostGet(p, h, installs, reboot != nil), awaitOthers(p, ""))
 	var stop []*assess.Guest
 	var pauses bool
 	if reboot != nil && !v.Blocks() {
@@ -54,12 +50,62 @@ func takeHostTurn(p *planner, op assess.Operation) {
 	stopWithHost(p, h, stop, h.Name+" reboots; it starts again afterwards", pauses)
 	if reboot.Begins {
 		warnOfOtherVMs(p, h, "go down with the host")
-		p.add(Decision{Kind: Reboot, Cause: Requested, Reason: reboot.Reason, Details: Details{Host: h, BootID: reboot.BootID}})
+		p.add(Decision{Kind: Reboot, Cause: Requested, Reason: reboot.Reason, Details: Details{Host: h, BootID: h.Obs.GetBootId()}})
 	}
 }
 
-func hasRebooted(h *inventory.Host, r *assess.Reboot) bool {
-	return r.BootID != "" && h.Obs.GetBootId() != "" && h.Obs.GetBootId() != r.BootID
+// hasRebooted reports whether a host has booted since its turn was planned, and since that turn last began.
+func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
+	boot := h.Obs.GetBootId()
+	if r.BootID == "" || boot == "" {
+		return false
+	}
+	return boot != r.BootID && boot != p.Want.Maintenance[records.HostMachine(h.Name)].BootID
+}
+
+// resumeTurn decides what is left of the turn of a host that has booted, which a power cut may have caused. It reports whether the whole
+// turn must be repeated. A turn that has sent its reboot never is.
+func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
+	pk := p.Want.Inspection.Hosts[h.Name].GetPackages()
+	hostLacks := slices.Contains(op.Upkeep.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || pk.GetRebootNeeded() != "")
+	guests := slices.DeleteFunc(inUpdateOrder(p, op), func(g *assess.Guest) bool { return assess.HasAllUpdates(p.Packages(g)) })
+	sent := p.Want.Maintenance[records.HostMachine(h.Name)].Turn == op.Reboot().BootID
+	starting := slices.IndexFunc(p.guests, isStarting)
+	switch {
+	case sent, !hostLacks && len(guests) == 0:
+		p.noteHost(h.Name, block.Unchanged("it has rebooted"))
+	case starting >= 0:
+		p.noteHost(h.Name, block.Skipped("it has booted before its turn was done, and "+p.guests[starting].Name+" is still starting").With(later("run it again afterwards")))
+	case hostLacks:
+		return true
+	default:
+		p.noteHost(h.Name, block.Unchanged("it has rebooted"))
+		installIn(p, guests, op, true)
+	}
+	return false
+}
+
+// isStarting reports whether a guest boots, or its host is about to start it.
+func isStarting(g *assess.Guest) bool {
+	return hostWillStart(g) || (!g.Off() && g.Condition.Health == assess.OnItsWay)
+}
+
+func hostWillStart(g *assess.Guest) bool {
+	return g.Situation == assess.Stopped && g.VM.GetOnboot() && g.Host.Obs.GetUptimeSeconds() < int64(startGrace.Seconds())
+}
+
+// mayHostGet is mayGet for all that a host's turn installs and boots.
+func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) block.Reason {
+	machine := records.HostMachine(h.Name)
+	pk := p.HostPackages(h)
+	var gets records.PackageSet
+	if reboots {
+		gets = afterBoot(p, machine, pk)
+	}
+	if installs {
+		gets = gets.And(records.Pending(pk))
+	}
+	return mayGet(p, machine, gets)
 }
 
 // mayMaintain returns why a host may be neither updated nor rebooted.
@@ -144,11 +190,11 @@ func alwaysPauses(p *planner, h *inventory.Host) bool {
 // awaitHost returns why the guests of a host that reboots are not started yet, or no longer awaited.
 func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) block.Reason {
 	var why string
-	back := hasRebooted(h, r) && !h.Blocked.Blocks()
+	back := hasRebooted(p, h, r) && !h.Blocked.Blocks()
 	switch {
 	case h.Obs == nil:
 		why = "it does not answer"
-	case !hasRebooted(h, r):
+	case !hasRebooted(p, h, r):
 		why = "its reboot has not begun yet"
 	case !back:
 		why = h.Blocked.Headline()
@@ -179,7 +225,7 @@ func whyStillBooting(p *planner, h *inventory.Host) string {
 		if v := mayUseDisks(g); v.Blocks() {
 			return g.Name + ": " + v.Headline()
 		}
-		if g.VM.GetOnboot() && h.Obs.GetUptimeSeconds() < int64(startGrace.Seconds()) {
+		if hostWillStart(g) {
 			return "Proxmox has not started its VMs yet"
 		}
 	}

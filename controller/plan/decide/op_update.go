@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -131,7 +132,16 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 	}
 	hasNoManager := fact.IsNo(pk.GetKnown()) && pk.GetManager() == ""
 	needsRestart := restarts && pk.GetRebootNeeded() != ""
-	switch {
+	machine := records.GuestMachine(g.Name)
+	gets := records.Pending(pk)
+	if restarts {
+		gets = afterBoot(p, machine, pk).And(gets)
+	}
+	held := mayGet(p, machine, gets)
+	unconfirmed := p.Want.Inspection.Unconfirmed[g.Name]
+	switch leftOut := p.Want.Maintenance[machine].LeftOut; {
+	case unconfirmed && leftOut != "":
+		return block.Refused(leftOut).With(wayout.Update.To("for a new plan", g.Name))
 	case !g.HostInService(), g.Host.Drained && g.Host.Obs != nil:
 		return g.Blocked.As(unfit).After("it is not updated: ")
 	case g.Blocked.Blocks():
@@ -150,8 +160,12 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 		return block.Info("it has no updates, and gets the reboot that it needs with its host")
 	case !assess.HasUpdates(pk) && !needsRestart:
 		return upToDate(pk, wayout.Update.To("to restart it", g.Name))
+	case unconfirmed:
+		return block.Info("its updates were not in the confirmed plan").With(wayout.Update.To("to install them", g.Name))
 	case g.Condition.Health != assess.Healthy:
 		return block.Skipped("it is not updated until it is healthy: " + g.Condition.Text(p.Now)).With(toSeeWhy(g))
+	case held.Blocks():
+		return held
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
 		return block.Refused("its update " + removalsText(pk) + ", which a person must confirm").With(wayout.Update.To("to see the plan", g.Name))
 	case restarts:

@@ -1,0 +1,166 @@
+package controller
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/records"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+func (r *running) mustHaveProblem(t *testing.T, id string, want bool) {
+	t.Helper()
+	if all := r.problems(t); slices.Contains(all, id) != want {
+		t.Errorf("problems %v; want %s: %t", all, id, want)
+	}
+}
+
+// lostToAKernel returns a fleet whose web-1 has not booted after its update, and was recreated.
+func lostToAKernel(t *testing.T) (*fakeFleet, *running) {
+	t.Helper()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("web-1", "web-2", "pve3")
+	f.failAt(homelabv1.Action_ACTION_BOOT)
+	c.ask(t.Context(), updateOf())
+	f.fail = nil
+	f.mustBeBehind("pve3", "web-2")
+	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, Guest: "web-1"}
+	c.ask(t.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true, Destroy: []string{"web-1"}}).did(t)
+	f.offerKernel("web-1")
+	return f, c
+}
+
+func TestAKernelThatDidNotBootIsHeldUntilItsGuestRunsIt(t *testing.T) {
+	t.Parallel()
+	f, c := lostToAKernel(t)
+	for _, names := range [][]string{nil, {"web-2"}, {"pve3"}} {
+		c.ask(t.Context(), updateOf(names...))
+		f.mustBeBehind("pve3", "web-1", "web-2")
+	}
+	c.mustHaveProblem(t, "update-failed:web-1", true)
+	c.ask(t.Context(), updateOf("web-1")).did(t)
+	c.mustHaveProblem(t, "update-failed:web-1", false)
+	c.ask(t.Context(), updateOfAll()).did(t)
+	f.mustBeBehind()
+}
+
+func TestANewerKernelIsNotHeldAndAPersonMayOverride(t *testing.T) {
+	t.Parallel()
+	f, c := lostToAKernel(t)
+	f.locked(func() { f.agents["pve3"].system.offered = "6.14.9-1-pve" })
+	c.ask(t.Context(), updateOf("pve3")).did(t)
+	req := updateOf("web-2")
+	req.Operation.Despite = []string{"web-1"}
+	c.ask(t.Context(), req).did(t)
+	if said := c.lastRunSaid(t); !strings.Contains(said, "all machines may get kernel "+newKernel) {
+		t.Error(said)
+	}
+	f.mustBeBehind("web-1")
+	c.mustHaveProblem(t, "update-failed:web-1", false)
+}
+
+func TestAHostIsOverdueWithoutARunAndItsDrainExcusesOneAbsence(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	host := f.agents["pve2"]
+	f.offerKernel("pve2")
+	f.locked(func() { host.staysOff = true })
+	c = f.killedAt(t, c, updateOf("pve2"), "after reboot/pve2")
+	c.mustHaveProblem(t, "host-overdue:pve2", false)
+	f.clock.advance(21 * time.Minute)
+	c.mustHaveProblem(t, "host-overdue:pve2", true)
+	f.locked(host.switchOn)
+	c.mustHaveProblem(t, "host-overdue:pve2", false)
+	f.locked(host.switchOff)
+	if all := c.problems(t); !slices.Contains(all, "host-silent:pve2") && !slices.Contains(all, "agent-gone:pve2") {
+		t.Errorf("problems %v", all)
+	}
+}
+
+func TestAnotherBootIsNoFinishedTurn(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	f.locked(f.agents["pve1"].switchOn)
+	c.upkeep(t)
+	f.mustBeBehind()
+	if m := must(c.Store.Maintenance.All(t.Context()))[records.HostMachine("pve1")]; m.State != records.UpdateDone {
+		t.Errorf("%+v", m)
+	}
+}
+
+func TestAnUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
+	t.Parallel()
+	for _, pair := range [][]string{{"pve1", "pve2"}, {"web-1", "web-2"}} {
+		f, c := maintainable(t, webSpec())
+		f.offerKernel(pair...)
+		f.at = func(when, _ string, s *homelabv1.Step) {
+			if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
+				f.offerKernel(pair[0]) // as if somebody had removed it at the console
+			}
+		}
+		c.ask(t.Context(), updateOf(pair...))
+		if said := c.lastRunSaid(t); !strings.Contains(said, "does not run kernel") {
+			t.Error(said)
+		}
+		f.mustBeBehind(pair...)
+		c.mustHaveProblem(t, "update-failed:"+pair[0], true)
+	}
+}
+
+func TestLaterStagesKeepToTheGuestsOfTheConfirmedPlan(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "web-3")
+	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() { f.offerKernel("web-1", "web-2") })
+	c.ask(t.Context(), updateOfAll())
+	f.mustBeBehind("web-1", "web-2")
+}
+
+func TestAGuestThatMissesItsConfirmedTurnIsAProblem(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "web-3")
+	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
+		f.locked(func() {
+			for _, vm := range f.agents["pve3"].vms {
+				f.powerOff(vm)
+			}
+		})
+	})
+	c.ask(t.Context(), updateOfAll())
+	c.mustHaveProblem(t, "update-failed:web-3", true)
+}
+
+func TestThreeMissedWindowsAndAHalfInstallationAreProblems(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.eachSystem(func(name string, s *fakeSystem) {
+		s.unfinished = name == "pve2"
+		if name == "web-1" {
+			s.removals = []string{"libold"}
+		}
+	})
+	for range 3 {
+		c.mustHaveProblem(t, "update-left-out:web-1", false)
+		c.upkeep(t)
+		f.clock.advance(24 * time.Hour)
+	}
+	c.mustHaveProblem(t, "update-left-out:web-1", true)
+	c.mustHaveProblem(t, "install-unfinished:pve2", true)
+	c.ask(t.Context(), updateOf("web-1", "pve2")).did(t)
+	c.mustHaveProblem(t, "update-left-out:web-1", false)
+	c.mustHaveProblem(t, "install-unfinished:pve2", false)
+}
+
+func TestAPauseInATurnFailsNoMachine(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("web-1")
+	f.before(homelabv1.Action_ACTION_STOP, func() { c.pauseNow(t, "not now") })
+	c.ask(t.Context(), updateOf())
+	f.clock.advance(time.Hour)
+	c.mustHaveProblem(t, "update-failed:web-1", false)
+}

@@ -1,0 +1,60 @@
+package assess
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Maintenance returns the record of a machine's last update or reboot, corrected by what is seen now. For a machine of another Spec,
+// that is the stored record.
+func (st *State) Maintenance(of records.Machine) records.Maintenance {
+	m := st.Want.Maintenance[of]
+	if !m.Watched() {
+		return m
+	}
+	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil && h.Want.Enabled {
+		return m.Seen(hostSeen(st, h), st.Now)
+	}
+	if g := st.byName[of.Name()]; !of.IsHost() && g != nil && g.VM != nil {
+		return m.Seen(guestSeen(st, g), st.Now)
+	}
+	return m
+}
+
+// HostPackages returns a host's packages by the inspection, or else by its observation. It can be nil.
+func (st *State) HostPackages(h *inventory.Host) *homelabv1.Packages {
+	return cmp.Or(st.Want.Inspection.Hosts[h.Name].GetPackages(), h.Obs.GetPackages())
+}
+
+func hostSeen(st *State, h *inventory.Host) records.MachineSeen {
+	drain, drained := st.Want.Drained[h.Name]
+	s := records.MachineSeen{Works: h.Obs != nil, BootID: h.Obs.GetBootId(), Drained: drained && !drain.Ended}
+	if !s.Works && !s.Drained {
+		s.Fault = "it stopped answering"
+	}
+	if !hasStep(h, "") {
+		s.Packages = st.HostPackages(h)
+	}
+	return s
+}
+
+func guestSeen(st *State, g *Guest) records.MachineSeen {
+	s := records.MachineSeen{System: g.Record.SystemGeneration(), Packages: st.Packages(g)}
+	switch {
+	case hasStep(g.Host, g.Name), g.Off() && g.Record.Resting:
+	case g.Condition.Health == Unwell:
+		s.Fault = g.Condition.Reason
+	case g.Condition.Health == Healthy:
+		s.Works = !g.Record.AwaitsVerify(g.Want)
+	}
+	return s
+}
+
+// hasStep reports whether an agent works on a guest or, for the empty name, on its host.
+func hasStep(h *inventory.Host, guest string) bool {
+	return slices.ContainsFunc(h.Obs.GetSteps(), func(s *homelabv1.StepInFlight) bool { return s.GetGuest() == guest })
+}

@@ -1,0 +1,214 @@
+package records
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Machine names a guest or a host. The two may have the same name.
+type Machine string
+
+// GuestMachine returns the Machine of a guest.
+func GuestMachine(name string) Machine { return Machine("guest/" + name) }
+
+// HostMachine returns the Machine of a host.
+func HostMachine(name string) Machine { return Machine("host/" + name) }
+
+// MachineOf returns the guest of a step, or else its host.
+func MachineOf(s *homelabv1.Step) Machine {
+	if s.GetGuest() == "" {
+		return HostMachine(s.GetHost())
+	}
+	return GuestMachine(s.GetGuest())
+}
+
+// Name returns the name that people use.
+func (m Machine) Name() string {
+	_, name, _ := strings.Cut(string(m), "/")
+	return name
+}
+
+// IsHost reports whether the machine is a host.
+func (m Machine) IsHost() bool { return strings.HasPrefix(string(m), "host/") }
+
+// MaintenanceState says how far a machine's update or reboot has come. It is empty if none has begun.
+type MaintenanceState string
+
+// The states.
+const (
+	Installing   MaintenanceState = "installing"
+	Installed    MaintenanceState = "installed" // and not yet seen to run
+	Rebooting    MaintenanceState = "rebooting"
+	UpdateDone   MaintenanceState = "done" // only an observation leads here
+	UpdateFailed MaintenanceState = "failed"
+)
+
+// Maintenance is the outcome of a machine's last update or reboot. The store keeps it as JSON. It outlives the guest's VM,
+// because a recreation does not make a bad kernel good. Only its methods change it.
+type Maintenance struct {
+	State MaintenanceState `json:"state,omitempty"`
+	// Run changed the machine last. Failure is one line, and has none of a guest's output.
+	Run     int64  `json:"run,omitempty"`
+	Failure string `json:"failure,omitempty"`
+
+	// Trial is what the machine has got, and was not yet seen to run well with. Complete is true once all of it is installed.
+	Trial    PackageSet `json:"trial,omitzero"`
+	Complete bool       `json:"complete,omitempty"`
+	// Booted is true if a run has begun a boot since.
+	Booted bool `json:"booted,omitempty"`
+	// System is the Guest.SystemGeneration that got it; 0 for a host.
+	System int32 `json:"system,omitempty"`
+	// Down is true while the machine does not work after it.
+	Down bool `json:"down,omitempty"`
+	// Suspect is an update that failed, although the machine may work again: with another kernel, or a new system.
+	Suspect PackageSet `json:"suspect,omitzero"`
+
+	// DueBy is when the machine must be back. BootID is the boot of a host that must have ended by then.
+	DueBy  time.Time `json:"dueBy,omitzero"`
+	BootID string    `json:"bootId,omitempty"`
+	// Turn names the last turn of a host that got as far as its reboot, by the boot in which it was planned.
+	Turn string `json:"turn,omitempty"`
+
+	// LeftOut says why the last update has left the guest out. MissedWindows counts the windows that did since it was up to date.
+	LeftOut       string `json:"leftOut,omitempty"`
+	MissedWindows int32  `json:"missedWindows,omitempty"`
+	// FailedWindow is the run that failed at this guest in a window, or 0. Its Spec uses no window until a person has updated.
+	FailedWindow int64 `json:"failedWindow,omitempty"`
+}
+
+// SystemGeneration returns the generation in which the guest's system disk was created. An undo brings an earlier one back.
+func (r Guest) SystemGeneration() int32 { return cmp.Or(r.Disk.Generation, r.Generation) }
+
+// Held returns what no other machine may get now.
+func (m Maintenance) Held() PackageSet {
+	if m.Down || m.State == Rebooting {
+		return m.Suspect.And(m.Trial)
+	}
+	return m.Suspect
+}
+
+// Open reports whether something has begun, and was not seen to end well.
+func (m Maintenance) Open() bool { return m.State != "" && m.State != UpdateDone }
+
+// Overdue reports whether the machine should be back by now.
+func (m Maintenance) Overdue(now time.Time) bool { return !m.DueBy.IsZero() && now.After(m.DueBy) }
+
+func (m *Maintenance) enter(state MaintenanceState) {
+	m.State = state
+	m.Failure = ""
+	m.Down = false
+}
+
+// BeginInstall notes that an installation is about to be sent.
+func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packages) {
+	m.Suspect = m.Held()
+	if system != m.System {
+		m.Trial = PackageSet{}
+	}
+	m.enter(Installing)
+	m.Run = run
+	m.System = system
+	m.Trial = m.Trial.And(AtNextBoot(pk)).And(Pending(pk))
+	m.Complete = false
+	m.Booted = false
+}
+
+// EndInstall notes that it has succeeded.
+func (m *Maintenance) EndInstall() {
+	m.enter(Installed)
+	m.Complete = true
+	m.CatchUp(m.System)
+}
+
+// BeginStart notes that a guest is about to start. That matters only if an update waits for this boot.
+func (m *Maintenance) BeginStart(system int32, dueBy time.Time) {
+	if m.State == Installed && system == m.System {
+		m.enter(Rebooting)
+		m.Booted = true
+		m.DueBy = dueBy
+	}
+}
+
+// ExpectBack limits how long its drain excuses the absence of a host. The zero time lifts the limit.
+func (m *Maintenance) ExpectBack(bootID string, dueBy time.Time) {
+	m.BootID = bootID
+	m.DueBy = dueBy
+}
+
+// BeginReboot notes that a host's reboot is about to be sent.
+func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
+	m.enter(Rebooting)
+	m.Booted = true
+	m.Run = run
+	m.Turn = turn
+	m.Trial = boots.And(m.Trial)
+	m.Complete = true
+}
+
+// CancelReboot notes that the host has refused it.
+func (m *Maintenance) CancelReboot() {
+	if m.State == Rebooting {
+		m.enter(Installed)
+		m.Turn = ""
+		m.Booted = false
+	}
+}
+
+// Fail notes a failure that says nothing against the packages, such as a full disk.
+func (m *Maintenance) Fail(why string) {
+	m.State = UpdateFailed
+	m.Failure, _, _ = strings.Cut(why, "\n")
+}
+
+// Miss notes that a run could not begin an installation that a person had confirmed.
+func (m *Maintenance) Miss(run int64, system int32, why string) {
+	if m.Open() {
+		return // an interrupted attempt has begun it
+	}
+	m.BeginInstall(run, system, nil)
+	m.Fail(why)
+}
+
+// GoDown notes that a system does not work after its update. The first reason stays.
+func (m *Maintenance) GoDown(system int32, why string) {
+	if m.Open() && !m.Down && system == m.System {
+		m.Fail(why)
+		m.Down = true
+	}
+}
+
+// Release lets other machines have the versions, because a person says so.
+func (m *Maintenance) Release() {
+	if m.Held().IsZero() {
+		return
+	}
+	m.Trial = PackageSet{}
+	m.Suspect = PackageSet{}
+}
+
+// LeaveOut notes why an update leaves the guest out. The empty reason says that it does not.
+func (m *Maintenance) LeaveOut(why string) { m.LeftOut, _, _ = strings.Cut(why, "\n") }
+
+// MissWindow notes that a window has passed without the guest's update.
+func (m *Maintenance) MissWindow(why string) {
+	m.LeaveOut(why)
+	m.MissedWindows++
+}
+
+// CatchUp notes that a system has all updates. If it is a new one, it now shows whether they work.
+func (m *Maintenance) CatchUp(system int32) {
+	if m.Watched() {
+		m.System = system
+	}
+	m.LeftOut = ""
+	m.MissedWindows = 0
+}
+
+// StopWindows notes the run that has failed at the guest in a window.
+func (m *Maintenance) StopWindows(run int64) { m.FailedWindow = run }
+
+// ResumeWindows ends that.
+func (m *Maintenance) ResumeWindows() { m.FailedWindow = 0 }

@@ -1,0 +1,71 @@
+package records
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
+	type event func(*Maintenance)
+	now := time.Now()
+	sees := func(s MachineSeen) event { return func(m *Maintenance) { *m = m.Seen(s, now) } }
+	works := func(pk *homelabv1.Packages) event {
+		pk.Known = fact.Yes("")
+		pk.Manager = "apt"
+		return sees(MachineSeen{Works: true, Packages: pk})
+	}
+	var (
+		installed event = (*Maintenance).EndInstall
+		released  event = (*Maintenance).Release
+		starts    event = func(m *Maintenance) { m.BeginStart(0, now) }
+
+		hangs     = sees(MachineSeen{Fault: "it hangs"})
+		unread    = sees(MachineSeen{Works: true})
+		recreated = sees(MachineSeen{Works: true, System: 2})
+		runsNew   = works(&homelabv1.Packages{RunningKernel: "6.10"})
+		pinned    = works(&homelabv1.Packages{RunningKernel: "6.9", KernelPinned: true})
+		deferred  = works(&homelabv1.Packages{RunningKernel: "6.9", RebootNeeded: "for a kernel"})
+		half      = works(&homelabv1.Packages{RunningKernel: "6.9", Unfinished: true})
+	)
+	for name, c := range map[string]struct {
+		events []event
+		state  MaintenanceState
+		holds  bool
+	}{
+		"it runs":                    {[]event{installed, starts, runsNew}, UpdateDone, false},
+		"it is away":                 {[]event{installed, starts, sees(MachineSeen{})}, Rebooting, true},
+		"it only answers":            {[]event{installed, starts, unread}, Installed, false},
+		"its restart is deferred":    {[]event{installed, deferred}, Installed, false},
+		"a power cut":                {[]event{hangs, half}, UpdateFailed, false},
+		"it hangs after a hand boot": {[]event{installed, hangs}, UpdateFailed, true},
+		"it recovers":                {[]event{installed, starts, hangs, runsNew}, UpdateDone, false},
+		"recreated after a failure":  {[]event{installed, starts, hangs, recreated}, UpdateFailed, true},
+		"recreated before its boot":  {[]event{installed, recreated}, "", false},
+		"an undo that works":         {[]event{installed, starts, hangs, recreated, runsNew}, UpdateDone, false},
+		"an undo with a pin":         {[]event{installed, starts, hangs, recreated, pinned}, UpdateDone, true},
+		"pinned before its boot":     {[]event{installed, pinned}, UpdateDone, false},
+		"pinned at the console":      {[]event{installed, starts, unread, pinned}, UpdateFailed, true},
+		"overridden":                 {[]event{installed, starts, pinned, released, pinned}, UpdateDone, false},
+	} {
+		var m Maintenance
+		m.BeginInstall(1, 0, &homelabv1.Packages{Versions: []string{"curl=2"}, Kernel: "6.10"})
+		for _, e := range c.events {
+			e(&m)
+		}
+		if m.State != c.state || m.Held().IsZero() == c.holds {
+			t.Errorf("%s: %+v", name, m)
+		}
+	}
+}
+
+func TestAnUnknownVersionCountsAsTheSame(t *testing.T) {
+	held := PackageSet{Versions: []string{"a=1", "b=1", "c=1", "d"}}
+	got := PackageSet{Versions: []string{"a=1", "b=2", "c", "d=2", "e"}}.Shared(held)
+	if !slices.Equal(got.Versions, []string{"a=1", "c", "d=2"}) {
+		t.Error(got.Versions)
+	}
+}

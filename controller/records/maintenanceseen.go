@@ -1,0 +1,93 @@
+package records
+
+import (
+	"cmp"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// MachineSeen is what an observation shows of a machine. If it neither works nor has a fault, that is unknown, or it is off on purpose.
+type MachineSeen struct {
+	Works bool
+	Fault string
+	// Packages is nil until they were read in this boot.
+	Packages *homelabv1.Packages
+	// System is for a guest, as in Maintenance.
+	System int32
+	// BootID and Drained are for a host. The former is empty if it does not answer.
+	BootID  string
+	Drained bool
+}
+
+// Watched reports whether an observation can change the record.
+func (m Maintenance) Watched() bool { return m.Open() || !m.Suspect.IsZero() || !m.DueBy.IsZero() }
+
+// Seen returns the record after an observation.
+func (m Maintenance) Seen(s MachineSeen, now time.Time) Maintenance {
+	sameBoot := m.BootID != "" && s.BootID == m.BootID
+	switch {
+	case !m.Watched():
+	case s.System != m.System:
+		m.seeOtherSystem()
+	case sameBoot && s.Drained && m.State == Rebooting:
+		// The host answers until it goes down.
+	case s.Works:
+		if !sameBoot || !s.Drained {
+			m.ExpectBack("", time.Time{})
+		}
+		m.seeWorking(s.Packages)
+	case s.Fault != "" && !m.Trial.IsZero():
+		m.GoDown(s.System, s.Fault)
+	case m.BootID != "" && m.Overdue(now):
+		m.GoDown(s.System, "it did not come back in time")
+	}
+	return m
+}
+
+// seeOtherSystem handles a guest that was recreated. Its new system proves nothing about the update.
+func (m *Maintenance) seeOtherSystem() {
+	m.Suspect = m.Held()
+	m.Trial = PackageSet{}
+	m.DueBy = time.Time{}
+	if m.Suspect.IsZero() {
+		m.enter("")
+		return
+	}
+	m.Fail(cmp.Or(m.Failure, "it was recreated before it was seen to work"))
+}
+
+// seeWorking compares the packages of a machine that works with what was wanted.
+func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
+	hasPending := pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0
+	// A person may pin another kernel before the reboot. After a failure, that is how a machine gets back.
+	wasTried := m.Down || m.Booted || pk.GetOldKernel() != ""
+	switch {
+	case pk.GetManager() == "": // not read yet
+		if m.State == Rebooting {
+			m.enter(Installed)
+		}
+	case pk.GetUnfinished() && m.Complete: // another program installs
+	case !m.Complete && (pk.GetUnfinished() || hasPending || !fact.IsYes(pk.GetKnown())):
+		if m.State != UpdateFailed || m.Down {
+			m.Fail("its installation was interrupted")
+		}
+		m.Down = false
+	case pk.GetRebootNeeded() != "":
+		m.enter(Installed)
+		m.Complete = true
+		m.Booted = false
+		m.Trial = m.Trial.And(AtNextBoot(pk))
+	case wasTried && !m.Trial.kernelRuns(pk):
+		m.Suspect = m.Suspect.And(m.Trial)
+		m.Fail("it has booted, but does not run kernel " + m.Trial.Kernel)
+	default:
+		m.enter(UpdateDone)
+		m.Complete = true
+		m.Trial = PackageSet{}
+		if m.Suspect.kernelRuns(pk) {
+			m.Suspect = PackageSet{}
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package problem
+
+import (
+	"cmp"
+	"strings"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// mostMissedWindows is how many windows may leave a guest out before that is a problem.
+const mostMissedWindows = 2
+
+// overdue adds the problem of a host that is not back from its reboot in time.
+func (j *judge) overdue(h *homelabv1.HostStatus) *Problem {
+	name := h.GetName()
+	p := j.add(HostOverdue, hostSubject(h), hlctl("look at its console; when it is back", wayout.Undrain, name), "%s is not back from its reboot", name)
+	p.Since = timeOf(h.GetMaintenance().GetDueBy())
+	p.Detail = "it does not answer; a new kernel can rename its network card"
+	if Answers(h) {
+		p.Detail = "it has not gone down, and its guests are stopped"
+		p.Fix = hlctl("to try again", wayout.RebootHost, name)
+		p.Else = hlctl("to start its guests without a reboot", wayout.Undrain, name)
+	}
+	return p
+}
+
+// judgeUpdates adds what updates have left undone in the Spec's guests.
+func (j *judge) judgeUpdates() {
+	for _, g := range j.status.GetGuests() {
+		disabled := j.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED
+		if disabled || g.GetBusy() || g.GetHealth() == controllerv1.Health_HEALTH_STANDBY {
+			continue
+		}
+		name := g.GetName()
+		m := g.GetMaintenance()
+		cause := cmp.Or(j.ofGuest[name], j.find(name, VerifyFailed))
+		j.updateOutcome(guestSubject(g), m, g.GetLook().GetPackages(), cause)
+		if n := m.GetMissedWindows(); n > mostMissedWindows {
+			p := j.add(UpdateLeftOut, guestSubject(g), hlctl("correct that, then", wayout.Update, name), "%s was not updated in its last %d windows", name, n)
+			p.Detail = strings.TrimPrefix(evidence(m.GetLeftOut()), "it is not updated: ")
+			j.blame(p, cause)
+		}
+	}
+}
+
+// hostUpdate adds what an update has left undone on a host.
+func (j *judge) hostUpdate(h *homelabv1.HostStatus) {
+	if h.GetSpare() || h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED {
+		return
+	}
+	switch m := h.GetMaintenance(); {
+	case Answers(h):
+		j.updateOutcome(hostSubject(h), m, h.GetObservation().GetPackages(), nil)
+	case m.GetHeld() != "":
+		j.updateOutcome(hostSubject(h), m, nil, j.ofHost[h.GetName()])
+	}
+}
+
+// updateOutcome adds a failed update, or a half-finished installation by anybody. cause must be repaired first; it may be nil.
+func (j *judge) updateOutcome(about Subject, m *homelabv1.Maintenance, pk *homelabv1.Packages, cause *Problem) {
+	name := about.Name
+	finish := hlctl("to finish it", wayout.Update, name)
+	mayInstall := m.GetState() == "installing"
+	var p *Problem
+	switch {
+	case m.GetHeld() != "":
+		p = j.add(UpdateFailed, about, hlctl("to try it there again", wayout.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
+		p.Detail = evidence(m.GetFailure())
+		p.Else = hlctl("to allow it everywhere all the same", wayout.Update, name, "--despite", name)
+		if pk.GetUpdates() == 0 && (pk.GetOldKernel() != "" || pk.GetKernelPinned()) {
+			p.Fix = hlctl("make it boot that kernel, or wait for a newer one; then", wayout.Update, name)
+		}
+	case m.GetFailure() != "":
+		p = j.add(UpdateFailed, about, finish, "The update of %s has failed", name)
+		p.Detail = evidence(m.GetFailure())
+	case pk.GetUnfinished() && !mayInstall:
+		p = j.add(InstallUnfinished, about, finish, "%s has packages that are only half installed", name)
+	default:
+		return
+	}
+	j.blame(p, cause)
+}
