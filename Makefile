@@ -36,7 +36,7 @@ CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long test-deps fuzz e2e e2e-system ci release-check \
-	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -208,7 +208,7 @@ ci:
 
 # What does not fit into CI: the tests that test/release-check.txt names, those on real Kubernetes, and dist-check for all platforms.
 release-check: export NO_SKIPS = 1
-release-check: test-deps build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
+release-check: test-deps build releases $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	test/deps.sh release-check
 	@$(call system_tests,release-check,-run '$(release_check)')
 	$(MAKE) --no-print-directory e2e-kubernetes RUN=
@@ -230,14 +230,19 @@ bench: build $(NFPM)
 	go test -tags grpcnotrace,e2e,bench -count 1 -timeout 25m -p 1 -v -run '^TestBench' \
 		./test/... ./internal/gossip ./controller/plan ./controller/resolve ./controller
 
+soak: soak-random soak-life
+
 # An hour under CPU load: no false alarm of the gossip. And a third of a million
 # random fleets and faults against the planner, and 50,000 with changed Specs, which take
-# longer each. Then 1,000 random events in 20 labs, with new seeds.
-soak: build
+# longer each.
+soak-random: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'FirstWayOut' -rapid.checks 100000
 	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
 	go test -tags grpcnotrace,soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
+
+# 1,000 random events in 20 labs, with new seeds.
+soak-life: build
 	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
 
 demo: build

@@ -3,6 +3,8 @@ package test
 import (
 	"go/ast"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,4 +39,37 @@ func TestTheListsNameTestsThatExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// What CI leaves out, by a list or by a build tag, must run by the clock.
+func TestEveryTestHasASchedule(t *testing.T) {
+	targetOfTag := map[string]string{
+		"e2e": "release-check", "dist": "release-check", "e2e && dist": "release-check", "kubernetes": "release-check",
+		"bench": "bench", "e2e && bench": "bench", "kubernetes && bench": "bench-kubernetes", "soak": "soak-random",
+	}
+	inCI := []string{"race", "!race", "unix"}
+	scheduled := scheduledTargets(t)
+	for _, f := range parse(t, "..") {
+		if !f.test || len(f.ast.Comments) == 0 {
+			continue
+		}
+		tag, tagged := strings.CutPrefix(f.ast.Comments[0].List[0].Text, "//go:build ")
+		if tagged && !slices.Contains(inCI, tag) && !slices.Contains(scheduled, targetOfTag[tag]) {
+			t.Errorf("%s: no workflow with a schedule runs the tests tagged %s", f.name, tag)
+		}
+	}
+}
+
+func scheduledTargets(t *testing.T) (targets []string) {
+	t.Helper()
+	for _, name := range []string{"nightly.yml", "weekly.yml"} {
+		text, err := os.ReadFile("../.github/workflows/" + name)
+		if err != nil || !strings.Contains(string(text), "cron:") {
+			t.Fatalf("%s has no schedule: %v", name, err)
+		}
+		for _, m := range regexp.MustCompile(`target: \[?([a-z, -]+)`).FindAllStringSubmatch(string(text), -1) {
+			targets = append(targets, strings.Split(m[1], ", ")...)
+		}
+	}
+	return targets
 }

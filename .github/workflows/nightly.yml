@@ -22,3 +22,8 @@ jobs:
           go-version: "1.26"
           check-latest: true # govulncheck also judges the standard library
       - run: make nightly
+
+  release-check:
+    uses: ./.github/workflows/long.yml
+    with:
+      target: release-check

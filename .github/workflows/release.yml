@@ -11,30 +11,10 @@ jobs:
   checks:
     uses: ./.github/workflows/checks.yml
 
-  # The same machine as in checks.yml, which gives the reasons.
   release-check:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 150
-    container:
-      image: golang:1.26-bookworm
-      options: --privileged --init
-      volumes: [/tmp]
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          path: homelab
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 24
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - run: make test-deps
-        working-directory: homelab
-      - run: make release-check
-        working-directory: homelab
+    uses: ./.github/workflows/long.yml
+    with:
+      target: release-check
 
   publish:
     needs: [checks, release-check]
