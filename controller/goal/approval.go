@@ -59,11 +59,18 @@ func effect(s *homelabv1.Step) string {
 
 // Unapproved returns the steps of a later stage that destroy or interrupt more than confirmed names.
 func Unapproved(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
+	stopped := map[string]bool{}
 	shown := make(map[string]*homelabv1.Step)
 	for _, s := range confirmed.GetPreview().GetSteps() {
 		shown[effect(s)] = s
+		if s.GetAction() == homelabv1.Action_ACTION_STOP {
+			stopped[s.GetGuest()] = true
+		}
 	}
 	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
+		if s.GetAction() == homelabv1.Action_ACTION_DRAIN && stopped[s.GetGuest()] {
+			return true // the stop would end those pods anyway
+		}
 		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
 		return !NeedsApproval(s) || recreates || confirmedRepair(s, confirmed) || covers(shown[effect(s)], s)
 	})

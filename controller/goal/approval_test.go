@@ -58,3 +58,14 @@ func TestARestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 		t.Errorf("not confirmed: %v", left)
 	}
 }
+
+// Release c594e4f stopped the only server without a drain.
+func TestAnApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
+	approval := ApprovalOf(&homelabv1.Plan{Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_STOP, Guest: "k3s-1"}}})
+	p := &homelabv1.Plan{Steps: []*homelabv1.Step{
+		{Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-1"}, {Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-2"},
+	}}
+	if left := Unapproved(p, approval); len(left) != 1 || left[0].GetGuest() != "k3s-2" {
+		t.Errorf("not approved: %v", left)
+	}
+}
