@@ -13,8 +13,8 @@ import (
 
 func (r *running) mustHaveNoGoal(t *testing.T) {
 	t.Helper()
-	if one := must(r.ChooseSpec(t.Context())); one.Goal != nil || one.FailedGoal != nil {
-		t.Errorf("unfinished: %+v; failed: %+v", one.Goal, one.FailedGoal)
+	if one := must(r.ChooseSpec(t.Context())); one.Goal != nil || len(one.FailedGoals) > 0 {
+		t.Errorf("unfinished: %+v; failed: %+v", one.Goal, one.FailedGoals)
 	}
 }
 
@@ -40,6 +40,8 @@ func TestAFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t
 	if runs := c.listed(t); runs[0].GetBy() != reconcile.ByHeal || runs[1].GetBy() != reconcile.BySnapshots {
 		t.Errorf("runs %v", runs)
 	}
+	f.offerKernel("k3s-2")
+	c.ask(t.Context(), updateOf("k3s-2")).did(t) // another goal, which leaves pve1 out
 	if ids := c.problems(t); !slices.Contains(ids, "goal-failed") {
 		t.Errorf("problems %v", ids)
 	}

@@ -2,7 +2,6 @@ package goal
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
@@ -45,16 +44,11 @@ func (g *Goal) restOfMaintenance(purpose string) wayout.Way {
 	case c.Name != wayout.RebootHost:
 		return c.Name.To(purpose, c.Args...).ForSpec(cmp.Or(c.Spec, wayout.AllSpecs))
 	}
-	var hosts []string
-	for _, stage := range append([]Stage{{Operation: g.Operation}}, g.Stages...) {
-		if stage.Operation.Is(assess.OpHostTurn) {
-			hosts = append(hosts, stage.Operation.Host)
-		}
-	}
+	hosts, _ := g.remainingMachines()
 	if len(hosts) == 0 {
 		return wayout.Undrain.To(purpose, g.Operation.Host)
 	}
-	return wayout.RebootHost.To(purpose, slices.Compact(hosts)...)
+	return wayout.RebootHost.To(purpose, hosts...)
 }
 
 // WayOut returns how to finish a goal that has stopped: the end of the drain that it has left, if any, and then Rest.
@@ -68,22 +62,4 @@ func (g *Goal) WayOut(drained map[string]records.Drain) wayout.Way {
 		return rest
 	}
 	return wayout.Undrain.To("when "+host+" runs, to start its guests", host).FollowedBy(g.Rest("then"))
-}
-
-// IsSettledBy reports whether a failed goal needs no more attention once a person's request has succeeded. sameSpec is false if
-// that request had no stage for the goal's Spec.
-func (g *Goal) IsSettledBy(later *Goal, sameSpec bool) bool {
-	op := later.Operation
-	rest := g.Rest("")
-	switch {
-	case !sameSpec:
-		return g.IsMaintenance() && later.Command != nil && later.Command.Spec == "" && later.What == g.What
-	case op.Is(assess.OpDestroy):
-		return true
-	case !g.IsMaintenance():
-		return op == nil || op.Is(assess.OpUndrain) && g.Operation.Is(assess.OpDrain) || g.Operation.Is(op.Kind)
-	case rest.Command == wayout.Undrain: // an apply starts those guests too
-		return op == nil || later.IsMaintenance() || op.Is(assess.OpUndrain) && op.Host == g.Operation.Host
-	}
-	return later.IsMaintenance()
 }

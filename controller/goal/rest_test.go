@@ -37,14 +37,23 @@ func TestWhichRequestSettlesAFailedGoal(t *testing.T) {
 		return &Goal{Operation: &assess.Operation{Kind: kind, Host: "pve2"}}
 	}
 	apply := &Goal{}
-	update := &Goal{What: "update", Command: &Command{Name: wayout.Update}, Operation: stageOn(assess.OpUndrain, "pve2")}
-	lastReboot := &Goal{What: "hosts reboot pve2", Command: &Command{Name: wayout.RebootHost}, Operation: update.Operation}
+	typed := func(name wayout.Command, args ...string) *Goal {
+		return &Goal{Command: &Command{Name: name, Args: args}, Operation: stageOn(assess.OpUndrain, "pve2")}
+	}
+	update := typed(wayout.Update, "--hosts")
+	update.Stages = []Stage{{Operation: stageOn(assess.OpHostTurn, "pve3")}}
+	update.Stages[0].Operation.Guests = []string{"web"}
+	lastReboot := typed(wayout.RebootHost, "pve2")
 	for name, c := range map[string]struct {
 		failed, later  *Goal
 		sameSpec, want bool
 	}{
 		"the same update":              {update, update, true, true},
 		"with work in another Spec":    {update, update, false, true},
+		"all that is left, by name":    {update, typed(wayout.Update, "pve3", "web"), true, true},
+		"only the host that is left":   {update, typed(wayout.Update, "pve3"), true, false},
+		"only the guests":              {update, typed(wayout.Update), true, false},
+		"a reboot in its place":        {update, typed(wayout.RebootHost, "pve3", "web"), true, false},
 		"an apply after an update":     {update, apply, true, false},
 		"an undrain after an update":   {update, of(assess.OpUndrain), true, false},
 		"the undrain that was left":    {lastReboot, of(assess.OpUndrain), true, true},

@@ -19,8 +19,8 @@ const (
 	Cancelled State = "cancelled"
 )
 
-// IsFinal reports whether nothing is left to do or to report. The store keeps no such goal.
-func (s State) IsFinal() bool { return s == Succeeded || s == Cancelled }
+// HasEnded reports whether the goal never runs again.
+func (s State) HasEnded() bool { return s == Failed || s == Succeeded || s == Cancelled }
 
 // EventKind is what happens to a goal.
 type EventKind string
@@ -61,10 +61,8 @@ func Next(g Goal, e Event, now time.Time) Goal {
 	if to == Failed {
 		g.Failure = &Failure{At: now.UTC(), Cause: e.Cause, Run: e.Run}
 	}
-	if to == Failed || to.IsFinal() {
-		// The approval is over. Without the digest, a release that knows no states does not resume the goal either.
+	if to.HasEnded() {
 		g.Confirmed = nil
-		g.SpecDigest = ""
 	}
 	return g
 }

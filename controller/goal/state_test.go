@@ -26,13 +26,13 @@ func TestEveryStateMeetsEveryEvent(t *testing.T) {
 }
 
 func TestAFailureIsKeptAndEndsTheApproval(t *testing.T) {
-	g := Goal{State: Running, Since: noon, SpecDigest: "abc", Confirmed: &Approval{Recreates: []string{"web"}}}
+	g := Goal{State: Running, Confirmed: &Approval{Recreates: []string{"web"}}}
 	g = Next(g, Event{Kind: Fail, Cause: "first", Run: 7}, noon)
 	g = Next(g, Event{Kind: Fail, Cause: "second", Run: 8}, noon.Add(time.Hour))
 	if want := (Failure{At: noon, Cause: "first", Run: 7}); *g.Failure != want {
 		t.Errorf("%+v", g.Failure)
 	}
-	if g.Confirmed != nil || g.WhyExpired("abc", false, noon) == "" {
-		t.Error("a release that ignores the state would resume it")
+	if g.Confirmed != nil {
+		t.Error("it is still approved")
 	}
 }

@@ -3,8 +3,6 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/goal"
@@ -63,25 +61,10 @@ func (t *goalTracker) storeEnd(event goal.Event) error {
 		g.SpecDigest = t.stored.SpecDigest
 		g.Confirmed = goal.Remaining(g.Confirmed, t.last.Succeeded)
 	case goal.Fail:
-		event.Cause, _, _ = strings.Cut(event.Cause, "\n") // further lines may be a guest's output
-		if runs, _ := t.fleet.Store.Runs.Latest(t.life, 1); len(runs) > 0 {
-			event.Run = runs[0].GetRun()
+		if err := t.keepFailure(event); err != nil {
+			return err
 		}
 	default:
 	}
 	return t.fleet.Store.Goals.Replace(t.life, t.lock, t.at, t.at, goal.Next(g, event, t.fleet.Now()))
-}
-
-// dismissSettled removes the failed goals whose work a person's request has done.
-func (t *goalTracker) dismissSettled(done *goal.Goal) error {
-	for _, one := range t.last.State.Specs.All {
-		failed := one.FailedGoal
-		if failed == nil || !failed.IsSettledBy(done, slices.Contains(t.visited, one.ID)) {
-			continue
-		}
-		if _, _, err := t.fleet.Store.Goals.Apply(t.life, one.ID, failed.ID, goal.Event{Kind: goal.Dismiss}, t.fleet.Now()); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -42,22 +42,3 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 	}
 	return ended, nil
 }
-
-// DismissFailed forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
-func (r *Reconciler) DismissFailed(ctx context.Context) (dismissed []string, err error) {
-	set, err := r.fleet.Specs(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, one := range set.All {
-		g := one.FailedGoal
-		if g == nil {
-			continue
-		}
-		if _, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, g.ID, goal.Event{Kind: goal.Dismiss}, r.fleet.Now()); err != nil {
-			return nil, err
-		}
-		dismissed = append(dismissed, g.What)
-	}
-	return dismissed, nil
-}

@@ -26,12 +26,12 @@ func (r *Reconciler) GoalStatus(one *specs.Spec) *controllerv1.GoalStatus {
 	return s
 }
 
-// FailedGoalStatus returns the status of a Spec's failed goal, or nil.
+// FailedGoalStatus returns the status of a Spec's latest failed goal, or nil.
 func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *controllerv1.GoalStatus {
-	g := one.FailedGoal
-	if g == nil {
+	if len(one.FailedGoals) == 0 {
 		return nil
 	}
+	g := &one.FailedGoals[len(one.FailedGoals)-1]
 	s := statusOf(g, g.WayOut(drained))
 	s.Since = timestamppb.New(g.Failure.At)
 	s.Cause = g.Failure.Cause

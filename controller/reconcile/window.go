@@ -19,7 +19,7 @@ const ByWindow = "window"
 func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	u, own := &r.tasksOf(w.SpecID()).updating, w.Specs.Own
 	_, closes, open := sp.Window.At(r.fleet.Now())
-	settled := w.Paused == "" && !own.Unsettled() && own.FailedGoal == nil && !own.Recovered && !own.Destroyed
+	settled := w.Paused == "" && !own.Unsettled() && len(own.FailedGoals) == 0 && !own.Recovered && !own.Destroyed
 	if !open || !settled || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {
 		return
 	}

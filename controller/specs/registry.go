@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -40,7 +39,8 @@ func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Lo
 		if err != nil {
 			return nil, err
 		}
-		one.Goal, one.FailedGoal = byState(stored.Goals[one.ID])
+		one.Goal = stored.Goals[one.ID]
+		one.FailedGoals = stored.FailedGoals[one.ID]
 		all = append(all, one)
 	}
 	for name, aside := range stored.SetAside {
@@ -51,13 +51,6 @@ func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Lo
 	}
 	r.set, r.revision, r.readAt = NewSet(all, stored.Default), stored.Revision, stored.ReadAt
 	return r.set, nil
-}
-
-func byState(g *goal.Goal) (unfinished, failed *goal.Goal) {
-	if g != nil && g.State == goal.Failed {
-		return nil, g
-	}
-	return g, nil
 }
 
 // Last returns the result of the last Read, or an empty set.

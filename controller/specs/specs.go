@@ -33,8 +33,10 @@ type Spec struct {
 	// SetAside is true if an earlier release kept only its name, its guests, and the Endpoint that its servers share.
 	SetAside bool
 	Endpoint string
-	// Goal is its unfinished goal, or nil. In its place it can have a FailedGoal, which holds up nothing but windows.
-	Goal, FailedGoal *goal.Goal
+	// Goal is its unfinished goal, or nil.
+	Goal *goal.Goal
+	// FailedGoals hold up nothing but windows. The latest is the last.
+	FailedGoals []goal.Goal
 }
 
 // Stored reports whether the store has the Spec's text.

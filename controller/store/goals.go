@@ -13,12 +13,16 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-const goalKind = "goal"
+const (
+	goalKind = "goal"
+	// Failed goals have a key of their own, because a release resumes whatever it finds under goalKind.
+	failedGoalsKind = "failed-goals"
+)
 
-// GoalTable holds the unfinished or failed goal of each Spec. SpecTable.All reads them.
+// GoalTable holds the unfinished goal of each Spec, and its failed ones. SpecTable.All reads them.
 type GoalTable struct{ db *db }
 
-// Put stores a Spec's goal, or removes it if its state is final. It returns ErrInvalid for one that is too large.
+// Put stores a Spec's goal, or removes it if it has ended. It returns ErrInvalid for one that is too large.
 func (t GoalTable) Put(ctx context.Context, lock *Lock, id SpecID, g goal.Goal) error {
 	op, err := t.writeOp(id, g)
 	if err != nil {
@@ -70,14 +74,23 @@ func (t GoalTable) Apply(ctx context.Context, id SpecID, goalID string, e goal.E
 	return after, false, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing the goal")
 }
 
-// Has reports whether a Spec has a goal.
+// ChangeFailed stores what change makes of a Spec's failed goals. It needs no lock, and may call change several times.
+func (t GoalTable) ChangeFailed(ctx context.Context, id SpecID, change func([]goal.Goal) []goal.Goal) error {
+	_, err := changeJSON(ctx, t.db, id.key(failedGoalsKind), func(all *[]goal.Goal, _ bool) error {
+		*all = change(*all)
+		return nil
+	})
+	return err
+}
+
+// Has reports whether a Spec has an unfinished goal.
 func (t GoalTable) Has(ctx context.Context, id SpecID) (bool, error) {
 	found, _, err := t.db.listTogether(ctx, "goal", t.db.getOp(id.key(goalKind), clientv3.WithKeysOnly()))
 	return len(found) > 0, err
 }
 
 func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
-	if g.State.IsFinal() {
+	if g.State.HasEnded() {
 		return deleteOp(t.db.key(id.key(goalKind))), nil
 	}
 	data, err := json.Marshal(g)
@@ -90,4 +103,7 @@ func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
 	return t.db.put(id.key(goalKind), data), nil
 }
 
-func isGoalKey(key string) bool { return key == goalKind || strings.HasPrefix(key, goalKind+"/") }
+func isGoalKey(key string) bool {
+	kind, _, _ := strings.Cut(key, "/")
+	return kind == goalKind || kind == failedGoalsKind
+}

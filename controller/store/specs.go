@@ -46,6 +46,8 @@ type Specs struct {
 	// SetAside is by name.
 	SetAside map[string]SetAsideSpec
 	Goals    map[SpecID]*goal.Goal
+	// FailedGoals are in the order of their failures.
+	FailedGoals map[SpecID][]goal.Goal
 	// Default is the Spec that commands mean if they name none.
 	Default SpecID
 	// Revision differs between two results if they differ.
@@ -66,13 +68,15 @@ type SpecTable struct {
 func (t SpecTable) All(ctx context.Context) (Specs, error) {
 	values, rev, err := t.db.listTogether(ctx, "specs",
 		t.db.getOp("spec"), t.db.getOp("spec/", clientv3.WithPrefix()), t.db.getOp(setAsidePrefix, clientv3.WithPrefix()), t.db.getOp(defaultSpecKey),
-		t.db.getOp(goalKind, clientv3.WithPrefix()))
-	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*goal.Goal{}}
+		t.db.getOp(goalKind, clientv3.WithPrefix()), t.db.getOp(failedGoalsKind, clientv3.WithPrefix()))
+	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*goal.Goal{}, FailedGoals: map[SpecID][]goal.Goal{}}
 	for _, v := range values {
 		all.Revision += fmt.Sprint(v.key, v.rev, " ")
 		switch name, aside := strings.CutPrefix(v.key, setAsidePrefix); {
 		case v.key == defaultSpecKey:
 			all.Default = SpecID(v.data)
+		case strings.HasPrefix(v.key, failedGoalsKind):
+			all.FailedGoals[idOf(v.key)], err = decode[[]goal.Goal](v)
 		case isGoalKey(v.key):
 			all.Goals[idOf(v.key)], err = decode[*goal.Goal](v)
 		case aside:
@@ -133,7 +137,7 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 // Forget removes a Spec with all its own records. Those of its guests stay.
 func (t SpecTable) Forget(ctx context.Context, lock *Lock, id SpecID) error {
 	ops := []clientv3.Op{deleteOp(t.db.key(setAsidePrefix + string(id)))}
-	for _, kind := range []string{"spec", "cluster", "snapshots", goalKind, windowKind, workloadsKind} {
+	for _, kind := range []string{"spec", "cluster", "snapshots", goalKind, failedGoalsKind, windowKind, workloadsKind} {
 		ops = append(ops, deleteOp(t.db.key(id.key(kind))))
 	}
 	for _, kind := range []string{specParts, "images"} {

@@ -1,0 +1,82 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/specs"
+)
+
+// mostFailedGoals is how many failed goals a Spec keeps.
+const mostFailedGoals = 4
+
+// keepFailure adds the goal to the failed ones of its Spec, in place of those whose work it includes.
+func (t *goalTracker) keepFailure(event goal.Event) error {
+	if cancelled, err := t.IsCancelled(); cancelled || err != nil {
+		return err
+	}
+	event.Cause, _, _ = strings.Cut(event.Cause, "\n") // further lines may be a guest's output
+	if runs, _ := t.fleet.Store.Runs.Latest(t.life, 1); len(runs) > 0 {
+		event.Run = runs[0].GetRun()
+	}
+	failed := goal.Next(*t.stored, event, t.fleet.Now())
+	return t.fleet.Store.Goals.ChangeFailed(t.life, t.at, func(all []goal.Goal) []goal.Goal {
+		all = dismiss(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSettledBy(&failed, true) })
+		all = append(all, failed)
+		return all[max(0, len(all)-mostFailedGoals):]
+	})
+}
+
+// dismissSettled removes the failed goals whose work a person's request has done.
+func (t *goalTracker) dismissSettled(done *goal.Goal) error {
+	for _, one := range t.last.State.Specs.All {
+		settled := func(g goal.Goal) bool { return g.IsSettledBy(done, slices.Contains(t.visited, one.ID)) }
+		if err := dismissOf(t.life, t.fleet, one, settled); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DismissFailed forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
+func (r *Reconciler) DismissFailed(ctx context.Context) (dismissed []string, err error) {
+	set, err := r.fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range set.All {
+		ids := map[string]bool{}
+		for _, g := range one.FailedGoals {
+			ids[g.ID] = true
+			dismissed = append(dismissed, g.What)
+		}
+		if err := dismissOf(ctx, r.fleet, one, func(g goal.Goal) bool { return ids[g.ID] }); err != nil {
+			return nil, err
+		}
+	}
+	return dismissed, nil
+}
+
+// dismissOf dismisses the failed goals of a Spec that match.
+func dismissOf(ctx context.Context, f *fleet.Fleet, one *specs.Spec, match func(goal.Goal) bool) error {
+	if !slices.ContainsFunc(one.FailedGoals, match) {
+		return nil
+	}
+	return f.Store.Goals.ChangeFailed(ctx, one.ID, func(all []goal.Goal) []goal.Goal { return dismiss(all, f.Now(), match) })
+}
+
+func dismiss(all []goal.Goal, now time.Time, match func(goal.Goal) bool) (failed []goal.Goal) {
+	for _, g := range all {
+		if match(g) {
+			g = goal.Next(g, goal.Event{Kind: goal.Dismiss}, now)
+		}
+		if g.State == goal.Failed {
+			failed = append(failed, g)
+		}
+	}
+	return failed
+}
