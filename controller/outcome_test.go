@@ -164,3 +164,41 @@ func TestAPauseInATurnFailsNoMachine(t *testing.T) {
 	f.clock.advance(time.Hour)
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 }
+
+func TestTheGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "web-1")
+	c = f.killedAt(t, c, updateOfAll(), "after host_install/pve1")
+	f.locked(f.agents["pve1"].switchOn)
+	c.upkeep(t)
+	f.mustBeBehind()
+	if len(f.rebooted()) > 0 || len(c.problems(t)) > 0 {
+		t.Errorf("rebooted %v, problems %v", f.rebooted(), c.problems(t))
+	}
+}
+
+func TestATurnThatHasSentItsRebootIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1")
+	c = f.killedAt(t, c, updateOf("pve1"), "after reboot/pve1")
+	f.locked(func() { f.agents["pve1"].system.offered = "6.14.9-1-pve" })
+	c.upkeep(t)
+	if got := f.rebooted(); len(got) != 1 {
+		t.Errorf("rebooted %v", got)
+	}
+}
+
+func TestNoUpdateRebootsAGuestIntoAHeldKernel(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("web-1", "web-2")
+	req := updateOf()
+	req.NoRestart = true
+	c.ask(t.Context(), req).did(t)
+	f.failAt(homelabv1.Action_ACTION_BOOT)
+	c.ask(t.Context(), updateOf("web-1"))
+	c.ask(t.Context(), updateOf("web-2"))
+	f.mustBeBehind("web-2")
+}
