@@ -14,12 +14,14 @@ import (
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Enrol obtains this host's certificate. It is safe to repeat.
 func Enrol(ctx context.Context, q enrol.Request) error {
 	role := enrol.Daemon{
-		Role: pki.RoleAgent, Program: "hl-agent", WrongRoleHint: "this host is an agent; create a token for it with: hlctl token create HOST", State: defaultState,
+		Role: pki.RoleAgent, Program: "hl-agent", State: defaultState,
+		WrongRoleHint: wayout.Textf("this host is an agent; %v", wayout.CreateToken.To("create a token for it with", "HOST")),
 		LoadConfig: func(file string) (config.Daemon, error) {
 			cfg, err := LoadConfig(file)
 			return cfg.Daemon, err

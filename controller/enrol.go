@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Enrol gets the certificate of an additional controller. The fleet's key and this controller's issuing CA must be
@@ -21,8 +22,9 @@ import (
 func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 	var cfg Config
 	role := enrol.Daemon{
-		Role: pki.RoleController, Program: "hl-controller", WrongRoleHint: "this host is a controller; create a token for it with: hlctl token create NAME --role controller",
-		State: "/var/lib/hl-controller",
+		Role: pki.RoleController, Program: "hl-controller",
+		WrongRoleHint: wayout.Textf("this host is a controller; %v", wayout.CreateToken.To("create a token for it with", "NAME", "--role", "controller")),
+		State:         "/var/lib/hl-controller",
 		LoadConfig: func(file string) (_ config.Daemon, err error) {
 			cfg, err = LoadConfig(file)
 			return cfg.Daemon, err
@@ -44,7 +46,7 @@ func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 		Preflight: func() error {
 			for _, file := range []string{cfg.FleetKey, cfg.IssuingCA, cfg.IssuingKey} {
 				if _, err := os.Stat(file); err != nil {
-					return errdefs.Errorf(errdefs.ErrInvalid, "%w; hlctl hosts add --controller puts it there", err)
+					return errdefs.Errorf(errdefs.ErrInvalid, "%w; %v", err, wayout.AddHost.To("to put it there", "--controller", "root@HOST"))
 				}
 			}
 			return nil

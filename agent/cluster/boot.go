@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // boot waits until the guest has booted: it runs, SSH or its guest agent
@@ -116,7 +117,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	case err != nil:
 		return "", err
 	case guest.IsOff(vm):
-		return "", errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s; to start it: hlctl guests start %s", vm.GetVmid(), guest.PowerText(vm), id.GetGuest())
+		return "", errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s; %v", vm.GetVmid(), guest.PowerText(vm), wayout.Start.To("to start it", id.GetGuest()))
 	}
 	b.vm = vm
 	t, err := s.Guests.Target(b.want, vm)
@@ -237,7 +238,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		v := guest.Judge(b.want, p)
 		switch {
 		case v.Cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; correct the cause, then: hlctl guests recreate %s%s", v.Wrong, b.want.GetIdentity().GetGuest(), b.log(ctx))
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, wayout.Recreate.To("correct the cause, then", b.want.GetIdentity().GetGuest()), b.log(ctx))
 		case v.Wrong != "":
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}

@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"strings"
 
 	"github.com/homeiac/homelab/agent/pods"
@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // check verifies that this member can get the wanted k3s, before any member is changed. The host
@@ -20,10 +21,14 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := checkK3sRequest(req, false); err != nil {
 		return nil, err
 	}
-	need, faults := s.sources(req).findAll(ctx, req.GetStep().GetHost())
+	need, missing := s.sources(req).findAll(ctx, req.GetStep().GetHost())
+	var faults []error
+	for _, text := range missing {
+		faults = append(faults, errors.New(text))
+	}
 	if req.GetSnapshot() != nil {
 		if _, _, err := s.Snapshots.forRestore(ctx, req); err != nil {
-			faults = append(faults, err.Error())
+			faults = append(faults, err)
 		}
 	}
 	in, want := s.newSession(req, e, "checking"), req.GetK3S()
@@ -39,7 +44,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			return nil, err
 		}
 		if _, _, err := nodeSettings(want, ownAddresses(in.want, want.GetVip(), p), ""); err != nil {
-			faults = append(faults, err.Error())
+			faults = append(faults, err)
 		}
 		if req.GetSnapshot() == nil || !active(p, roleOf(want)) {
 			need = 0 // removing the old k3s frees space, and may be the fix for a full disk
@@ -50,8 +55,8 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if room.Free < need {
-		faults = append(faults, fmt.Sprintf("%s has %s free at %s, and the new k3s needs %s\nremove images that no pod uses: hlctl exec %[1]s -- sudo k3s crictl rmi --prune",
-			in.guestName(), human.Size(room.Free), room.At, human.Size(need)))
+		faults = append(faults, wayout.Errorf("%s has %s free at %s, and the new k3s needs %s\n%v",
+			in.guestName(), human.Size(room.Free), room.At, human.Size(need), wayout.InGuest(in.guestName(), "remove images that no pod uses", "sudo k3s crictl rmi --prune")))
 	}
 	release.supplied = release.binary().sha256 != ""
 	if len(faults) == 0 && !req.GetReinstalls() {
@@ -62,11 +67,11 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	switch fault, err := release.checkDownload(ctx); {
 	case err != nil:
 		return nil, err
-	case fault != "":
+	case fault != nil:
 		faults = append(faults, fault)
 	}
 	if len(faults) > 0 {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", strings.Join(faults, "\n"))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", errors.Join(faults...))
 	}
 	if req.GetReinstalls() {
 		pods.Of(in.sh, e, "checking").NotePriorities(ctx) // a restore stops all servers at once

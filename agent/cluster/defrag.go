@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A restart of k3s does not free a full etcd. k3s defragments and disarms at its start, but only the API server
@@ -80,7 +81,7 @@ func mayPause(v *homelabv1.EtcdView, full bool) error {
 		}
 	}
 	if ok, why := k3s.CanPause(voters, healthy, full); !ok {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; see: hlctl k3s members", why)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, wayout.K3sMembers.See())
 	}
 	return nil
 }
@@ -108,8 +109,8 @@ func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	case room.Free < bytes:
-		return errdefs.Errorf(errdefs.ErrRefused, "the new database needs %s, and %s has %s free\ngive the guest a larger disk in the Spec, then: hlctl apply",
-			human.Size(bytes), room.At, human.Size(room.Free))
+		return errdefs.Errorf(errdefs.ErrRefused, "the new database needs %s, and %s has %s free\n%v",
+			human.Size(bytes), room.At, human.Size(room.Free), wayout.Apply.To("give the guest a larger disk in the Spec, then"))
 	}
 	return nil
 }
@@ -138,7 +139,7 @@ func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	case slices.Contains(statusOf(st).alarms, k3s.AlarmNoSpace):
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "etcd is full again: %s", spaceAdvice(name, space))
 	case k3s.NearQuota(space.GetBytes(), space.GetQuotaBytes()):
-		e.Warn("etcd is still nearly full: " + spaceAdvice(name, space))
+		e.Warnf("etcd is still nearly full: %v", spaceAdvice(name, space))
 	default:
 		e.Inform("etcd takes writes, and its database has " + human.Size(space.GetBytes()))
 	}
@@ -168,12 +169,12 @@ func (m *etcdMember) fullest(ctx context.Context, sh *guest.Shell) (name string,
 }
 
 // spaceAdvice says why a member has little room after a defragmentation, and what to do.
-func spaceAdvice(member string, s *homelabv1.EtcdSpace) string {
+func spaceAdvice(member string, s *homelabv1.EtcdSpace) wayout.Text {
 	if !k3s.NearQuota(s.GetUsedBytes(), s.GetQuotaBytes()) {
-		return fmt.Sprintf("member %s was not defragmented, and has %s of %s\nk3s does that when it starts: restart k3s on its machine",
+		return wayout.Textf("member %s was not defragmented, and has %s of %s\nk3s does that when it starts: restart k3s on its machine",
 			member, human.Size(s.GetBytes()), human.Size(s.GetQuotaBytes()))
 	}
-	return fmt.Sprintf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
+	return wayout.Textf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
 }
 
 // disarmNoSpace ends the alarm NOSPACE of every member, and reports whether there was one. It leaves CORRUPT raised.

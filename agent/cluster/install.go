@@ -124,15 +124,15 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 	why := k3s.Classify(in.Output+"\n"+in.Journal, i.where())
 	switch {
 	case in.TimedOut:
-		return why, step.OverdueError(fmt.Sprintf("k3s was not ready within %s: %s", limit.Round(time.Second), why.Error()))
+		return why, step.Overduef("k3s was not ready within %s: %s", limit.Round(time.Second), why)
 	case in.Exit < 0:
-		return why, errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", in.Reason, why.Error())
+		return why, errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", in.Reason, why)
 	}
 	kind := errdefs.ErrUnavailable
 	if why.Kind.Permanent() {
 		kind = errdefs.ErrRefused // keeps the controller from retrying
 	}
-	return why, errdefs.Errorf(kind, "the install script ended with exit %d, the unit %s is %s: %s", in.Exit, i.role.Unit(), in.Unit, why.Error())
+	return why, errdefs.Errorf(kind, "the install script ended with exit %d, the unit %s is %s: %s", in.Exit, i.role.Unit(), in.Unit, why)
 }
 
 // runReporting runs the install script. Meanwhile it reports the stages of the join, and promotes

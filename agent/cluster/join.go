@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // joining makes one guest a member: it finds out what the guest has of k3s, and then installs, repairs or only waits.
@@ -227,8 +228,8 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
-		return false, errdefs.Errorf(errdefs.ErrRefused, "it has k3s in another role than %s; remove that first, which keeps the volumes of its pods: hlctl k3s remove %s",
-			j.role, j.guestName())
+		return false, errdefs.Errorf(errdefs.ErrRefused, "it has k3s in another role than %s; %v",
+			j.role, wayout.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
 	}
 	if !present {
 		return false, nil
@@ -273,8 +274,8 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
-		return false, errdefs.Errorf(errdefs.ErrRefused, "it has an older k3s (%s) from an earlier installation; remove that first, which keeps the volumes of its pods: hlctl k3s remove %s",
-			orNone(p.Version.Value), j.guestName())
+		return false, errdefs.Errorf(errdefs.ErrRefused, "it has an older k3s (%s) from an earlier installation; %v",
+			orNone(p.Version.Value), wayout.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
 	}
 	if active(p, j.role) {
 		return j.awaitRecovery(ctx)

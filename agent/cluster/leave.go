@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Timeouts of requests to the cluster.
@@ -64,8 +65,8 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 		case n.Name != ref.GetNode():
 			continue
 		case n.UID != ref.GetNodeUid():
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "Node %s is not the one in the plan (uid %s, not %s), so it is not changed; see hlctl k3s status, then: hlctl plan",
-				n.Name, n.UID, cmp.Or(ref.GetNodeUid(), "none"))
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "Node %s is not the one in the plan (uid %s, not %s), so it is not changed; %v",
+				n.Name, n.UID, cmp.Or(ref.GetNodeUid(), "none"), wayout.K3sStatus.See().Then(wayout.Plan))
 		}
 		return &n, nil
 	}
@@ -101,12 +102,12 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 			ofOtherNode := m.GetName() != "" && !name
 			notAsPlanned := ref.GetEtcdName() != "" && m.GetName() != ref.GetEtcdName()
 			if !at || ofOtherNode || notAsPlanned {
-				return b, errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is %s at %s, not that of Node %s at %s, so it is not removed; see hlctl k3s members",
-					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "))
+				return b, errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is %s at %s, not that of Node %s at %s, so it is not removed; %v",
+					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "), wayout.K3sMembers.See())
 			}
 		case name, at && m.GetName() == "":
-			return b, errdefs.Errorf(errdefs.ErrRefused, "etcd has another member of Node %s since the plan was made: %s, %s; see hlctl k3s members, then: hlctl plan",
-				ref.GetNode(), m.GetId(), orUnnamed(m))
+			return b, errdefs.Errorf(errdefs.ErrRefused, "etcd has another member of Node %s since the plan was made: %s, %s; %v",
+				ref.GetNode(), m.GetId(), orUnnamed(m), wayout.K3sMembers.See().Then(wayout.Plan))
 		}
 		if !m.GetLearner() {
 			b.voters++
@@ -123,9 +124,9 @@ func mayStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
 	b, err := findMembership(v, ref)
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):
-		return fact.Unknown(err.Error())
+		return fact.Unknown(wayout.TextOf(err).Fact())
 	case err != nil:
-		return fact.No(err.Error())
+		return fact.No(wayout.TextOf(err).Fact())
 	case b.leaving == nil || b.leaving.GetLearner():
 		return fact.Yes("it has no vote")
 	}
@@ -159,18 +160,21 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	case goes != nil && goes.GetId() == v.GetSelfId():
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())
 	case goes != nil && fact.IsYes(goes.GetHealthy()):
-		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s (%s) still runs and would join again; stop its k3s first (see hlctl k3s members)", goes.GetId(), orUnnamed(goes))
+		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s (%s) still runs and would join again; stop its k3s first; %v",
+			goes.GetId(), orUnnamed(goes), wayout.K3sMembers.See())
 	case goes != nil && !goes.GetLearner():
 		ok, why := k3s.CanLose(voters, healthy, false)
 		if !ok {
-			return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%s; see hlctl k3s members", why)
+			return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, wayout.K3sMembers.See())
 		}
 		reason = why
 	case k3s.Tolerance(voters, healthy) < 0:
-		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%d voters, %d healthy: quorum needs %d; see hlctl k3s members", voters, healthy, k3s.Quorum(voters))
+		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%d voters, %d healthy: quorum needs %d; %v",
+			voters, healthy, k3s.Quorum(voters), wayout.K3sMembers.See())
 	}
 	if healthy < int(ref.GetNeeded()) {
-		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "without Node %[2]s, the number of healthy voters is %[1]d, and %[3]d are needed; see hlctl k3s members", healthy, ref.GetNode(), ref.GetNeeded())
+		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "without Node %s, the number of healthy voters is %d, and %d are needed; %v",
+			ref.GetNode(), healthy, ref.GetNeeded(), wayout.K3sMembers.See())
 	}
 	return goes, reason, nil
 }
@@ -216,7 +220,8 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		// code.
 		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
 		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether Node %s was removed (%v); see hlctl k3s status", node.Name, cmp.Or(err, lookErr, errStillThere))
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether Node %s was removed (%v); %v",
+				node.Name, cmp.Or(err, lookErr, errStillThere), wayout.K3sStatus.See())
 		}
 		removed = append(removed, "Node "+node.Name)
 		// Deleting the Node usually deletes its password too.
@@ -286,13 +291,13 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 		case m.GetId() == v.GetSelfId():
 			self = m
 		case other != nil || m.GetLearner() || !fact.IsYes(m.GetHealthy()):
-			return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; see hlctl k3s members, then run it again")
+			return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", wayout.K3sMembers.See().FollowedBy(wayout.Manual("then run it again")))
 		default:
 			other = m
 		}
 	}
 	if self != nil && other == nil {
-		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "it is the only server of its cluster, so it cannot leave; see hlctl k3s members")
+		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "it is the only server of its cluster, so it cannot leave; %v", wayout.K3sMembers.See())
 	}
 	return self, other, nil
 }
@@ -348,7 +353,7 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 		v := m.view(ctx)
 		there := slices.ContainsFunc(v.GetMembers(), func(one *homelabv1.EtcdMember) bool { return one.GetId() == goes.GetId() })
 		if !fact.IsYes(v.GetKnown()) || there {
-			return "", errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member %s: %w; see hlctl k3s members", orUnnamed(goes), err)
+			return "", errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member %s: %w; %v", orUnnamed(goes), err, wayout.K3sMembers.See())
 		}
 	}
 	return fmt.Sprintf("etcd member %s%s", orUnnamed(goes), reason), nil
@@ -363,7 +368,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 	}
 	for _, one := range list.Members {
 		if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.EtcdMemberOf(one.Name, ref.GetNode()) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; see hlctl k3s members", one.Name)
+			return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, wayout.K3sMembers.See())
 		}
 	}
 	node, err := nodeOf(ctx, sh, ref)
@@ -371,15 +376,15 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 		return err
 	}
 	if node != nil {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "Node %s still exists; see hlctl k3s status", node.Name)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "Node %s still exists; %v", node.Name, wayout.K3sStatus.See())
 	}
 	secret, err := secretOf(ctx, sh, ref.GetNode())
 	if err != nil {
 		return err
 	}
 	if secret != nil && !req.GetKeepsPasswords() {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the password of Node %s is still there: hlctl exec %s -- sudo k3s kubectl -n kube-system get secret %s",
-			ref.GetNode(), req.GetThrough().GetIdentity().GetGuest(), k3s.NodePasswordSecret(ref.GetNode()))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the password of Node %s is still there; %v",
+			ref.GetNode(), wayout.InGuest(req.GetThrough().GetIdentity().GetGuest(), "to see it", "sudo k3s kubectl -n kube-system get secret "+k3s.NodePasswordSecret(ref.GetNode())))
 	}
 	return nil
 }

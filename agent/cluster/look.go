@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Looker inspects guests for an observation, and remembers what it learns about them.
@@ -115,7 +116,7 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 	if err != nil {
 		seen.SshWhy = sshWhy(err)
 		if seen.GetSshWhy() == string(guest.Auth) && want.GetIdentity().GetGeneration() == 0 {
-			seen.Ssh.Reason += "; to allow this agent to log in: hlctl guests adopt " + want.GetIdentity().GetGuest()
+			seen.Ssh.Reason += "; " + wayout.Adopt.To("to allow this agent to log in", want.GetIdentity().GetGuest()).String()
 		}
 		seen.Addresses = vm.GetAddresses()
 		return unseen(seen, req, err.Error())

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A file of the host's release reaches a guest in two stages. It is copied to k3s.StagedPath and verified there, which
@@ -77,13 +78,13 @@ func (r *releaseCopier) supply(ctx context.Context, do func(context.Context, rel
 	binary := r.binary()
 	err := do(ctx, binary)
 	if r.supplied = err == nil && binary.sha256 != ""; err != nil && ctx.Err() == nil {
-		r.e.Warn(fmt.Sprintf("%s downloads k3s by itself, because it cannot get it from its host: %v", r.guestName(), err))
+		r.e.Warnf("%s downloads k3s by itself, because it cannot get it from its host: %v", r.guestName(), err)
 	}
 	if err := do(ctx, r.images()); err != nil {
 		return fmt.Errorf("the images of k3s (k3s.source.images): %w", err)
 	}
 	if err := r.offerImages(ctx, do); err != nil && ctx.Err() == nil {
-		r.e.Warn(fmt.Sprintf("%s pulls the container images of k3s by itself: %v", r.guestName(), err))
+		r.e.Warnf("%s pulls the container images of k3s by itself: %v", r.guestName(), err)
 	}
 	return ctx.Err()
 }
@@ -185,15 +186,15 @@ func (r *releaseCopier) versionText() string {
 
 // checkDownload returns why a guest that must download k3s by itself cannot. Where another install script downloads
 // from is unknown.
-func (r *releaseCopier) checkDownload(ctx context.Context) (fault string, err error) {
+func (r *releaseCopier) checkDownload(ctx context.Context) (fault, err error) {
 	originKnown := r.k3s.GetReleases() != "" || r.k3s.GetScript() == k3s.OfficialScript
 	if r.skip() != k3s.SkipNothing || !originKnown {
-		return "", nil
+		return nil, nil
 	}
 	url := k3s.ReleaseURL(cmp.Or(r.k3s.GetReleases(), k3s.OfficialReleases), r.k3s.GetVersion(), r.arch.Checksums())
 	if room, err := r.room(ctx, url); err != nil || !room.Missing {
-		return "", err
+		return nil, err
 	}
-	return fmt.Sprintf("%s cannot download k3s %s: %s does not answer, or does not have this release\nsee: hlctl exec %[1]s -- curl -LI %[3]s",
-		r.guestName(), r.k3s.GetVersion(), url), nil
+	return wayout.Errorf("%s cannot download k3s %s: %s does not answer, or does not have this release\n%v",
+		r.guestName(), r.k3s.GetVersion(), url, wayout.InGuest(r.guestName(), "see", "curl -LI "+url)), nil
 }

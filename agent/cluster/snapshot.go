@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // snapshot saves an etcd snapshot and the server token in this host's state folder. It changes
@@ -29,7 +30,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return s.copySnapshot(ctx, req, e)
 	}
 	if name != "" && s.Snapshots.find(name) != nil {
-		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
+		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, wayout.Snapshots.See())
 	}
 	sh, m, closeBoth, err := s.openMember(ctx, through)
 	if err != nil {
@@ -42,7 +43,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	token, err := currentToken(ctx, sh, m.tokenID(ctx), k3s.NewSecret(string(req.GetToken())))
 	if before := req.GetSnapshot().GetBefore(); errors.Is(err, errTokenRotated) && (before == "restore" || before == "destroy") {
 		// Restore and destroy must still work when the cluster's token is lost.
-		e.Warn("this snapshot is stored with a token that does not open it: " + err.Error())
+		e.Warnf("this snapshot is stored with a token that does not open it: %v", err)
 	} else if err != nil {
 		return nil, err
 	}

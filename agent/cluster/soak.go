@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // soakCheckLimit is the timeout of one health check during a soak.
@@ -63,7 +64,7 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 		case unhealthySince.IsZero():
 			healthySince, unhealthySince = time.Time{}, now
 		case overdue:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; see hlctl why %s", why, c.guestName())
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; %v", why, wayout.Why.See(c.guestName()))
 		}
 		return false, why, nil
 	}, Overdue: func(text string) error {

@@ -13,26 +13,27 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // GainAccess reads a guest's System into l, and authorizes this agent's SSH key in the guest if the login fails. It
 // returns a sentence for people. The error says why the agent still cannot log in, and what to do.
 func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
 	id, agent := want.GetIdentity(), f.Agent(vm)
-	again := "; then: hlctl guests adopt " + id.GetGuest()
+	again := wayout.Adopt.To("then", id.GetGuest())
 	if agent == nil {
-		return "", errors.New("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it" + again)
+		return "", wayout.Errorf("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it; %v", again)
 	}
 	s, err := ReadSystem(ctx, agent, id)
 	if err != nil {
-		return "", fmt.Errorf("it cannot be checked: guest agent: %w%s", err, again)
+		return "", wayout.Errorf("it cannot be checked: guest agent: %w; %v", err, again)
 	}
 	l.HostKeys, l.MachineId = s.HostKeys, s.MachineID
 	if want.GetTakesBack() {
 		l.NodeName, l.DiskUuid, l.DiskGeneration = s.Name, s.DiskUUID, s.DiskGeneration
 	}
 	if len(s.HostKeys) == 0 {
-		return "", errors.New("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it" + again)
+		return "", wayout.Errorf("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it; %v", again)
 	}
 	if f.logsIn(ctx, vm, Corrected(want, l)) == nil {
 		return "this agent can log in over SSH", nil

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Finder finds the VMs of guests on this host, and opens shells in the guests.
@@ -97,7 +98,8 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 		return nil, err
 	}
 	if IsOff(vm) {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %[1]s is %[2]s; to start it: hlctl guests start %[1]s", want.GetIdentity().GetGuest(), PowerText(vm))
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %s is %s; %v",
+			want.GetIdentity().GetGuest(), PowerText(vm), wayout.Start.To("to start it", want.GetIdentity().GetGuest()))
 	}
 	t, err := f.Target(want, vm)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxAttemptsWithoutProgress is the maximum number of consecutive attempts without progress for one source.
@@ -35,7 +36,8 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 		}
 		why.add(Masked(address), err)
 	}
-	kind, hint := why.kind(), ""
+	kind := why.kind()
+	var hint wayout.Text
 	for _, one := range why {
 		var wrong *wrongDigest
 		if errors.As(one.err, &wrong) {
@@ -51,17 +53,17 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 	return Image{}, errdefs.Errorf(kind, "no source has it: %s%s", why, hint)
 }
 
-// hint returns what helps when the source's file has another digest, or "".
-func (f *fetch) hint() string {
+// hint returns what helps when the source's file has another digest, if anything does.
+func (f *fetch) hint() wayout.Text {
 	digestGiven := f.Source.GetSha256() != "" || f.Source.GetSha512() != ""
 	switch {
 	case f.proof == verificationSpec, IsK3s(f.Source):
-		return ""
+		return wayout.Text{}
 	case f.proof == homelabv1.Verification_VERIFICATION_LIST && (f.Refresh || !digestGiven): // the list was read just now
-		return "\n  the file does not match its published list of checksums. Wait until its publisher has updated both, or correct images." +
-			f.Source.GetName() + ".checksums in the Spec"
+		return wayout.Textf("\n  the file does not match its published list of checksums. Wait until its publisher has updated both, or correct images.%s.checksums in the Spec",
+			f.Source.GetName())
 	}
-	return "\n  its source has a new file; to use that: hlctl images fetch " + f.Source.GetName() + " --newest"
+	return wayout.Textf("\n  its source has a new file; %v", wayout.FetchImages.To("to use that", f.Source.GetName(), "--newest"))
 }
 
 // wrongDigest is the error for a download with an unexpected digest.

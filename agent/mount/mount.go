@@ -4,7 +4,6 @@
 package mount
 
 import (
-	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -20,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var (
@@ -188,7 +188,7 @@ func (j *job) inspect(ctx context.Context) (disks []disk, refusals error) {
 			}
 		}
 		vacated := slices.ContainsFunc(j.outgoing(), func(e entry) bool { return diskslot.Overlap(e.folder, folder) && j.deviceAt(e.folder) != "" })
-		if why := j.refusal(d, vacated); why != "" {
+		if why := j.refusal(d, vacated); why.Exists() {
 			refusals = errors.Join(refusals, notMounted(d, why))
 		}
 		disks = append(disks, d)
@@ -201,12 +201,15 @@ func (j *job) inspectDisk(ctx context.Context, slot, folder string) (disk, error
 	return parseDisk(slot, folder, out), err
 }
 
-func (j *job) refusal(d disk, vacated bool) string {
-	return cmp.Or(d.diskRefusal(j.name), j.folderRefusal(d, vacated))
+func (j *job) refusal(d disk, vacated bool) wayout.Text {
+	if why := d.diskRefusal(j.name); why.Exists() {
+		return why
+	}
+	return j.folderRefusal(d, vacated)
 }
 
-func notMounted(d disk, why string) error {
-	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\nthen: hlctl apply", d.slot, d.folder, why)
+func notMounted(d disk, why wayout.Text) error {
+	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\n%v", d.slot, d.folder, why, wayout.Apply.To("then"))
 }
 
 // format gives a disk that is provably empty a file system, and returns it with that.
@@ -237,9 +240,9 @@ func (j *job) unmount(ctx context.Context) error {
 			j.now = slices.DeleteFunc(j.now, func(m mounted) bool { return m.folder == e.folder })
 			j.did("unmounted %s", e.folder)
 		case needed:
-			return errdefs.Errorf(errdefs.ErrRefused, "%w\nstop the programs that use it, then: hlctl apply", res.Check("unmount "+e.folder))
+			return errdefs.Errorf(errdefs.ErrRefused, "%w\n%v", res.Check("unmount "+e.folder), wayout.Apply.To("stop the programs that use it, then"))
 		default:
-			j.did("%s is in use, so it stays mounted until: hlctl guests restart %s", e.folder, j.name)
+			j.did("%s is in use, so %v", e.folder, wayout.Restart.To("it stays mounted until", j.name))
 		}
 	}
 	return nil
@@ -260,7 +263,7 @@ func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
 	_, err = j.run(ctx, "mount "+d.slot, sh.WithArgs(mountScript, device, d.folder, d.fileSystem, options, strconv.FormatBool(formats)), nil)
 	// systemd repeats a failed mount whenever k3s tries to start, and may have been faster.
 	if err != nil && (j.readState(ctx) != nil || j.deviceAt(d.folder) != d.device) {
-		return d, fmt.Errorf("%w\nto see why: hlctl exec %s -- journalctl -k -n 20", err, j.name)
+		return d, wayout.Errorf("%w\n%v", err, wayout.InGuest(j.name, "to see why", "journalctl -k -n 20"))
 	}
 	if formats {
 		j.did("formatted the empty %s with ext4, and mounted it at %s", d.slot, d.folder)

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 //go:embed users.sh
@@ -202,7 +203,7 @@ func (j *job) checkUnused(ctx context.Context, r record) error {
 		u.obstacles = append(u.obstacles, "process "+pid)
 	}
 	if by := slices.Concat(u.obstacles, u.services, u.podBinds); err == nil && len(by) > 0 {
-		return notMoved(r, inUse(by))
+		return notMoved(r, wayout.Text{Words: inUse(by)})
 	}
 	return err
 }
@@ -222,7 +223,8 @@ func (j *job) startUsers(ctx context.Context, r *record) error {
 			return errors.Join(err, errdefs.Errorf(errdefs.ErrUnavailable, "%s is still stopped", unit))
 		}
 		if res.Exit != 0 {
-			j.result.Warnings = append(j.result.Warnings, fmt.Sprintf("%s did not start again; to see why: hlctl exec %s -- systemctl status %[1]s", unit, j.name))
+			j.result.Warnings = append(j.result.Warnings, fmt.Sprintf("%s did not start again; %v",
+				unit, wayout.InGuest(j.name, "to see why", "systemctl status "+unit)))
 		}
 	}
 	r.Stopped = nil

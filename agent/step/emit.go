@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Program is the name of the program in a call event.
@@ -62,6 +63,12 @@ func (e Emit) Progress(phase, text string) {
 // Warn sends the user a warning without failing the step.
 func (e Emit) Warn(text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text})
+}
+
+// Warnf is like Warn, and keeps the ways out among its arguments.
+func (e Emit) Warnf(format string, args ...any) {
+	text, ways := wayout.Textf(format, args...).Fields()
+	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text, WaysOut: ways})
 }
 
 // Inform sends the user a result that is shown at the end of the run.

@@ -2,7 +2,6 @@ package vm
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/step"
@@ -10,6 +9,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Proxmox cannot send a cloud-init drive between all types of storage, but can generate it anywhere. So the VM moves with
@@ -38,7 +38,7 @@ func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e
 		err = s.setCloudInit(ctx, id, false, e)
 	}
 	if err != nil {
-		e.Warn(fmt.Sprintf("its cloud-init drive is still empty: %v\nto try again: hlctl guests restart %s", err, id.GetGuest()))
+		e.Warnf("its cloud-init drive is still empty: %v\n%v", err, wayout.Restart.To("to try again", id.GetGuest()))
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/loss"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // blocksDestroy reports whether the open intent at a VM's VMID, if there is one, must be rolled back before the VM is destroyed.
@@ -118,7 +119,7 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 		return err
 	}
 	if vm.GetHalfBuilt() {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-created, so it is not destroyed; to clean it up: hlctl apply", vm.GetVmid())
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-created, so it is not destroyed; %v", vm.GetVmid(), wayout.Apply.To("to clean it up"))
 	}
 	if vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s; only a stopped VM is destroyed", vm.GetVmid(), guest.PowerText(vm))
@@ -138,7 +139,8 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 // the slots in moved, which leave the VM first.
 func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...string) error {
 	if more := loss.Beyond(listed, loss.Of(vm, moved...)); more != "" {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not destroyed, because it holds what the plan did not name: %s; for a new plan, run the same hlctl command again", vm.GetVmid(), more)
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not destroyed, because it holds what the plan did not name: %s; %v",
+			vm.GetVmid(), more, wayout.Manual("for a new plan, run the same hlctl command again"))
 	}
 	return nil
 }

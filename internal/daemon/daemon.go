@@ -25,6 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/manual"
 	"github.com/homeiac/homelab/internal/tracing"
 	"github.com/homeiac/homelab/internal/version"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Command returns a daemon's root command, with --config FILE (default: file), --verbose and the
@@ -104,7 +105,7 @@ func exitStatus(err error) (text string, code int) {
 	case !errors.Is(err, errdefs.ErrInvalid):
 		return text, 1
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, config.ErrEmpty):
-		text += "\n  if this host is not enrolled yet: hlctl hosts add root@HOST"
+		text += "\n  " + wayout.AddHost.To("if this host is not enrolled yet", "root@HOST").String()
 	}
 	return text, exitUnusable
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Request holds the arguments of the enrol command.
@@ -65,7 +66,8 @@ type Daemon struct {
 	Role string
 	// Program is the daemon's command name. WrongRoleHint ends the error about a token for another
 	// role.
-	Program, WrongRoleHint string
+	Program       string
+	WrongRoleHint wayout.Text
 	// State is the default state folder.
 	State string
 	// LoadConfig reads an existing configuration. Defaults prepares the remaining settings of a new

@@ -3,6 +3,8 @@ package k3s
 import (
 	"fmt"
 	"time"
+
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // FieldManager is the field manager name for our changes to a Node, and marks our cordons. The API
@@ -31,12 +33,12 @@ func DrainScript(node string, deadline time.Duration) string {
 
 // DrainRefusal returns the message for a guest that is not removed because its Node could not be
 // drained, or that is not restarted for that reason. why explains what blocked the eviction.
-func DrainRefusal(guest, why string, onlyRestarts bool) string {
+func DrainRefusal(guest, why string, onlyRestarts bool) wayout.Text {
 	if onlyRestarts {
-		return fmt.Sprintf("its Node is Ready and still has pods, so %s is not restarted: %s\n"+
-			"to wait longer, raise timeouts.drain in the Spec\nto restart it all the same: hlctl update %[1]s", guest, why)
+		return wayout.Textf("its Node is Ready and still has pods, so %s is not restarted: %s\n"+
+			"to wait longer, raise timeouts.drain in the Spec\n%v", guest, why, wayout.Update.To("to restart it all the same", guest))
 	}
-	return fmt.Sprintf("its Node is Ready and still has pods, so %s keeps its disk and its place in the cluster: %s\n"+
-		"to wait longer, raise timeouts.drain in the Spec\n"+
-		"to go on, and lose what only this Node has, add to the hlctl command: --ignore-budgets %[1]s", guest, why)
+	return wayout.Textf("its Node is Ready and still has pods, so %s keeps its disk and its place in the cluster: %s\n"+
+		"to wait longer, raise timeouts.drain in the Spec\n%v",
+		guest, why, wayout.Manual("to go on, and lose what only this Node has, add to the hlctl command: --ignore-budgets "+guest))
 }

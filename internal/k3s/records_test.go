@@ -31,7 +31,7 @@ func TestWhatRealK3sWroteIsExplained(t *testing.T) {
 			text = in.Output + "\n" + in.Journal
 		}
 		f := Classify(text, w)
-		if f.Kind != c.kind || !strings.Contains(f.Line, c.line) || f.Next != c.next {
+		if f.Kind != c.kind || !strings.Contains(f.Line, c.line) || f.Next.Line() != c.next {
 			t.Errorf("%s:\n%+v\nwant %+v", name, f, c)
 		}
 		if strings.Contains(f.Error(), "use of closed network connection") {

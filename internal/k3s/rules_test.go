@@ -217,7 +217,7 @@ func TestFailuresAreNamed(t *testing.T) {
 		{"", FailureOther, "hlctl k3s logs k3s-2"},
 	} {
 		f := Classify(c.text, w)
-		if f.Kind != c.kind || !strings.Contains(f.Next, c.next) || f.Reason == "" || strings.ContainsAny(f.Reason+f.Next, "{}") {
+		if f.Kind != c.kind || !strings.Contains(f.Next.Line(), c.next) || f.Reason == "" || strings.ContainsAny(f.Reason+f.Next.Line(), "{}") {
 			t.Errorf("%s\n%+v", c.text, f)
 		}
 		if f.Line != "" && !strings.Contains(c.text, f.Line) {
@@ -227,7 +227,7 @@ func TestFailuresAreNamed(t *testing.T) {
 	if f := Classify("all well\nlevel=error msg=new\nwell again", w); f.Line != "level=error msg=new" {
 		t.Errorf("%+v", f)
 	}
-	if f := Classify("node password rejected", FailureContext{}); !strings.Contains(f.Next, "SERVER") || !strings.Contains(f.Error(), "next: hlctl exec") {
+	if f := Classify("node password rejected", FailureContext{}); !strings.Contains(f.Next.Line(), "SERVER") || !strings.Contains(f.Error(), "next: hlctl exec") {
 		t.Errorf("%+v", f)
 	}
 }

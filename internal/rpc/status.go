@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -47,7 +46,6 @@ func ToStatus(err error) error {
 	}
 	s := status.New(codeOf(err), plain(err.Error()))
 	for _, way := range wayout.Messages(wayout.In(err)) {
-		way = proto.CloneOf(way) // it shares its arguments with err
 		SanitizeText(way)
 		if detailed, err := s.WithDetails(way); err == nil {
 			s = detailed

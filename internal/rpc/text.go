@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // SanitizeText replaces invalid UTF-8 and control characters in all string fields of a message.
@@ -159,16 +159,22 @@ func firstLines(m proto.Message) proto.Message {
 	return m
 }
 
-// firstLine truncates an error's text to its first line, and keeps its kind.
+// firstLine truncates an error's text to its first line, and keeps its kind and the ways out in that line.
 func firstLine(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "\n") {
 		return err
 	}
 	first, _, _ := strings.Cut(err.Error(), "\n")
-	if kind := errdefs.KindOf(err); kind != "" {
-		return errdefs.Errorf(kind, "%s", first)
+	kept := wayout.Text{Words: first}
+	for _, way := range wayout.In(err) {
+		if strings.Contains(first, way.String()) {
+			kept.Ways = append(kept.Ways, way)
+		}
 	}
-	return errors.New(first)
+	if kind := errdefs.KindOf(err); kind != "" {
+		return errdefs.Errorf(kind, "%v", kept)
+	}
+	return wayout.Errorf("%v", kept)
 }
 
 type viewerStream struct{ grpc.ServerStream }

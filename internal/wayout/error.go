@@ -2,6 +2,12 @@ package wayout
 
 import "fmt"
 
+// Error is an error that words ways out.
+type Error interface {
+error
+WaysOut() []Way
+}
+
 // advisedError is an error with ways out. They include those of its cause.
 type advisedError struct {
 	text  Text
@@ -10,6 +16,7 @@ type advisedError struct {
 
 func (e *advisedError) Error() string { return e.text.Words }
 func (e *advisedError) Unwrap() error { return e.cause }
+func (e *advisedError) WaysOut() []Way { return e.text.Ways }
 
 // Errorf is like fmt.Errorf, and keeps the ways out among its arguments as Textf does:
 //
@@ -29,8 +36,8 @@ func Worded(err error, ways []Way) error {
 // In returns the ways out of an error, however it is wrapped or joined. err may be nil.
 func In(err error) (ways []Way) {
 	switch err := err.(type) { //nolint:errorlint // errors.As would find only the first of joined errors
-	case *advisedError:
-		return err.text.Ways
+	case Error:
+return err.WaysOut()
 	case interface{ Unwrap() error }:
 		return In(err.Unwrap())
 	case interface{ Unwrap() []error }:

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // Text is a message, and the ways out that it words. Older programs get only the words. Whoever wants to know or change
@@ -31,6 +33,21 @@ func among(args []any) (ways []Way) {
 	}
 	return slices.DeleteFunc(ways, func(w Way) bool { return !w.Exists() })
 }
+
+// Message is a note or an event.
+type Message interface {
+	GetText() string
+	GetWaysOut() []*homelabv1.WayOut
+}
+
+// TextIn returns the text of a note or an event.
+func TextIn(m Message) Text { return Text{Words: m.GetText(), Ways: Of(m.GetWaysOut())} }
+
+// Fields returns the text as the fields text and ways_out of a note or an event.
+func (t Text) Fields() (string, []*homelabv1.WayOut) { return t.Words, Messages(t.Ways) }
+
+// Exists reports whether the text has words.
+func (t Text) Exists() bool { return t.Words != "" }
 
 // String returns the words.
 func (t Text) String() string { return t.Words }

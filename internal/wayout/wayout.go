@@ -7,6 +7,7 @@ package wayout
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -162,7 +163,7 @@ func Messages(ways []Way) (all []*homelabv1.WayOut) {
 
 func (w Way) message() *homelabv1.WayOut {
 	m := &homelabv1.WayOut{
-		Kind: w.Kind, Purpose: w.Purpose, Because: w.Because, Command: string(w.Command), Args: w.Args, Spec: w.Spec,
+		Kind: w.Kind, Purpose: w.Purpose, Because: w.Because, Command: string(w.Command), Args: slices.Clone(w.Args), Spec: w.Spec,
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value,
 	}
 	if !w.Until.IsZero() {

@@ -177,7 +177,7 @@ func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
 	switch {
 	case err != nil || !restores:
 	case !resp.GetCarriesGoals():
-		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to finish a restore by itself; type: hlctl k3s restore %s", a.Target())
+		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to finish a restore by itself; %v", wayout.Restore.To("type", a.Target()))
 	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), blocks):
 		// An interrupted restore has no old cluster left to end, so only its second part runs.
 		req.Operation = nil

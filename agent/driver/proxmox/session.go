@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // session holds the state of one mutating call.
@@ -273,5 +274,6 @@ func (s *session) checkUnprotected(c *pveparse.Config) error {
 }
 
 func (s *session) halfBuilt() error {
-	return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-built, because creating or deleting it was interrupted; it must be rolled back first: hlctl apply", s.id.GetVmid())
+	return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-built, because creating or deleting it was interrupted; %v",
+		s.id.GetVmid(), wayout.Apply.To("it must be rolled back first"))
 }

@@ -1,0 +1,36 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc/status"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+func TestAnErrorKeepsItsWayOutOverSeveralCalls(t *testing.T) {
+	way := wayout.Start.To("first", "a").Then(wayout.Apply)
+	for _, cause := range []error{errdefs.ErrRefused, context.DeadlineExceeded, errors.New("no kind"), io.ErrUnexpectedEOF} {
+		sent := wayout.Errorf("%w; %v", cause, way)
+		wire := ToStatus(FromStatus(ToStatus(sent)))
+		if old := status.Convert(wire).Message(); old != sent.Error() {
+			t.Errorf("an older client reads %q", old)
+		}
+		got := FromStatus(wire)
+		if diff := cmp.Diff([]wayout.Way{way}, wayout.In(got)); diff != "" || errdefs.KindOf(got) != errdefs.KindOf(sent) {
+			t.Error(got, diff)
+		}
+	}
+}
+
+func TestAViewerGetsOnlyTheWaysOutOfTheFirstLine(t *testing.T) {
+	err := firstLine(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", wayout.Status.See(), wayout.InGuest("a", "then", "ls private")))
+	if diff := cmp.Diff([]wayout.Way{wayout.Status.See()}, wayout.In(err)); diff != "" {
+		t.Error(diff)
+	}
+}
