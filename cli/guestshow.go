@@ -174,7 +174,7 @@ func roleWord(r homelabv1.Role) string {
 
 // parkedText returns why a guest is parked, and the command that resumes it.
 func parkedText(g *controllerv1.GuestStatus) string {
-	return withNext(strings.TrimPrefix(g.GetParked(), "parked: "), "hlctl resume "+g.GetName())
+	return strings.TrimPrefix(g.GetParked(), "parked: ")
 }
 
 // policyText explains what apply does when the guest is unhealthy.

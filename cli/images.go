@@ -15,6 +15,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // imageDoc is one image file on one host in JSON; its fields are a contract.
@@ -94,21 +95,21 @@ Exit code 0, whatever it shows.`,
 				return err
 			}
 			images := sortedImages(resp)
-			return env.Print(imagesJSON(images), func() { showImageFiles(env.Terminal, images, resp) })
+			return env.Print(imagesJSON(images), func() { showImageFiles(env, images, resp) })
 		},
 	}
 	cmd.AddCommand(imagesFetchCommand(env), imagesPruneCommand(env))
 	return cmd
 }
 
-func showImageFiles(term *terminal.Terminal, images []*controllerv1.ImageStatus, resp *controllerv1.StatusResponse) {
+func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *controllerv1.StatusResponse) {
 	switch {
 	case len(images) > 0:
-		showImageTable(term, images)
+		showImageTable(env.Terminal, images)
 	case resp.GetFleet() == "":
-		fmt.Fprintln(term.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
+		fmt.Fprintln(env.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
 	default:
-		fmt.Fprintln(term.Out, "No host that answers has an image.  hlctl images fetch")
+		fmt.Fprintln(env.Out, "No host that answers has an image.  "+env.Line(wayout.FetchImages))
 	}
 	for _, h := range resp.GetHosts() {
 		// An online host that lists no images has none. A degraded host may be unable to read its storages.
@@ -118,9 +119,9 @@ func showImageFiles(term *terminal.Terminal, images []*controllerv1.ImageStatus,
 		}
 		text := h.GetName() + " " + hosts.State(h)
 		if t := hosts.TroubledSince(h); !t.IsZero() {
-			text += " since " + terminal.Ago(t, term.Now())
+			text += " since " + terminal.Ago(t, env.Now())
 		}
-		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text+"; its images are not shown", 2))
+		fmt.Fprintf(env.Out, "%s %s\n", env.Paint(terminal.Red, "!"), env.Wrap(text+"; its images are not shown", 2))
 	}
 }
 

@@ -67,7 +67,7 @@ Exit code 3 if the k3s API does not answer.`,
 				docs, silent := membersJSON(resp), clusterExit(resp)
 				err = env.Print(docs, func() {
 					if len(docs) > 0 || silent == nil {
-						showMembers(env.Terminal, docs)
+						showMembers(env, docs)
 					}
 				})
 				return cmp.Or(err, silent)

@@ -6,17 +6,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
-func showMembers(term *terminal.Terminal, docs []memberDoc) {
+func showMembers(env *command.Env, docs []memberDoc) {
 	if len(docs) == 0 {
-		fmt.Fprintln(term.Out, "No member is known.  hlctl k3s status")
+		fmt.Fprintln(env.Out, "No member is known.  "+env.Line(wayout.K3sStatus))
 		return
 	}
 	heading := []string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}
@@ -46,7 +48,7 @@ func showMembers(term *terminal.Terminal, docs []memberDoc) {
 		}
 		rows = append(rows, row)
 	}
-	term.Table(heading, rows)
+	env.Table(heading, rows)
 }
 
 // fsyncCell shows how long an etcd member waits for its disk. seconds is nil if that is unknown.

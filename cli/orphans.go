@@ -14,6 +14,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // orphansDoc is the JSON output of hlctl orphans.
@@ -116,7 +117,7 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 			if err != nil {
 				return err
 			}
-			return env.Print(orphansJSON(resp), func() { showOrphans(env.Terminal, resp) })
+			return env.Print(orphansJSON(resp), func() { showOrphans(env, resp) })
 		},
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete those that are certainly homelab's, and empty holders")
@@ -125,28 +126,28 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 	return cmd
 }
 
-func showOrphans(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
-	showUnknown(term, resp.GetUnknown())
+func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
+	showUnknown(env.Terminal, resp.GetUnknown())
 	if len(resp.GetOrphans()) == 0 {
-		fmt.Fprintln(term.Out, "Every volume belongs to a VM.")
+		fmt.Fprintln(env.Out, "Every volume belongs to a VM.")
 	} else {
-		showVolumes(term, resp.GetOrphans())
+		showVolumes(env, resp.GetOrphans())
 	}
 	if len(resp.GetHolders()) > 0 {
-		showHolders(term, resp.GetHolders())
+		showHolders(env, resp.GetHolders())
 	}
 	if len(resp.GetKept()) > 0 {
-		showKept(term, resp.GetKept())
+		showKept(env.Terminal, resp.GetKept())
 	}
-	showWaysOut(term, resp)
+	showWaysOut(env, resp)
 }
 
 // showWaysOut names the VMs whose disks their guests need, and says how to delete the others.
-func showWaysOut(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
+func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
 	needed := 0
 	keep := func(vmid int32, guest string) {
 		needed++
-		fmt.Fprintf(term.Out, "\nKeep VM %d: %s lacks a disk. To see how to bring it back: hlctl status\n", vmid, guest)
+		fmt.Fprintf(env.Out, "\nKeep VM %d: %s lacks a disk. To see how to bring it back: hlctl status\n", vmid, guest)
 	}
 	for _, h := range resp.GetHolders() {
 		if h.GetNeeded() {
@@ -161,9 +162,9 @@ func showWaysOut(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
 	switch {
 	case needed == len(resp.GetHolders())+len(resp.GetKept()):
 	case needed > 0:
-		fmt.Fprintln(term.Out, "\nTo delete one of the other VMs with its disks: hlctl orphans --delete VMID")
+		fmt.Fprintln(env.Out, "\nTo delete one of the other VMs with its disks: "+env.Line(wayout.ClearOrphans, "VMID"))
 	default:
-		fmt.Fprintln(term.Out, "\nTo delete one of these VMs with its disks: hlctl orphans --delete VMID")
+		fmt.Fprintln(env.Out, "\nTo delete one of these VMs with its disks: "+env.Line(wayout.ClearOrphans, "VMID"))
 	}
 }
 
@@ -179,11 +180,11 @@ func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
 	term.Table([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "KEPT UNTIL"}, rows)
 }
 
-func showHolders(term *terminal.Terminal, holders []*controllerv1.HolderStatus) {
-	fmt.Fprintln(term.Out)
+func showHolders(env *command.Env, holders []*controllerv1.HolderStatus) {
+	fmt.Fprintln(env.Out)
 	var rows [][]terminal.Cell
 	for _, h := range holders {
-		text := "nothing; to delete it: hlctl orphans --delete"
+		text := "nothing; to delete it: " + env.Line(wayout.ClearOrphans)
 		if h.GetNeeded() {
 			text = "nothing, but a volume has its VMID"
 		}
@@ -203,10 +204,10 @@ func showHolders(term *terminal.Terminal, holders []*controllerv1.HolderStatus) 
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain("hl-holder-" + h.GetGuest()), terminal.Plain(h.GetHost()), terminal.Plain(fmt.Sprint(h.GetVmid())), terminal.Plain(text)})
 	}
-	term.Table([]string{"HOLDER", "HOST", "VMID", "HOLDS"}, rows)
+	env.Table([]string{"HOLDER", "HOST", "VMID", "HOLDS"}, rows)
 }
 
-func showVolumes(term *terminal.Terminal, orphans []*homelabv1.Orphan) {
+func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 	var rows [][]terminal.Cell
 	ours := 0
 	for _, o := range orphans {
@@ -226,11 +227,11 @@ func showVolumes(term *terminal.Terminal, orphans []*homelabv1.Orphan) {
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(o.GetHost()), terminal.Plain(o.GetVolid()), terminal.Plain(size), terminal.Plain(vmid), whose, terminal.Plain(o.GetOurs().GetReason())})
 	}
-	term.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
+	env.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
-		fmt.Fprintf(term.Out, "\n%s certainly homelab's.   hlctl orphans --delete\n", terminal.Plural(ours, "volume is", "volumes are"))
+		fmt.Fprintf(env.Out, "\n%s certainly homelab's.   %s\n", terminal.Plural(ours, "volume is", "volumes are"), env.Line(wayout.ClearOrphans))
 	}
 	if ours < len(orphans) {
-		fmt.Fprintln(term.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")
+		fmt.Fprintln(env.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")
 	}
 }

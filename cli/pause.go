@@ -32,7 +32,7 @@ Like Ctrl-C, it ends a command that runs or waits. resume does not start that ag
 				return err
 			}
 			return env.Print(map[string]string{"paused": resp.GetPaused()}, func() {
-				fmt.Fprintln(env.Out, env.Wrap("Paused: "+withNext(resp.GetPaused(), "hlctl resume"), 0))
+				fmt.Fprintln(env.Out, env.Wrap("Paused: "+resp.GetPaused(), 0))
 				for _, ended := range resp.GetEnded() {
 					fmt.Fprintln(env.Out, env.Wrap("Ended: "+ended.GetWhat()+". It does not go on after the pause.", 0))
 					for _, way := range wayout.Of(ended.GetWaysOut()) {

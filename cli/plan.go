@@ -65,20 +65,21 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 	if env.Format == "table" {
 		showWarnings(env.Terminal, q.warnings) // empty if askPlan has shown them
 	}
-	p, next := resp.GetPlan(), "hlctl apply"
+	p := resp.GetPlan()
+	next := wayout.Apply.To("")
 	if q.specName != "" {
-		next += " -f " + q.specName
+		next.Args = []string{"-f", q.specName}
 	}
 	if q.noRestart {
-		next += " --no-restart"
+		next.Args = append(next.Args, "--no-restart")
 	}
 	if q.prune {
-		next += " --prune"
+		next.Args = append(next.Args, "--prune")
 	}
 	if env.Spec != "" || q.specName == "" {
-		next = wayout.NameSpec(next, cmp.Or(env.Spec, p.GetSpec()))
+		next = next.ForSpec(cmp.Or(env.Spec, p.GetSpec()))
 	}
-	if err := env.Print(planJSON(p), func() { env.Verbose(verbose).ShowPlan(p, next) }); err != nil {
+	if err := env.Print(planJSON(p), func() { env.Verbose(verbose).ShowPlan(p, next.Line()) }); err != nil {
 		return err
 	}
 	return planExit(p, resp.GetGuests())

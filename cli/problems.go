@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -87,14 +86,6 @@ func showUnknown(term *terminal.Terminal, notes []*homelabv1.Note) {
 	for _, n := range notes {
 		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" did not answer: "+n.GetText(), 2))
 	}
-}
-
-// withNext appends the next command to a text, unless the text contains it.
-func withNext(text, next string) string {
-	if strings.Contains(text, next) {
-		return text
-	}
-	return text + "; " + next
 }
 
 // bracketed returns " (text)", or "" for an empty text.

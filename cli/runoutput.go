@@ -11,7 +11,6 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // runOutput shows the responses of one Apply call: one run, or one run for each part of a goal.
@@ -95,7 +94,7 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 		o.view.Close()
 		o.view.Summary(part.Summary, o.printer.Now().Sub(o.start))
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
-			fmt.Fprintln(o.printer.Out, wayout.NameSpec(advice, o.plan.GetSpec()))
+			fmt.Fprintln(o.printer.Out, advice)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/snapshot"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // snapshotsDoc holds the etcd snapshots in JSON, and the hosts that could not be asked.
@@ -74,17 +75,17 @@ Exit code 0, whatever it shows.`,
 			return env.Print(snapshotsJSON(resp), func() {
 				showUnknown(env.Terminal, resp.GetUnknown())
 				rows := snapshot.Rows(resp.GetSnapshots(), resp.GetSpecs())
-				showSnapshots(env.Terminal, rows, snapshot.SeveralClusters(rows))
+				if len(rows) == 0 {
+					fmt.Fprintln(env.Out, "There are no snapshots yet.  "+env.Line(wayout.Snapshot))
+				} else {
+					showSnapshots(env.Terminal, rows, snapshot.SeveralClusters(rows))
+				}
 			})
 		},
 	}
 }
 
 func showSnapshots(term *terminal.Terminal, snapshots []snapshot.Row, withClusters bool) {
-	if len(snapshots) == 0 {
-		fmt.Fprintln(term.Out, "There are no snapshots yet.  hlctl k3s snapshot")
-		return
-	}
 	heading := []string{"NAME", "HOSTS", "TAKEN", "SIZE", "VERSION"}
 	if withClusters {
 		heading = append(heading, "CLUSTER")

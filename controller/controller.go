@@ -41,6 +41,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // shutdownGrace is how long an interrupted run may take to record its end when the controller shuts down.
@@ -210,7 +211,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		Fleet: c.Name, Controller: c.cfg.Name, Log: c.Log, NoSync: c.noSync,
 	})
 	if _, damaged := errors.AsType[*store.DamagedError](err); damaged {
-		return fmt.Errorf("%w\n  %s", err, c.cfg.repairHint())
+		return wayout.Errorf("%w\n  %s", err, c.cfg.repairHint())
 	}
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Noon is when the tests take place.
@@ -343,6 +344,7 @@ func (f *Fake) Pause(_ context.Context, req *controllerv1.PauseRequest) (*contro
 	if req.GetReason() != "" {
 		f.Paused = req.GetReason() + " (" + f.Paused + ")"
 	}
+	f.Paused += "; " + wayout.EndPause.String()
 	return &controllerv1.PauseResponse{Paused: f.Paused}, nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/tracing"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Env is the environment of a command: where it prints, and the controllers that it calls.
@@ -138,4 +139,9 @@ func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.St
 	}
 	defer c.Close()
 	return client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
+}
+
+// Line returns what to type for another command that is about the same Spec as this one.
+func (env *Env) Line(c wayout.Command, args ...string) string {
+	return c.To("", args...).ForSpec(env.Spec).Line()
 }

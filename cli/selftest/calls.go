@@ -76,11 +76,12 @@ func obstacles(p *homelabv1.Plan) []*homelabv1.Note {
 }
 
 // about returns the first line of a message, with the name of its guest.
-func about(guest, text string) string {
-	if line := firstLine(text); strings.Contains(line, guest) {
+func about(guest string, m wayout.Message) string {
+	line := headline(wayout.TextIn(m))
+	if strings.Contains(line, guest) {
 		return line
 	}
-	return guest + ": " + firstLine(text)
+	return guest + ": " + line
 }
 
 // confirm returns the names whose destruction a plan needs. It refuses a plan with a step for a guest of the user.
@@ -112,7 +113,7 @@ func (t *Test) do(ctx context.Context, q request) (outcome, error) {
 	case len(out.failures) > 0:
 		return out, stepFailure(out.failures[0])
 	case len(left) > 0:
-		return out, failed(seeDoctor, "%s", about(left[0].GetGuest(), left[0].GetText()))
+		return out, failed(seeDoctor, "%s", about(left[0].GetGuest(), left[0]))
 	}
 	return out, nil
 }
@@ -215,7 +216,7 @@ func seeRun(run int64) wayout.Way {
 }
 
 func stepFailure(e *homelabv1.Event) error {
-	return failed(seeRun(e.GetRun()), "%s", about(e.GetGuest(), e.GetText()))
+	return failed(seeRun(e.GetRun()), "%s", about(e.GetGuest(), e))
 }
 
 // status returns the present status of the temporary Spec.

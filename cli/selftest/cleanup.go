@@ -89,7 +89,7 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 		})
 	}
 	if err = cmp.Or(undone, err); err != nil {
-		return failed(cleanAgain, "%s", firstLine(err.Error()))
+		return failed(cleanAgain, "%s", headline(wayout.TextOf(err)))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Layout is what a test will create. It comes from the controller's plans, before anything is changed.
@@ -231,11 +232,11 @@ func (t *Test) placeCluster(ctx context.Context) {
 	}
 	var err error
 	if l.servers, err = t.placeServers(ctx, []string{""}, l.agents); err != nil {
-		l.Skips[Create] = "a server and its agents do not fit: " + firstLine(err.Error())
+		l.Skips[Create] = "a server and its agents do not fit: " + headline(wayout.TextOf(err))
 		return
 	}
 	if three, err := t.placeServers(ctx, []string{l.servers[0], "", ""}, nil); err != nil {
-		l.Skips[Replace] = "three servers do not fit: " + firstLine(err.Error())
+		l.Skips[Replace] = "three servers do not fit: " + headline(wayout.TextOf(err))
 	} else {
 		l.servers = three
 	}

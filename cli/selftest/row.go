@@ -94,11 +94,11 @@ func (r Row) conclude(seen string, err error) Row {
 	return r
 }
 
-// firstLine returns a message without its log and its advice, which name guests that the test deletes.
+// firstLine returns a message without its log.
 func firstLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
-	if advice := strings.LastIndex(line, "; "); advice > 0 && strings.Contains(line[advice:], "hlctl ") {
-		return line[:advice]
-	}
 	return line
 }
+
+// headline returns a message without its log and its advice, which name guests that the test deletes.
+func headline(text wayout.Text) string { return firstLine(text.Fact()) }

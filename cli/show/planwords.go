@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/planwords"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // This file lays out the single actions of a plan and its run; imagesteps.go does that for images. The words for whole
@@ -202,17 +203,20 @@ func staysMember(s *homelabv1.Step) bool {
 
 // KubectlAdvice returns how to update kubectl after a plan, or "" if nothing changes for it.
 func KubectlAdvice(p *homelabv1.Plan) string {
+	merge := func(purpose string) string {
+		return wayout.Command("kubeconfig").To(purpose, "--merge").ForSpec(p.GetSpec()).String()
+	}
 	for _, s := range p.GetSteps() {
 		if newCluster.In(of(s.GetAction())) {
-			return "To use the new cluster with kubectl: hlctl kubeconfig --merge"
+			return merge("To use the new cluster with kubectl")
 		}
 		for _, c := range s.GetChanges() {
 			switch {
 			case c.GetSetting() != "k3s.endpoint":
 			case c.GetFrom() != "" && c.GetTo() != "": // the values are digests of kube-vip's manifest, which holds more than the address
-				return "If the address of the API has changed, update kubectl: hlctl kubeconfig --merge"
+				return merge("If the address of the API has changed, update kubectl")
 			default:
-				return "The address of the API has changed. To update kubectl: hlctl kubeconfig --merge"
+				return merge("The address of the API has changed. To update kubectl")
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -61,7 +62,7 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 		fmt.Fprintln(pr.Out, pr.Wrap("The cluster is back at snapshot "+s.Snapshot+".", 0))
 	}
 	if sum.GetApiSilent() {
-		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  hlctl k3s status")
+		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  "+wayout.K3sStatus.See().ForSpec(s.spec).Line())
 	}
 }
 
@@ -219,7 +220,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	hosts, only := s.silentHosts()
 	switch {
 	case s.restored(): // the same command would restore the snapshot again
-		return text + ": fix what is listed above, then: hlctl apply"
+		return text + ": fix what is listed above, " + wayout.Apply.To("then").ForSpec(s.spec).String()
 	case len(hosts) > 0 && only:
 		return text + ": run it again when " + human.Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
 	case s.failedAtCheck(sum):

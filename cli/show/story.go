@@ -26,6 +26,7 @@ type Story struct {
 	Tried map[string][]string
 	// Shown is the plan that the user has just read, or nil. The report does not repeat its warnings.
 	Shown     *homelabv1.Plan
+	spec      string // its name, if the fleet has several
 	mu        sync.Mutex
 	guests    map[string]*Progress
 	order     []string
@@ -79,7 +80,7 @@ type stepTime struct {
 
 // NewStory returns the Story for a run of a plan.
 func NewStory(p *homelabv1.Plan) *Story {
-	s := &Story{impacts: p.GetImpacts(), guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
+	s := &Story{spec: p.GetSpec(), impacts: p.GetImpacts(), guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
 	for _, steps := range imageGroups(p.GetSteps()) {
 		for _, step := range steps {
 			g := s.imageAt(imageName(step), step.GetHost())

@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/ratelog"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Service answers the calls of hlctl. The caller must set its exported fields before the first call.
@@ -76,7 +77,7 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 	return resp, nil
 }
 
-var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; see: hlctl version")
+var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", wayout.Version.See())
 
 // TestNotifications sends a test message to each notification service, requests the heartbeat's URL, and logs in to the MQTT broker.
 func (s *Service) TestNotifications(ctx context.Context, _ *controllerv1.TestNotificationsRequest) (*controllerv1.TestNotificationsResponse, error) {

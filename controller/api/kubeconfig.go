@@ -10,6 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Kubeconfig reads the admin kubeconfig from a healthy server and makes it
@@ -20,13 +21,13 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		return nil, err
 	}
 	if sp == nil || sp.K3s == nil {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; start with: hlctl apply -f homelab.yaml")
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
 	}
 	w, err := s.Fleet.Look(ctx, sp, true, true)
 	if err != nil {
 		return nil, err
 	}
-	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy; see: hlctl k3s status")
+	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy; %v", wayout.K3sStatus.See())
 	for _, sv := range s.Fleet.HealthyServers(sp, w) {
 		var secret k3s.Secret
 		if secret, err = s.Fleet.Credentials(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG); err != nil {
@@ -42,7 +43,7 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		}
 		return &controllerv1.KubeconfigResponse{Kubeconfig: text}, nil
 	}
-	return nil, err
+	return nil, s.nameSpec(ctx, sp, err)
 }
 
 // endpointURL returns the URL of the cluster's VIP or load balancer. It adds the API's port if endpoint has none.

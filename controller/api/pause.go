@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Pause blocks all changes. Running steps finish, and no new step starts. It also ends the goals that run or wait.
@@ -51,7 +52,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 			return nil, err
 		}
 		s.Fleet.Log.Info("resumed", "by", id.String())
-		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + strings.TrimSuffix(paused, fleet.ResumeHint)}, nil
+		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + wayout.Without(paused, wayout.EndPause)}, nil
 	}
 	_, _, err = s.Fleet.Store.Guests.Write(ctx, nil, records.Resumed(name))
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var operations = map[controllerv1.OperationKind]assess.OperationKind{
@@ -49,7 +50,8 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	kind, ok := operations[op.GetKind()]
 	if !ok {
-		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; see: hlctl version", op.GetKind())
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; %v",
+			op.GetKind(), wayout.Version.See())
 	}
 	ofFleet := []assess.OperationKind{
 		assess.OpSnapshot, assess.OpRestore, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpDestroy, assess.OpForgetCluster,
@@ -57,14 +59,14 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	host := kind == assess.OpDrain || kind == assess.OpUndrain
 	if host && op.GetHost() == "" {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; see: hlctl hosts", kind)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; %v", kind, wayout.Hosts.See())
 	}
 	switches := kind == assess.OpStart || kind == assess.OpStop
 	if everyone := switches && op.GetAll(); everyone {
 		return &assess.Operation{Kind: kind, Everyone: true}, nil
 	}
 	if namesNone := op.GetGuest() == "" && len(op.GetGuests()) == 0; namesNone && !host && !slices.Contains(ofFleet, kind) {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; see: hlctl guests", kind)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; %v", kind, wayout.Guests.See())
 	}
 	if len(op.GetGuests()) > 0 && !switches && kind != assess.OpRestart {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s takes one guest at a time", kind)
@@ -141,7 +143,8 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 func (s *Service) inspectForDrain(ctx context.Context, host string) (assess.Inspection, error) {
 	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Timing.Poll, s.Timing.HostGone)
 	if err == nil && s.Fleet.OwesInspection(host, found) {
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the agent of %s has not said whether Proxmox keeps its quorum without it; see: hlctl status", host)
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the agent of %s has not said whether Proxmox keeps its quorum without it; %v",
+			host, wayout.Status.See())
 	}
 	return found, err
 }

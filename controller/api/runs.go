@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ListRuns returns the latest runs.
@@ -36,7 +37,7 @@ func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 			return err
 		}
 		if len(latest) == 0 {
-			return errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; start with: hlctl apply -f homelab.yaml")
+			return errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
 		}
 		run = latest[0].GetRun()
 	}

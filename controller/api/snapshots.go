@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/snapshot"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ListSnapshots lists the etcd snapshots that the hosts keep, and those that are only in the controller's backups.
@@ -78,7 +79,7 @@ func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify strin
 func (s *Service) checkSnapshotName(ctx context.Context, sp *spec.Spec, name string) error {
 	all, _, err := s.listSnapshots(ctx, sp, "")
 	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
-		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
+		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, wayout.Snapshots.See())
 	}
 	return err
 }
@@ -106,7 +107,8 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 		case op.Snapshot == nil:
 			op.Snapshot = snapshot
 		case op.Snapshot.GetSha256() != snapshot.GetSha256():
-			return errdefs.Errorf(errdefs.ErrRefused, "%s and %s have different snapshots named %s; see: hlctl k3s snapshot ls", op.Snapshot.GetHost(), snapshot.GetHost(), name)
+			return errdefs.Errorf(errdefs.ErrRefused, "%s and %s have different snapshots named %s; %v",
+				op.Snapshot.GetHost(), snapshot.GetHost(), name, wayout.Snapshots.See())
 		}
 		op.SnapshotOn = append(op.SnapshotOn, snapshot.GetHost())
 	}
@@ -120,12 +122,13 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 		more = fmt.Sprintf(" on the hosts that answer (%d did not)", n)
 	}
 	if len(faults) > 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: no copy of snapshot %s%s can be restored\n  %s\n  to choose another one: hlctl k3s snapshot ls", name, more, strings.Join(faults, "\n  "))
+		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: no copy of snapshot %s%s can be restored\n  %s\n  %v",
+			name, more, strings.Join(faults, "\n  "), wayout.Snapshots.To("to choose another one"))
 	}
 	if i := slices.IndexFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return strings.HasPrefix(s.GetName(), name) }); i >= 0 {
 		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; see: hlctl k3s snapshot ls", name, more)
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; %v", name, more, wayout.Snapshots.See())
 }
 
 // compareClusters completes a restore with whose cluster its snapshot is of. A cluster that goes back to its own snapshot

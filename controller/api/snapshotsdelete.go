@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/snapshot"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // DeleteSnapshots deletes etcd snapshots on the hosts that answer, and leaves them out of later backups.
@@ -65,7 +65,7 @@ func (s *Service) deleteSnapshots(ctx context.Context, named []*homelabv1.Snapsh
 			}
 			_, err := client.DeleteSnapshot(ctx, &agentv1.DeleteSnapshotRequest{Name: snap.GetName(), Sha256: snap.GetSha256()})
 			if rpc.IsUnknownCall(err) {
-				return errors.New("its agent is too old to delete snapshots; to upgrade it: hlctl hosts upgrade")
+				return wayout.Errorf("its agent is too old to delete snapshots; %v", wayout.UpgradeHosts.To("to upgrade it"))
 			}
 			if err != nil {
 				return err
@@ -96,13 +96,14 @@ func (s *Service) mayDeleteSnapshots(ctx context.Context, clusters fleet.Cluster
 		for _, snap := range named {
 			needed := []string{cluster.Record.GetRestoring(), cluster.Record.GetRestoration().GetSnapshot().GetName(), set.Named(cluster.Spec.Name).Restores()}
 			if snap.GetName() != "" && slices.Contains(needed, snap.GetName()) {
-				return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the unfinished restore of %s needs snapshot %s; see: hlctl status", cluster.Spec.Name, snap.GetName())
+				return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the unfinished restore of %s needs snapshot %s; %v",
+					cluster.Spec.Name, snap.GetName(), wayout.Status.See())
 			}
 		}
 	}
 	reason, err := s.Fleet.PauseReason(ctx)
 	if err == nil && reason != "" {
-		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %s", reason)
+		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %v", wayout.Text{Words: reason, Ways: []wayout.Way{wayout.EndPause}})
 	}
 	return err
 }

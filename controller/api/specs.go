@@ -74,22 +74,13 @@ func (s *Service) addSpecsOnHost(ctx context.Context, req *request.Request) erro
 	return nil
 }
 
-// namedError is an error whose commands say which Spec they mean.
-type namedError struct {
-	error
-	spec string
-}
-
-func (e namedError) Error() string { return wayout.NameSpec(e.error.Error(), e.spec) }
-func (e namedError) Unwrap() error { return e.error }
-
 // nameSpec makes the commands in an error say that they mean sp, if the fleet has several Specs. Both may be nil.
 func (s *Service) nameSpec(ctx context.Context, sp *spec.Spec, err error) error {
 	if err == nil || sp == nil {
 		return err
 	}
 	if set, setErr := s.Fleet.Specs(ctx); setErr == nil && set.Several() && set.Named(sp.Name) != nil {
-		return namedError{err, sp.Name}
+		return wayout.ForSpec(err, sp.Name)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Why returns the story of one guest, and its current status.
@@ -40,7 +41,7 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 		return nil, err
 	}
 	if resp.GetNow() == nil && len(story) == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; see: hlctl guests", name)
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; %v", name, wayout.Guests.See())
 	}
 	for _, e := range story {
 		resp.Entries = append(resp.Entries, &controllerv1.WhyEntry{Time: timestamppb.New(e.At), Kind: e.Kind, Text: e.Text, Run: e.Run})

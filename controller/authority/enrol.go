@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // enrolAttempts bounds how often Enrol retries because other certificates were issued
@@ -48,7 +49,8 @@ func (a *Authority) listenEnrol(ctx context.Context) (*rpc.Server, error) {
 // errToken is the only answer to a bad token. Only the log says whether the token never existed, was used or has
 // expired.
 func errToken() error {
-	return errdefs.Errorf(errdefs.ErrDenied, "the token is not valid: it was used or revoked, or it has expired; to get a new one: hlctl token create HOST")
+	return errdefs.Errorf(errdefs.ErrDenied, "the token is not valid: it was used or revoked, or it has expired; %v",
+		wayout.CreateToken.To("to get a new one", "HOST"))
 }
 
 // Enrol issues a certificate for a token.

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // renewalGrace is how long after its expiry a certificate can still be renewed.
@@ -21,7 +22,8 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	old, id, err := a.creds.VerifyCaller(ctx, renewalGrace)
 	if err == nil && id.Role != pki.RoleAgent && id.Role != pki.RoleController {
 		// A certificate on a stolen laptop must expire some day.
-		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; to renew your own: hlctl trust renew; for somebody else: hlctl trust add NAME", id)
+		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; %v; %v",
+			id, wayout.RenewTrust.To("to renew your own"), wayout.AddPerson.To("for somebody else", "NAME"))
 	}
 	if err != nil {
 		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}

@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // revokeAllBut revokes all certificates of a name except one, and returns their serial numbers. It repeats until
@@ -74,7 +75,7 @@ func (a *Authority) revokeHolder(ctx context.Context, holder string) ([]string, 
 		}
 	}
 	if err == nil && len(serials) == 0 {
-		err = errdefs.Errorf(errdefs.ErrNotFound, "%s has no valid certificate; see: hlctl trust", holder)
+		err = errdefs.Errorf(errdefs.ErrNotFound, "%s has no valid certificate; %v", holder, wayout.Trust.See())
 	}
 	return serials, err
 }
@@ -89,7 +90,7 @@ const fullSerial = 24
 func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, error) {
 	serial := pki.NormalizeSerial(typed)
 	if serial == "" || strings.Trim(serial, "0123456789abcdef") != "" {
-		return "", errdefs.Errorf(errdefs.ErrInvalid, "%q is neither the serial number of a certificate nor ROLE@NAME; see: hlctl trust", typed)
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "%q is neither the serial number of a certificate nor ROLE@NAME; %v", typed, wayout.Trust.See())
 	}
 	issued, err := a.issued(ctx)
 	if err != nil {
@@ -126,7 +127,7 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 		slices.Sort(names)
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "%s is the beginning of %d serial numbers: %s", typed, len(meant), strings.Join(names, ", "))
 	case len(serial) < fullSerial:
-		return "", errdefs.Errorf(errdefs.ErrNotFound, "no certificate with serial number %s is known; see: hlctl trust", typed)
+		return "", errdefs.Errorf(errdefs.ErrNotFound, "no certificate with serial number %s is known; %v", typed, wayout.Trust.See())
 	}
 	return serial, nil
 }
@@ -172,7 +173,8 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 			continue
 		}
 		if last = holder; cert.Issuer == title {
-			return nil, fmt.Sprintf("its issuing CA stays valid, because it signed the certificate of %s; run this again when that is renewed, or revoke the CA and everything it signed: hlctl trust revoke %s", holder, pki.Serial(cas[i])), nil
+			return nil, fmt.Sprintf("its issuing CA stays valid, because it signed the certificate of %s; %v",
+				holder, wayout.Revoke.To("run this again when that is renewed, or revoke the CA and everything it signed", pki.Serial(cas[i]))), nil
 		}
 	}
 	// This also revokes the CA's certificates from other roots, which have the same serial number.
@@ -239,14 +241,16 @@ func (a *Authority) checkRevocable(serial string) error {
 	}
 	for _, root := range roots {
 		if pki.Serial(root) == serial {
-			return errdefs.Errorf(errdefs.ErrRefused, "%s is the root %q, on which all certificates depend; to replace it: hlctl trust rotate-ca", serial, root.Subject.CommonName)
+			return errdefs.Errorf(errdefs.ErrRefused, "%s is the root %q, on which all certificates depend; %v",
+				serial, root.Subject.CommonName, wayout.RotateCA.To("to replace it"))
 		}
 	}
 	ca := a.issuing.current()
 	if pki.Serial(a.creds.Leaf()) != serial && (ca == nil || pki.Serial(ca.Certificate()) != serial) {
 		return nil
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "%s belongs to %s, the controller that you are using, which cannot revoke its own; use another controller (hlctl hosts remove HOST does); the only controller cannot be removed", serial, a.creds.Identity())
+	return errdefs.Errorf(errdefs.ErrRefused, "%s belongs to %s, the controller that you are using, which cannot revoke its own; the only controller cannot be removed; %v",
+		serial, a.creds.Identity(), wayout.RemoveHost.To("to use another controller", "HOST"))
 }
 
 // RevokeOtherControllers revokes the certificates of all other controllers. A controller that was set up from a backup

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -134,8 +135,8 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "not all controllers answer: %s; start hl-controller there, or if one is gone for good: hlctl trust revoke controller@%s",
-		strings.Join(missing, ", "), missing[0])
+	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "not all controllers answer: %s; %v",
+		strings.Join(missing, ", "), wayout.Revoke.To("start hl-controller there, or if one is gone for good", "controller@"+missing[0]))
 }
 
 // awaitCrossSigned waits until a root has signed the issuing CAs of all controllers.
@@ -169,7 +170,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 		return nil, err
 	}
 	if root == nil || pki.RootHash(root) != req.GetSha256() {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "somebody added another root in the meantime; run it again: hlctl trust rotate-ca")
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "somebody added another root in the meantime; %v", wayout.RotateCA.To("run it again"))
 	}
 	for _, i := range req.GetIssuing() {
 		cert, err := parseCertificate(i.GetCertificate())
@@ -275,7 +276,7 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 	}
 	i := slices.IndexFunc(roots, func(r *x509.Certificate) bool { return pki.RootHash(r) == req.GetSha256() })
 	if i < 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root to keep is not trusted; see: hlctl trust")
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root to keep is not trusted; %v", wayout.Trust.See())
 	}
 	// Only the latest root may stay. Until the old root is dropped, a thief of its key can make any call, including
 	// this one.
@@ -309,7 +310,8 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error {
 	// Dropping a root cuts the connections that were opened with older certificates, and so would break a run.
 	if run, err := a.controller.CurrentRun(ctx); err != nil || run != 0 {
-		return cmp.Or(err, errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; when it has ended, remove the old root with: hlctl trust rotate-ca", run))
+		return cmp.Or(err, errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; %v",
+			run, wayout.RotateCA.To("when it has ended, remove the old root with")))
 	}
 	if err := a.awaitCrossSigned(ctx, but); err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -39,7 +40,8 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	}
 	id := pki.Identity{Fleet: a.fleet, Role: cmp.Or(req.GetRole(), pki.RoleAgent), Name: req.GetName()}
 	if id.Role != pki.RoleAgent && id.Role != pki.RoleController {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; to give a person or CI access: hlctl trust add NAME", id.Role)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; %v",
+			id.Role, wayout.AddPerson.To("to give a person or CI access", "NAME"))
 	}
 	if !spec.IsName(id.Name) {
 		// No Spec could name a host that enrolled under this name.
@@ -66,11 +68,11 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	if held, err := a.usableCertificates(ctx, id.Role, id.Name); err != nil {
 		return nil, err
 	} else if len(held) > 0 && !req.GetReplace() {
-		again := "hlctl token create " + id.Name + " --replace"
+		again := wayout.CreateToken.To("to replace it", id.Name, "--replace")
 		if id.Role == pki.RoleController {
-			again += " --role controller"
+			again.Args = append(again.Args, "--role", "controller")
 		}
-		return nil, errdefs.Errorf(errdefs.ErrExists, "%s already has a certificate, until %s; to replace it: %s",
+		return nil, errdefs.Errorf(errdefs.ErrExists, "%s already has a certificate, until %s; %v",
 			id, held[0].NotAfter.Format(time.DateOnly), again)
 	}
 	return a.createToken(ctx, id, store.Token{
@@ -84,7 +86,7 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 		return nil, err
 	}
 	if len(tokens) >= maxTokens {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d tokens, which is the limit; revoke some: hlctl token ls", len(tokens))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d tokens, which is the limit; %v", len(tokens), wayout.Tokens.To("revoke some"))
 	}
 	root, err := a.ownRoot()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // trustService serves the present trust to agents.
@@ -69,13 +70,14 @@ func (a *Authority) checkOwn(revoked func(serial string) bool) error {
 	if ca := a.issuing.current(); ca != nil {
 		own = append(own, ca.Certificate())
 		if revoked(pki.Retirement(ca.Certificate())) {
-			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; on this host: systemctl disable --now hl-controller", a.creds.Identity())
+			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; %v",
+				a.creds.Identity(), wayout.OnHost("", "on this host", "systemctl disable --now hl-controller"))
 		}
 	}
 	for _, cert := range own {
 		if revoked(pki.Serial(cert)) {
-			return errdefs.Errorf(errdefs.ErrInvalid, "the certificate of %s (%s, %q) was revoked, so this controller does not start; to add it again, on your machine: hlctl hosts remove HOST --purge, then hlctl hosts add --controller root@HOST",
-				a.creds.Identity(), pki.Serial(cert), cert.Subject.CommonName)
+			return errdefs.Errorf(errdefs.ErrInvalid, "the certificate of %s (%s, %q) was revoked, so this controller does not start; %v; %v",
+				a.creds.Identity(), pki.Serial(cert), cert.Subject.CommonName, wayout.RemoveHost.To("to add it again, on your machine", "HOST", "--purge"), wayout.AddHost.To("then", "--controller", "root@HOST"))
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // slowestRate is the least speed of a transfer with its reading back, in bytes per second.
@@ -55,7 +56,7 @@ func (b *Backups) hosts(ctx context.Context) []host {
 func (h host) blame(err error) error {
 	switch {
 	case rpc.IsUnknownCall(err):
-		err = errors.New("its agent is too old for backups; to upgrade it: hlctl hosts upgrade")
+		err = wayout.Errorf("its agent is too old for backups; %v", wayout.UpgradeHosts.To("to upgrade it"))
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("it took too long, and was stopped")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // listing is the content of one place.
@@ -101,5 +102,5 @@ func (b *Backups) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 			return l.source.Get(ctx, name)
 		}
 	}
-	return nil, cmp.Or(err, errdefs.Errorf(errdefs.ErrNotFound, "there is no backup %q; see: hlctl backup ls", name))
+	return nil, cmp.Or(err, errdefs.Errorf(errdefs.ErrNotFound, "there is no backup %q; %v", name, wayout.Backups.See()))
 }

@@ -21,9 +21,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
-var errNoSpec = errdefs.Errorf(errdefs.ErrRefused, "no Spec was applied yet, so there is nothing to back up; start with: hlctl apply -f homelab.yaml")
+var errNoSpec = errdefs.Errorf(errdefs.ErrRefused, "no Spec was applied yet, so there is nothing to back up; %v",
+	wayout.Apply.To("start with", "-f", "homelab.yaml"))
 
 // draft is what the next backup would hold, without its records.
 type draft struct {

@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Chooser completes the requests of one controller. The caller must set both exported fields.
@@ -112,7 +113,8 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 		result = resolve.Resolve(in)
 		switch questions := result.Questions.String(); {
 		case questions != "":
-			return result, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed, because the Spec leaves open what is not clear:\n  %s", strings.ReplaceAll(questions, "\n", "\n  "))
+			return result, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed, because the Spec leaves open what is not clear:\n  %v",
+				wayout.Text{Words: strings.ReplaceAll(questions, "\n", "\n  "), Ways: result.Questions.Ways})
 		case len(result.Needs.Probes) > 0:
 			c.answerProbes(ctx, result.Needs.Probes, hosts, &in.Answers)
 		case result.Needs.Channel != "":

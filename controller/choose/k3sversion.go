@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // answerVersion finds the version for a Spec that leaves it open. A cluster shows it itself: its channel may have
@@ -103,7 +104,8 @@ func (c *Chooser) UpgradeSpec(ctx context.Context, sp *spec.Spec, op *assess.Ope
 	}
 	if open != "" && !open.Allows(op.Version) {
 		line, _ := written.Line("k3s.version")
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Spec keeps k3s at %s, so it cannot get %s\n  write k3s.version: %s (%s:%d), then: hlctl apply", open, v, v.Channel(), sp.File, line)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Spec keeps k3s at %s, so it cannot get %s\n  %v", open, v,
+			wayout.Edit("k3s.version", string(v.Channel()), fmt.Sprintf("write k3s.version: %s (%s:%d)", v.Channel(), sp.File, line)).Then(wayout.Apply))
 	}
 	with, cluster := *sp, *sp.K3s
 	cluster.Version, with.K3s = op.Version, &cluster
@@ -117,11 +119,12 @@ func (c *Chooser) followChannel(ctx context.Context, sp *spec.Spec, op *assess.O
 		return err
 	}
 	if op.Back {
-		return errdefs.Errorf(errdefs.ErrInvalid, "--back needs a version, because a channel never moves a cluster back: hlctl k3s upgrade VERSION --back")
+		return errdefs.Errorf(errdefs.ErrInvalid, "--back needs a version, because a channel never moves a cluster back; %v",
+			wayout.Upgrade.To("name it", "VERSION", "--back"))
 	}
 	release, err := c.askChannel(ctx, sp, channel)
 	if err != nil {
-		return fmt.Errorf("%w\n  name the version, such as: hlctl k3s upgrade %s", err, has)
+		return wayout.Errorf("%w\n  %v", err, wayout.Upgrade.To("name the version, such as", has.String()))
 	}
 	op.Channel, op.Release, op.Version = channel, release.String(), release.String()
 	if release.Compare(has) < 0 {

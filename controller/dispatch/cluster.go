@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // clusterRecord caches the record that identifies the k3s cluster, and writes changes through to the store.
@@ -52,7 +53,8 @@ func (c *clusterRecord) recordCA(ctx context.Context, caHash string) error {
 		return nil
 	}
 	if have := c.record.GetCaHash(); have != "" && !restored {
-		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's CA is %.12s…, but it was %.12s…: this is another cluster; see: hlctl k3s status", caHash, have)
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's CA is %.12s…, but it was %.12s…: this is another cluster; %v",
+			caHash, have, wayout.K3sStatus.See())
 	}
 	return c.identifyLocked(ctx, caHash, c.record.GetUid())
 }
@@ -100,7 +102,8 @@ func (c *clusterRecord) verify(ctx context.Context, server fleet.Server, hash st
 		if err != nil {
 			why = "it is unknown whether its CA was rotated: " + err.Error()
 		}
-		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, but the cluster has %.12s…, so the server belongs to another cluster (%s); see: hlctl k3s status", hash, have, why)
+		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, but the cluster has %.12s…, so the server belongs to another cluster (%s); %v",
+			hash, have, why, wayout.K3sStatus.See())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

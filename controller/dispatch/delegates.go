@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // delegates completes the steps that a healthy server carries out for another guest, or for the cluster.
@@ -43,7 +44,7 @@ func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, 
 		d.members.set(s.GetId(), req.GetMember())
 	}
 	if req.GetMember() == nil {
-		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; see: hlctl k3s status", s.GetGuest())
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; %v", s.GetGuest(), wayout.K3sStatus.See())
 	}
 	return nil
 }

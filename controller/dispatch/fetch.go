@@ -3,7 +3,6 @@ package dispatch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -194,9 +194,10 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 	}
 	if t.newest && !t.reported {
 		t.reported = true
+		text, ways := resolvedText(image.Name, t.before, rec.SHA256).Fields()
 		r.emit(&homelabv1.Event{
 			Time: timestamppb.New(r.fleet.Now()), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info",
-			Step: s.GetId(), Host: s.GetHost(), Text: resolvedText(image.Name, t.before, rec.SHA256),
+			Step: s.GetId(), Host: s.GetHost(), Text: text, WaysOut: ways,
 		})
 	}
 	t.arrived(s.GetHost(), rec)
@@ -204,14 +205,15 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 }
 
 // resolvedText describes the file that an image name resolved to before, and now.
-func resolvedText(name, old, now string) string {
+func resolvedText(name, old, now string) wayout.Text {
 	switch old {
 	case "":
-		return fmt.Sprintf("image %s is now the file with sha256 %s", name, now)
+		return wayout.Textf("image %s is now the file with sha256 %s", name, now)
 	case now:
-		return fmt.Sprintf("image %s is unchanged (sha256 %s)", name, now)
+		return wayout.Textf("image %s is unchanged (sha256 %s)", name, now)
 	}
-	return fmt.Sprintf("image %s has a new file: sha256 %s before, %s now\nguests that exist keep what they were created from; to recreate them: hlctl guests recreate --outdated", name, old, now)
+	return wayout.Textf("image %s has a new file: sha256 %s before, %s now\nguests that exist keep what they were created from; %v",
+		name, old, now, wayout.Renew.To("to recreate them"))
 }
 
 // AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.

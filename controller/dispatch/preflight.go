@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // preflight checks, right before a disruptive step, that the step is still allowed. The plan is as old as all the
@@ -92,7 +93,7 @@ func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.
 	case fact.IsYes(keeps):
 		return nil
 	case fact.IsNo(keeps):
-		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; see: hlctl k3s members", keeps.GetReason())
+		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; %v", keeps.GetReason(), wayout.K3sMembers.See())
 	default:
 		return UnknownError("it is unknown whether the cluster keeps its quorum: " + keeps.GetReason())
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // releaseFile is one of the files of a k3s release.
@@ -113,7 +114,7 @@ func (f *releaseFiles) fetch(ctx context.Context, host string, file releaseFile,
 		return "", nil
 	}
 	if f.cacheOf(host) == nil {
-		return "", errdefs.Errorf(errdefs.ErrUnsupported, "the agent of %s is too old; to upgrade it: hlctl hosts upgrade", host)
+		return "", errdefs.Errorf(errdefs.ErrUnsupported, "the agent of %s is too old; %v", host, wayout.UpgradeHosts.To("to upgrade it"))
 	}
 	req := f.request(host, src.Name)
 	t, err := f.transferOf(ctx, src, imageKey(req.GetStep()))

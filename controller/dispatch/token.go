@@ -14,9 +14,10 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
-var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; see: hlctl k3s status")
+var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; %v", wayout.K3sStatus.See())
 
 // tokens reads the cluster's join token from its servers.
 type tokens struct {
@@ -76,7 +77,8 @@ func (t *tokens) read(ctx context.Context, joining string) (k3s.Secret, fleet.Se
 func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (k3s.Secret, error) {
 	token, err := t.run.fleet.Credentials(ctx, t.run.sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
 	if err == nil && k3s.TokenOutdated(k3s.TokenID(token), t.run.cluster.TokenID) {
-		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; see: hlctl k3s status")
+		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; %v",
+			wayout.K3sStatus.See())
 	}
 	return token, err
 }

@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -116,7 +117,7 @@ func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages 
 	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthy(""), outages, moved.Messages())
 	if errors.Is(err, errdefs.ErrUnavailable) {
 		ws.servers.refresh(ctx)
-		return nil, UnknownError("the state of the workloads is unknown: " + err.Error())
+		return nil, wayout.Worded(UnknownError("the state of the workloads is unknown: "+err.Error()), wayout.In(err))
 	}
 	return resp, err
 }

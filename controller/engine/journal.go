@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/queue"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxStoredProgress is the number of stored events after which a run's progress events are only streamed.
@@ -23,6 +24,7 @@ type journal struct {
 	fleet   *fleet.Fleet
 	run     int64
 	by      string
+	spec    string                 // the Spec that ways out name, or empty; it does not change once steps run
 	send    func(*homelabv1.Event) // must not block
 	toStore *queue.Queue[*homelabv1.Event]
 	written int64 // only write uses it
@@ -43,6 +45,7 @@ func (j *journal) add(e *homelabv1.Event) {
 		e.Time = timestamppb.New(j.fleet.Now())
 	}
 	e.Run = j.run
+	e.Text, e.WaysOut = wayout.TextIn(e).ForSpec(j.spec).Fields()
 	rpc.SanitizeText(e) // invalid text would make the store refuse the whole batch
 	j.mu.Lock()
 	defer j.mu.Unlock()

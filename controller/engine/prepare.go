@@ -21,6 +21,11 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.storeSpec(ctx, w, p); err != nil {
 		return err
 	}
+	if r.journal.spec == "" && len(w.Others) > 0 { // a new or renamed Spec is stored only now
+		if r.journal.spec, err = r.advisedSpec(ctx); err != nil {
+			return err
+		}
+	}
 	remark, err := r.goal.Begin(ctx, r.req, w, p)
 	if err != nil {
 		return err

@@ -33,13 +33,9 @@ func (r *run) begin(ctx context.Context) error {
 	if r.restoring != "" {
 		what = request.Stage{Request: request.Request{What: "restore " + r.restoring}, Number: 2, Resumed: r.req.Resumed}.Description()
 	}
-	set, err := f.Specs(ctx)
+	specName, err := r.advisedSpec(ctx)
 	if err != nil {
 		return err
-	}
-	specName := ""
-	if r.req.OfSelftest() || (set.Several() && set.Named(r.req.Spec.Name) != nil) {
-		specName = r.req.Spec.Name
 	}
 	if specName != "" {
 		what += " (" + specName + ")"
@@ -49,19 +45,17 @@ func (r *run) begin(ctx context.Context) error {
 		return err
 	}
 	record.Selftest = r.req.OfSelftest()
-	if record.GoalId = r.req.GoalID; record.GetGoalId() != "" {
+	record.GoalId = r.req.GoalID
+	if record.GetGoalId() != "" {
 		if err := f.Store.Runs.Put(ctx, r.lock, record); err != nil {
 			f.Log.Warn("goal of the run not stored", "run", record.GetRun(), "error", err)
 		}
 	}
 	r.record = record
 	r.journal = newJournal(f, record.GetRun(), r.req.By, func(e *homelabv1.Event) {
-		if named := wayout.NameSpec(e.GetText(), specName); named != e.GetText() {
-			e = proto.CloneOf(e)
-			e.Text = named
-		}
 		r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}})
 	})
+	r.journal.spec = specName
 	f.Log.Info("run", "run", record.GetRun(), "by", r.req.By)
 	return nil
 }
@@ -101,7 +95,8 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *r
 		result = store.ResultOK
 	}
 	rpc.SetAuditResult(ctx, result, auditSummary(r.record.GetRun(), sum))
-	if r.finishRecord(state, text, sum); interrupted == nil {
+	r.finishRecord(state, wayout.Text{Words: text, Ways: wayout.In(interrupted)}, sum)
+	if interrupted == nil {
 		r.forgetSelftest(w)
 	}
 	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
@@ -125,15 +120,16 @@ func (r *run) abort(ctx context.Context, err error) error {
 	case errors.Is(err, dispatch.ErrCancelled) || errors.Is(err, ErrShutdown):
 		state = store.StateInterrupted
 	case err != nil && r.req.IsLater():
-		text, sum.Refused = err.Error(), 1 // with a count, the notifier reports the run
+		text = err.Error()
+		sum.Refused = 1 // with a count, the notifier reports the run
 	}
-	r.finishRecord(state, text, sum)
+	r.finishRecord(state, wayout.Text{Words: text, Ways: wayout.In(err)}, sum)
 	return err
 }
 
-func (r *run) finishRecord(state, text string, sum *homelabv1.Summary) {
+func (r *run) finishRecord(state string, text wayout.Text, sum *homelabv1.Summary) {
 	f, now := r.fleet, r.fleet.Now()
-	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Text: text, Took: durationpb.New(now.Sub(r.began))})
+	r.journal.add(worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Took: durationpb.New(now.Sub(r.began))}, text))
 	r.journal.close()
 	r.record.State, r.record.Ended, r.record.Summary = state, timestamppb.New(now), sum
 	// This write does not need the lock, which may be lost: no other run has this number.
@@ -141,7 +137,7 @@ func (r *run) finishRecord(state, text string, sum *homelabv1.Summary) {
 	if err := f.Store.Runs.Put(ctx, nil, r.record); err != nil {
 		f.Log.Warn("end of the run not stored", "run", r.record.GetRun(), "error", err)
 	}
-	f.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text)
+	f.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text.Words)
 	r.runEnded(ctx, r.record)
 }
 

@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // reportPlan reports the start of the run and the notes of its plan, and counts the notes in the summary.
@@ -33,7 +34,7 @@ func (r *run) reportPlan(p *homelabv1.Plan) {
 			}
 		})
 		r.journal.add(&homelabv1.Event{
-			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: n.GetGuest(), Host: n.GetHost(), Text: n.GetText(), Note: noteName(n.GetKind()),
+			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: n.GetGuest(), Host: n.GetHost(), Text: n.GetText(), WaysOut: n.GetWaysOut(), Note: noteName(n.GetKind()),
 		})
 	}
 }
@@ -73,7 +74,8 @@ func noteName(k homelabv1.NoteKind) string {
 
 func (r *run) reportSkipped(s *homelabv1.Step, reason string) {
 	r.count(func(sum *homelabv1.Summary) {
-		sum.Skipped, r.leftUndone = sum.GetSkipped()+1, cmp.Or(r.leftUndone, reason)
+		sum.Skipped++
+		r.leftUndone = cmp.Or(r.leftUndone, reason)
 	})
 	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + " was not started: " + reason})
 }
@@ -86,6 +88,12 @@ func (r *run) report(s *homelabv1.Step, e *homelabv1.Event) {
 
 func (r *run) reportNote(guest string, kind homelabv1.NoteKind, text string) {
 	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Text: text, Note: noteName(kind)})
+}
+
+// warnf adds a warning, with the ways out among its arguments. guest may be empty.
+func (r *run) warnf(guest, format string, args ...any) {
+	note := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)}
+	r.journal.add(worded(note, wayout.Textf(format, args...)))
 }
 
 // warn adds a warning about a step, which hlctl repeats at the end of the run.

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // RecordSnapshotFailure stores why an attempt after the last snapshot has failed.
@@ -33,8 +34,8 @@ func (r *run) takeFirstSnapshot(w fleet.State) {
 	p := r.planner.Make(sp, w)
 	for _, s := range p.GetSteps() {
 		if err := r.sendUnplanned(w, p, s); err != nil {
-			r.reportNote("", homelabv1.NoteKind_NOTE_KIND_WARNING, "the cluster has no etcd snapshot yet: "+err.Error()+"\nto take one: hlctl k3s snapshot")
-			RecordSnapshotFailure(r.life, r.fleet, r.specID, last, err.Error())
+			r.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, wayout.Snapshot.To("to take one"))
+			RecordSnapshotFailure(r.life, r.fleet, r.specID, last, wayout.TextOf(err).Fact())
 		}
 	}
 }

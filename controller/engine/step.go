@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -16,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // runStep runs one step, records its result, and reports it.
@@ -90,21 +89,22 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		// removes the learner after it has seen that k3s does not run.
 		r.fleet.Log.Info("the next run checks what the step left", "step", s.GetId())
 	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
-		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
+		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + wayout.TextOf(err).Fact()})
 	}
 	r.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
 	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) {
-		if err := r.dispatch.Results.RecordFailure(r.life, s, v.err); err != nil {
+		if err := r.dispatch.Results.RecordFailure(r.life, s, wayout.ForSpec(v.err, r.journal.spec)); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)
 		}
 	}
 	r.count(func(sum *homelabv1.Summary) {
-		if sum.Failed++; sum.GetFailed() == 1 {
-			r.leftUndone = action.Describe(s) + ": " + v.err.Error()
+		sum.Failed++
+		if sum.GetFailed() == 1 {
+			r.leftUndone = action.Describe(s) + ": " + wayout.TextOf(v.err).Fact()
 		}
 		r.failed = append(r.failed, s)
 	})
-	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Text: r.failureText(s, v.err), Took: took})
+	r.report(s, worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Took: took}, r.describeFailure(s, v.err)))
 	return v
 }
 
@@ -150,26 +150,4 @@ func reasonOf(s *homelabv1.Step) string {
 		return ""
 	}
 	return ": " + s.GetReason()
-}
-
-// failureText describes what failed where, the cause, and what to type next.
-func (r *run) failureText(s *homelabv1.Step, err error) string {
-	text := action.Describe(s) + ": " + err.Error()
-	if strings.Contains(text, "hlctl ") || slices.Contains(r.repairs, s.GetGuest()) {
-		return text // the error names a command already, or the next repair follows by itself
-	}
-	// An apply does not repeat an operation, but it finishes a join. The same command may be a restore, which would begin again.
-	retry := "then: hlctl apply"
-	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
-		retry = "then run the same command again"
-	}
-	switch errdefs.KindOf(err) {
-	case errdefs.ErrUnavailable:
-		return text + "\n  to see what does not answer: hlctl status; wait until it does, " + retry
-	case errdefs.ErrBusy:
-		return text + "\n  to see what is running: hlctl status; wait for its end, " + retry
-	case errdefs.ErrRefused, errdefs.ErrInvalid, errdefs.ErrNotFound, errdefs.ErrExists, errdefs.ErrDenied, errdefs.ErrUnsupported:
-		return text + "\n  correct that, " + retry
-	}
-	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; correct the cause, %s", text, r.record.GetRun(), retry)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // HostState is the last known state of a host.
@@ -70,7 +71,7 @@ func Answers(s HostState) bool {
 
 // asRemoved returns the state of a host that was removed from the fleet, but is still in the Spec.
 func asRemoved(s HostState, now time.Time) HostState {
-	const reason = "removed: its certificate is revoked; apply a Spec that does not name it, or add it again: hlctl hosts add"
+	reason := "removed: its certificate is revoked; " + wayout.AddHost.To("apply a Spec that does not name it, or add it again").String()
 	if s.LastSeen.IsZero() {
 		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
 	}
@@ -182,13 +183,13 @@ func failureReason(s HostState, a answer) string {
 	switch {
 	case rpc.IsOtherRoot(a.err):
 		ip, _, _ := net.SplitHostPort(a.address)
-		return "its agent has another root certificate; to give it the present one: hlctl hosts add root@" + ip + " --replace"
+		return "its agent has another root certificate; " + wayout.AddHost.To("to give it the present one", "root@"+ip, "--replace").String()
 	case s.LastSeen.IsZero():
 		return a.err.Error()
 	case a.reach == gossip.Silent:
 		return "nothing answers at " + a.address
 	case a.reach == gossip.AgentGone:
-		return fmt.Sprintf("%s refuses the connection; on the host: systemctl status hl-agent", a.address)
+		return fmt.Sprintf("%s refuses the connection; %v", a.address, wayout.CheckAgent)
 	}
 	return fmt.Sprintf("its agent gives an unexpected answer: %v", a.err)
 }

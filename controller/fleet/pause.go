@@ -5,10 +5,8 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/wayout"
 )
-
-// ResumeHint ends every message about a pause.
-const ResumeHint = "; end it with: hlctl resume"
 
 // PauseReason returns the PauseText of the present pause, or "" if changes are not paused.
 func (f *Fleet) PauseReason(ctx context.Context) (string, error) {
@@ -25,5 +23,5 @@ func PauseText(p store.Pause) string {
 	if p.Reason != "" {
 		text = p.Reason + " (" + text + ")"
 	}
-	return text + ResumeHint
+	return text + "; " + wayout.EndPause.String()
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -17,6 +16,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Stored holds the records of earlier runs, for one Spec.
@@ -230,7 +230,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 	}
 	return assess.Want{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
-		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: strings.TrimSuffix(w.Paused, ResumeHint), Drained: w.Drained, History: w.histories,
+		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: wayout.Without(w.Paused, wayout.EndPause), Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,

@@ -33,15 +33,17 @@ func recheck(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Tim
 	return decide.Recheck(assess.Of(want, seen, now), s)
 }
 
-// answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no.
+// answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no. A fact has
+// no ways out; the next plan shows them.
 func answer(v block.Reason) *homelabv1.Fact {
+	why := v.Worded().Fact()
 	switch {
 	case !v.Blocks():
 		return fact.Yes("")
 	case v.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED:
-		return fact.Unknown(v.Text)
+		return fact.Unknown(why)
 	}
-	return fact.No(v.Text)
+	return fact.No(why)
 }
 
 // KeepsQuorum says whether the cluster keeps its quorum while a guest is off, by the observation alone.

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // BySnapshots is the requester of the runs that take periodic etcd snapshots.
@@ -33,10 +34,10 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 		failure := ""
 		if len(p.GetSteps()) > 0 {
 			if err := r.runUnattended(ctx, BySnapshots, "snapshot", sp, p, w.Request); err != nil {
-				failure = err.Error()
+				failure = wayout.TextOf(err).Fact()
 			}
 		} else if notes := p.GetNotes(); len(notes) > 0 {
-			failure = notes[0].GetText()
+			failure = wayout.TextIn(notes[0]).Fact()
 		}
 		if failure != "" { // otherwise the run has recorded the snapshot
 			engine.RecordSnapshotFailure(context.WithoutCancel(ctx), r.fleet, w.SpecID(), last, failure)

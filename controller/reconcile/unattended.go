@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // runUnattended runs and audits a plan that no person asked for. It returns an error unless the run ends as done.
@@ -32,7 +33,7 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 	state, failure := "", ""
 	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
 		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
-			failure = event.GetText()
+			failure = wayout.TextIn(event).Fact()
 		}
 		if sum := resp.GetSummary(); sum != nil {
 			state = engine.FinalState(sum)

@@ -6,6 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // The functions here are for what happens to a guest besides the beginning and the success of a step.
@@ -38,7 +39,7 @@ func Uncordoned(guest string) Write {
 func Resumed(guest string) Write {
 	return Write{Guest: guest, Change: func(rec *Guest) error {
 		if rec.UUID == "" {
-			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; see: hlctl guests", guest)
+			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; %v", guest, wayout.Guests.See())
 		}
 		rec.Failures, rec.Attempts = 0, nil
 		return nil

@@ -122,7 +122,7 @@ func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part,
 	if !known {
 		var err error
 		if w, err = pl.fleet.Observe(ctx, part.Spec, req.Options, false); err != nil {
-			return &homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}}
+			return &homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: wayout.Messages(wayout.In(err))}}}
 		}
 		states[part.Spec] = w
 	}
@@ -130,7 +130,7 @@ func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part,
 	p := pl.Make(part.Spec, w)
 	for _, n := range p.GetNotes() {
 		if len(w.Others) > 0 {
-			wayout.NameSpecInNote(n, part.Spec.Name)
+			n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(part.Spec.Name).Fields()
 		}
 	}
 	return p

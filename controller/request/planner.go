@@ -68,7 +68,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		return // --spec would not find it yet
 	}
 	for _, n := range p.GetNotes() {
-		wayout.NameSpecInNote(n, p.GetSpec())
+		n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(p.GetSpec()).Fields()
 	}
 }
 

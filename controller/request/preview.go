@@ -180,7 +180,7 @@ func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homela
 		w, err := pl.fleet.Observe(ctx, sp, req.Options, false)
 		theirs := &homelabv1.Plan{}
 		if err != nil {
-			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}
+			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: wayout.Messages(wayout.In(err))}}
 		} else {
 			theirs = pl.Make(sp, w)
 			pl.addImpacts(ctx, sp, w, theirs)
@@ -189,7 +189,8 @@ func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homela
 			return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || slices.ContainsFunc(p.GetNotes(), func(own *homelabv1.Note) bool { return proto.Equal(own, n) })
 		})
 		for _, n := range notes {
-			if wayout.NameSpecInNote(n, sp.Name); n.GetGuest() == "" {
+			n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(sp.Name).Fields()
+			if n.GetGuest() == "" {
 				n.Text = "Spec " + sp.Name + ": " + n.GetText()
 			}
 		}

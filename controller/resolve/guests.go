@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // guest is a guest of the short Spec.
@@ -148,7 +149,9 @@ func (r *resolver) askAboutUnseenVMs() {
 		case e.vm == nil && elsewhere >= 0:
 			r.ask(fmt.Sprintf(unseen+"  start its agent; if the Spec has a hosts section, name the host there", g.Name, r.fleet.Ours[g.Name][elsewhere].Host), "")
 		case e.exists() && e.hardware == nil:
-			r.ask(fmt.Sprintf(unseen+"  switch the host on, or upgrade its agent; if it is gone for good: hlctl hosts remove %[2]s --no-ssh", g.Name, cmp.Or(e.vmHost, e.record.Host)), "")
+			host := cmp.Or(e.vmHost, e.record.Host)
+			remove := r.advise(wayout.RemoveHost.To("if it is gone for good", host, "--no-ssh"))
+			r.ask(fmt.Sprintf(unseen+"  switch the host on, or upgrade its agent; ", g.Name, host)+remove, "")
 		case e.vm != nil:
 			lost = lost || e.record.UUID == ""
 		case e.host == "" && g.Host == "":

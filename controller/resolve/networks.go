@@ -68,7 +68,7 @@ func (r *resolver) chooseNetworks() {
 func (r *resolver) askAboutLeftNetworks() {
 	for _, g := range r.guests {
 		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.statedVLAN(last.NICs[0].Network) != 0) {
-			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  write them again; to see them: hlctl spec --resolved", "")
+			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  write them again; "+r.advise(wayout.ShowSpec.To("to see them", "--resolved")), "")
 			return
 		}
 	}
@@ -210,7 +210,11 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 	if ranged, ok := r.open.Ranges[n.Name]; ok {
 		what, example = "in a subnet with "+ranged.String(), netip.PrefixFrom(ranged.First(), 24).Masked().String()
 	}
-	r.ask(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, cmp.Or(block.FewReasons(has, 3), "the fleet has no host yet: hlctl hosts add")),
+	seen := block.FewReasons(has, 3)
+	if seen == "" {
+		seen = r.advise(wayout.AddHost.To("the fleet has no host yet"))
+	}
+	r.ask(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, seen),
 		example, "networks", n.Name, "subnet")
 }
 

@@ -87,8 +87,8 @@ func (r *resolver) checkHostNames(g *guest) bool {
 		for _, h := range r.hosts {
 			all = append(all, h.Name)
 		}
-		g.waits = block.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  correct the name, or add the host: hlctl hosts add root@ADDRESS",
-			r.at("guests."+g.Name+key), name, cmp.Or(block.Few(all, 8), "none")))
+		g.waits = block.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
+			r.at("guests."+g.Name+key), name, cmp.Or(block.Few(all, 8), "none"), r.advise(wayout.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
 		r.ask(g.waits.Text, "")
 		return false
 	}

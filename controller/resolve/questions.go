@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // question is a choice that the facts do not make clear.
@@ -18,6 +19,9 @@ type question struct {
 
 // Questions are the choices that a person must make.
 type Questions struct {
+	// Ways are the ways out that String words.
+	Ways []wayout.Way
+
 	spec  *spec.Spec
 	hosts []string // of the complete Spec
 	all   []question
@@ -25,6 +29,12 @@ type Questions struct {
 
 func (r *resolver) ask(fact, example string, path ...string) {
 	r.result.Questions.add(question{fact, path, example})
+}
+
+// advise returns the words of a way out in a question, and keeps its value.
+func (r *resolver) advise(way wayout.Way) string {
+	r.result.Questions.Ways = append(r.result.Questions.Ways, way)
+	return way.String()
 }
 
 func (qs *Questions) add(q question) {

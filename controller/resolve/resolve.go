@@ -23,6 +23,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Input holds a short Spec, and all that a choice may depend on.
@@ -256,7 +257,7 @@ func (r *resolver) chooseVersion() {
 		if r.K3sRuns {
 			from = "as the cluster runs"
 		}
-		r.result.New = append(r.result.New, choice("k3s", "", "version", r.K3sVersion, from+"; it stays until: hlctl k3s upgrade"))
+		r.result.New = append(r.result.New, choice("k3s", "", "version", r.K3sVersion, from+"; "+wayout.Upgrade.To("it stays until").String()))
 	}
 }
 
@@ -269,7 +270,7 @@ func (r *resolver) keepVersion(last string) {
 	}
 	if runs := r.Inside.K3sVersion; runs != "" && runs != last && r.open.Channel.Allows(runs) {
 		r.result.Choices.K3sVersion = runs
-		r.result.New = append(r.result.New, choice("k3s", "", "version", runs, "as the cluster runs; it stays until: hlctl k3s upgrade"))
+		r.result.New = append(r.result.New, choice("k3s", "", "version", runs, "as the cluster runs; "+wayout.Upgrade.To("it stays until").String()))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If
@@ -63,6 +64,6 @@ func RefuseUnconfirmed(change *homelabv1.SpecChange, newSpec string, renameConfi
 	case newSpec == change.GetName():
 		return nil
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, the one applied last is named %s; to add it as a new Spec: hlctl apply --new-spec %[1]s",
-		change.GetName(), change.GetReplaces())
+	return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, the one applied last is named %s; %v",
+		change.GetName(), change.GetReplaces(), wayout.Apply.To("to add it as a new Spec", "--new-spec", change.GetName()))
 }

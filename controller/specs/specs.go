@@ -17,10 +17,11 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ErrNone is the error of a call that needs a Spec, before the first apply.
-var ErrNone = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; start with: hlctl apply -f homelab.yaml")
+var ErrNone = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
 
 // Spec is one Spec of the fleet. Callers share it, and must not modify it.
 type Spec struct {
@@ -182,7 +183,8 @@ func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
 		}
 	}
 	if chosen != nil && chosen.SetAside {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "an earlier release set Spec %s aside, and did not keep its text\n  to manage it again, apply its file: hlctl apply -f FILE", chosen.Name)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "an earlier release set Spec %s aside, and did not keep its text\n  %v",
+			chosen.Name, wayout.Apply.To("to manage it again, apply its file", "-f", "FILE"))
 	}
 	return cmp.Or(chosen, s.Default), nil
 }
@@ -195,7 +197,7 @@ func (s *Set) unknown(name string) error {
 	if len(names) == 0 {
 		return ErrNone
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no Spec %s (there are %s); see: hlctl status", name, strings.Join(names, ", "))
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no Spec %s (there are %s); %v", name, strings.Join(names, ", "), wayout.Status.See())
 }
 
 // Continued returns the Spec of which sp is a version, or a new one. sp continues the Spec with its name, or else the

@@ -30,7 +30,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	}
 	s.MayFail = int32(cluster.Tally().Spare())
 	if cluster.Lost != "" {
-		s.Lost = cluster.WhyLost().Text
+		s.Lost = st.Advise(cluster.WhyLost().Worded()).Words
 	}
 	s.EtcdSpace, s.EtcdAlarms = cluster.Space, cluster.Alarms
 	if sp.K3s.VIP.IsValid() {
@@ -54,7 +54,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 
 func findings(st *assess.State) (all []*controllerv1.ClusterFinding) {
 	for _, f := range st.Findings() {
-		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
+		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: wayout.Messages(f.Ways)})
 	}
 	return all
 }
@@ -90,7 +90,7 @@ func member(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatu
 
 // addSnapshots adds the last etcd snapshot to the cluster's status, and a finding if a snapshot is overdue or has
 // failed.
-func addSnapshots(s *controllerv1.ClusterStatus, last Snapshots, paused string, now time.Time) {
+func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshots, paused string, now time.Time) {
 	if s == nil {
 		return
 	}
@@ -106,5 +106,6 @@ func addSnapshots(s *controllerv1.ClusterStatus, last Snapshots, paused string, 
 	if reason != "" {
 		text += ": " + reason
 	}
-	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text + "; " + wayout.Snapshot.To("to take one now").String(), Bad: true})
+	text, ways := st.Advise(wayout.Textf("%s; %v", text, wayout.Snapshot.To("to take one now"))).Fields()
+	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text, WaysOut: ways, Bad: true})
 }

@@ -97,7 +97,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 		g.Busy = f.Busy(g.GetName())
 		g.Maintenance = f.maintenance(st, records.GuestMachine(g.GetName()))
 	}
-	addSnapshots(resp.GetCluster(), s.Snapshots, f.Paused, f.Now)
+	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)
 	return resp
 }
 

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const sessionsPrefix = "sessions/"
@@ -50,7 +51,7 @@ func (t SessionTable) Get(ctx context.Context, id string) (Session, error) {
 		return Session{}, err
 	}
 	if v.rev == 0 {
-		return Session{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no session %s; see: hlctl dashboard sessions", id)
+		return Session{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no session %s; %v", id, wayout.Sessions.See())
 	}
 	return readSession(v)
 }

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -65,7 +66,7 @@ func (t TokenTable) Get(ctx context.Context, id string) (Token, error) {
 		return Token{}, err
 	}
 	if v.rev == 0 {
-		return Token{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no token %s; see: hlctl token ls", id)
+		return Token{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no token %s; %v", id, wayout.Tokens.See())
 	}
 	return readToken(v)
 }

@@ -125,7 +125,7 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 		if !f.GetBad() {
 			continue
 		}
-		text, named := evidence(f.GetText()), Subject{Type: Cluster, Name: f.GetName()}
+		text, named := evidence(f.GetText(), wayout.Of(f.GetWaysOut())...), Subject{Type: Cluster, Name: f.GetName()}
 		switch f.GetKind() {
 		case "restore":
 			p := j.addAdvised(RestoreUnfinished, wholeCluster, "The restore of snapshot %s has not finished", f.GetName())

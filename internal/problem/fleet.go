@@ -50,7 +50,7 @@ func (j *judge) judgeFleet() {
 	}
 	if s.GetPaused() != "" {
 		p := j.add(Paused, fleet, hlctl("to end that", wayout.Resume), "All changes are paused")
-		p.Detail = evidence(s.GetPaused())
+		p.Detail = evidence(s.GetPaused(), wayout.EndPause)
 		p.intend()
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {

@@ -77,7 +77,7 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 	name, obs := h.GetName(), h.GetObservation()
 	add := func(kind Kind, fix wayout.Way, title, reason string) *Problem {
 		p := j.add(kind, hostSubject(h), fix, title, name)
-		p.Detail = evidence(reason)
+		p.Detail = evidence(reason, wayout.CheckAgent, wayout.ListAgents, wayout.InstallAgent)
 		return p
 	}
 	install := hlctl("to see how to add it", "help hosts add")

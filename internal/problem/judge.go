@@ -2,7 +2,6 @@ package problem
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -163,13 +162,10 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// trailingCommand matches the command with which the reasons of agents and older controllers may end.
-var trailingCommand = regexp.MustCompile(`; [^;]*: (hlctl|systemctl|kubectl|k3s kubectl) .*$| \((systemctl|pvecm|pvesm) [^)]*\)$`)
-
-// evidence returns the first line of a reason, without its advice.
-func evidence(reason string) string {
+// evidence returns the first line of a reason, without the ways out that it is known to word.
+func evidence(reason string, worded ...wayout.Way) string {
 	line, _, _ := strings.Cut(reason, "\n")
-	return strings.TrimSuffix(trailingCommand.ReplaceAllString(line, ""), ".")
+	return strings.TrimSuffix(wayout.Without(line, worded...), ".")
 }
 
 // mostNames is how many names a line lists.

@@ -113,7 +113,7 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 	}
 	p := j.add(GoalInterrupted, Subject{Type: Fleet}, hlctl("to watch", "runs follow"), "The %s was interrupted, and goes on by itself", goal.GetWhat())
 	if p.Since = timeOf(goal.GetSince()); goal.GetWaits() != "" {
-		p.Detail, p.Fix = "it waits: "+evidence(goal.GetWaits()), hlctl("to see its last run", "runs show")
+		p.Detail, p.Fix = "it waits: "+evidence(goal.GetWaits(), wayout.EndPause), hlctl("to see its last run", "runs show")
 	}
 	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == wayout.Restore {
 		restore.Fix.Purpose = "to continue it at once"

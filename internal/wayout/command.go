@@ -3,8 +3,6 @@ package wayout
 import (
 	"slices"
 	"strings"
-
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // Command is a command of hlctl, without its arguments.
@@ -99,34 +97,9 @@ var ofOneSpec = []Command{
 	ShowSpec, "kubeconfig", Import,
 }
 
-func (w Way) aboutOneSpec() bool { return beginsForOneSpec(string(w.Command)) }
-
-// beginsForOneSpec reports whether a text begins with one of the commands in ofOneSpec.
-func beginsForOneSpec(text string) bool {
-	return slices.ContainsFunc(ofOneSpec, func(c Command) bool {
-		rest, begins := strings.CutPrefix(text, string(c))
-		wordGoesOn := rest != "" && rest[0] >= 'a' && rest[0] <= 'z'
-		return begins && !wordGoesOn
-	})
-}
-
-// NameSpec returns a text whose commands say which Spec they mean. An empty name changes nothing.
-func NameSpec(text, name string) string {
-	parts := strings.Split(text, "hlctl ")
-	for i, part := range parts {
-		if i > 0 && name != "" && beginsForOneSpec(part) {
-			parts[i] = "--spec " + name + " " + part
-		}
-	}
-	return strings.Join(parts, "hlctl ")
-}
-
-// NameSpecInNote makes the ways out of a note say which Spec they mean.
-func NameSpecInNote(n *homelabv1.Note, name string) {
-	n.Text = NameSpec(n.GetText(), name)
-	for i, w := range Of(n.GetWaysOut()) {
-		n.WaysOut[i] = w.ForSpec(name).message()
-	}
+// aboutOneSpec reports whether the command is one of ofOneSpec, or a subcommand or variant of one.
+func (w Way) aboutOneSpec() bool {
+	return slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
 }
 
 // Names returns the arguments before the first flag: the guests, the host or the snapshot that a command is about.

@@ -37,11 +37,3 @@ func TestAWayOutSurvivesACall(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyCommandsWithoutAGuestGetTheSpec(t *testing.T) {
-	const text = "hlctl apply; hlctl guests start a; hlctl planet; hlctl --spec b plan\nhlctl k3s snapshot ls"
-	const want = "hlctl --spec a apply; hlctl guests start a; hlctl planet; hlctl --spec b plan\nhlctl --spec a k3s snapshot ls"
-	if got := wayout.NameSpec(text, "a"); got != want {
-		t.Error(got)
-	}
-}

@@ -124,7 +124,7 @@ func (st *State) Dropped() map[string]string {
 	}
 	for _, g := range st.Guests {
 		if st.AwaitsRename(g) {
-			reasons[g.Want.Was] = "the Spec renames it to " + g.Name + ", which is not done yet; " + wayout.Plan.To("see").String()
+			reasons[g.Want.Was] = st.Advise(wayout.Textf("the Spec renames it to %s, which is not done yet; %v", g.Name, wayout.Plan.See())).Words
 		}
 	}
 	return reasons

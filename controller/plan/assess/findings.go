@@ -2,7 +2,6 @@ package assess
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -23,7 +22,8 @@ type Finding struct {
 	Guest string
 	Name  string // of the Node or member
 	Text  string
-	Bad   bool // more than a warning
+	Ways  []wayout.Way // those that Text words
+	Bad   bool         // more than a warning
 }
 
 // UnfinishedRestore returns the snapshot whose restore has begun and not ended, or "".
@@ -45,7 +45,7 @@ func (st *State) Findings() []Finding {
 		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; %s", name, wayout.Restore.To("if it was interrupted", name))
 	}
 	if st.Cluster.Split != "" { // all other findings would describe only one of the clusters
-		f.add("quorum", "", "", true, "%s", st.Cluster.WhySplit().Text)
+		f.add("quorum", "", "", true, "%s", st.Cluster.WhySplit().Worded())
 		return f.all
 	}
 	f.unanswered()
@@ -82,7 +82,8 @@ type finder struct {
 func onEnabledHost(g *Guest) bool { return g.Host != nil && g.Host.Want.Enabled }
 
 func (f *finder) add(kind, guest, name string, bad bool, format string, args ...any) {
-	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: fmt.Sprintf(format, args...)})
+	text := f.Advise(wayout.Textf(format, args...))
+	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: text.Words, Ways: text.Ways})
 }
 
 // unanswered reports the parts of the cluster that could not be asked.
@@ -164,9 +165,10 @@ func (f *finder) nodes() {
 	for _, n := range f.Cluster.Nodes {
 		g := byNode[n.GetName()]
 		if g == nil {
-			dropped, text := f.DroppedWithNode(n.GetName()), "belongs to no guest of the Spec"+ghostAdvice(n)
+			dropped := f.DroppedWithNode(n.GetName())
+			text := wayout.Textf("belongs to no guest of the Spec%v", ghostAdvice(n))
 			if dropped != "" {
-				text = "belongs to " + dropped + ", which left the Spec and is not deleted yet"
+				text = wayout.Textf("belongs to %s, which left the Spec and is not deleted yet", dropped)
 			}
 			f.add("ghost-node", dropped, n.GetName(), !fact.IsYes(n.GetReady()), "Node %s %s", n.GetName(), text)
 			continue
@@ -197,7 +199,8 @@ func (f *finder) nodes() {
 	}
 	for _, g := range f.Guests {
 		if s := g.Condition.Signal; s == SignalOldData || s == SignalOtherData {
-			f.add("not-member", g.Name, g.Want.NodeName(), true, "%s", block.Refused(g.Condition.Reason).With(f.Stray(g).Ways(g.Name)...).Line())
+			why := block.Refused(g.Condition.Reason).With(f.Stray(g).Ways(g.Name)...)
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", wayout.Text{Words: why.Line(), Ways: why.Ways()})
 		} else if g.Want.IsMember() && onEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "it has no Node; %s", wayout.Join.To("join it with", g.Name))
 		}
@@ -285,9 +288,9 @@ func (f *finder) certificate(g *Guest, has []string) {
 
 // ghostAdvice says how to remove a Node that has no machine, as after the restore of an older snapshot. k3s then
 // removes its etcd member too.
-func ghostAdvice(n *homelabv1.Node) string {
+func ghostAdvice(n *homelabv1.Node) wayout.Text {
 	if fact.IsYes(n.GetReady()) {
-		return ""
+		return wayout.Text{}
 	}
-	return ", and is not Ready; if its machine is gone: kubectl delete node " + n.GetName()
+	return wayout.Textf(", and is not Ready; %v", wayout.OnHost("", "if its machine is gone", "kubectl delete node %s", n.GetName()))
 }

@@ -78,7 +78,7 @@ func judgeHealth(st *State, g *Guest) Condition {
 	}
 	switch g.Situation {
 	case HostDisabled, Unseen, Foreign, Elsewhere, Twice, Unreadable:
-		return Condition{Health: Unknown, Reason: g.Blocked.Text}
+		return Condition{Health: Unknown, Reason: st.Advise(g.Blocked.Worded()).Words}
 	case Absent:
 		return Condition{Health: Unknown, Reason: Absence}
 	case HalfBuilt:

@@ -74,3 +74,11 @@ var AddCNI = wayout.Edit("k3s.manifests", "", "add a CNI such as Cilium to k3s.m
 func (st *State) OtherVIP() wayout.Way {
 	return st.Edit("k3s.endpoint.vip", "choose a free one that DHCP does not give out").Then(wayout.Apply)
 }
+
+// Advise makes the ways out in a text of the status name the Spec, if the fleet has several.
+func (st *State) Advise(text wayout.Text) wayout.Text {
+	if len(st.Want.Others) == 0 {
+		return text
+	}
+	return text.ForSpec(st.Spec.Name)
+}

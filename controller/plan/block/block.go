@@ -38,6 +38,9 @@ func (r Reason) Ways() []wayout.Way {
 	return *r.ways
 }
 
+// Worded returns the text with its ways out.
+func (r Reason) Worded() wayout.Text { return wayout.Text{Words: r.Text, Ways: r.Ways()} }
+
 // With returns the reason with further ways out, each on a line of its own.
 func (r Reason) With(ways ...wayout.Way) Reason {
 	if len(ways) == 0 {

@@ -213,6 +213,7 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 		return "there already is a cluster: created before, with the first server " + st.Want.Cluster.GetFirstGuest()
 	}
 	_, v := mayInit(newPlanner(st), created)
+	v.Text = st.Advise(v.Worded()).Words
 	return v.Line()
 }
 

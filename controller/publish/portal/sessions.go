@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/web"
 )
 
@@ -49,7 +50,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	if all, err := p.sessions(ctx); err != nil {
 		return nil, err
 	} else if len(all) >= maxSessions {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d sessions; revoke some: hlctl dashboard sessions", len(all))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d sessions; %v", len(all), wayout.Sessions.To("revoke some"))
 	}
 	secret, now := rand.Text(), p.now().UTC()
 	s := store.Session{
@@ -157,7 +158,7 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		if err != nil {
-			web.Secure(refusal("To get access, ask an admin for a link. Admins create one with: hlctl dashboard --invite viewer")).ServeHTTP(w, r)
+			web.Secure(refusal("To get access, ask an admin for a link. "+wayout.Dashboard.To("Admins create one with", "--invite", "viewer").String())).ServeHTTP(w, r)
 			return
 		}
 		site.ServeHTTP(w, r)

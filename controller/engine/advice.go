@@ -1,0 +1,61 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// advisedSpec returns the name that the run's ways out need. It is empty for the only Spec, and for one that --spec would not find.
+func (r *run) advisedSpec(ctx context.Context) (string, error) {
+	set, err := r.fleet.Specs(ctx)
+	if err != nil {
+		return "", err
+	}
+	if r.req.OfSelftest() || (set.Several() && set.Named(r.req.Spec.Name) != nil) {
+		return r.req.Spec.Name, nil
+	}
+	return "", nil
+}
+
+// describeFailure says what failed where, the cause, and what to do next.
+func (r *run) describeFailure(s *homelabv1.Step, err error) wayout.Text {
+	text := wayout.Textf("%s: %v", action.Describe(s), err)
+	repairFollows := slices.Contains(r.repairs, s.GetGuest())
+	if len(text.Ways) > 0 || repairFollows {
+		return text
+	}
+	// An apply does not repeat an operation, but it finishes a join. The same command may be a restore, which would begin again.
+	retry := wayout.Apply.To("then")
+	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
+		retry = wayout.Manual("then run the same command again")
+	}
+	advise := func(look wayout.Way, first string) wayout.Text {
+		return wayout.Textf("%v\n  %v; %v", text, look, wayout.Manual(first).FollowedBy(retry))
+	}
+	switch errdefs.KindOf(err) {
+	case errdefs.ErrUnavailable:
+		return advise(wayout.Status.To("to see what does not answer"), "wait until it does")
+	case errdefs.ErrBusy:
+		return advise(wayout.Status.To("to see what is running"), "wait for its end")
+	case "":
+		return advise(r.showRun("for the details"), "correct the cause")
+	default:
+		return wayout.Textf("%v\n  %v", text, wayout.Manual("correct that").FollowedBy(retry))
+	}
+}
+
+func (r *run) showRun(purpose string) wayout.Way {
+	return wayout.ShowRun.To(purpose, strconv.FormatInt(r.record.GetRun(), 10))
+}
+
+// worded gives an event its text and its ways out.
+func worded(e *homelabv1.Event, text wayout.Text) *homelabv1.Event {
+	e.Text, e.WaysOut = text.Fields()
+	return e
+}
