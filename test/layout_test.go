@@ -111,6 +111,7 @@ func faults(f file) []string {
 		all = append(all, "uses "+name+": only Session is safe")
 	}
 	all = append(all, stageFaults(f)...)
+	all = append(all, commandFaults(f)...)
 	if isPure(f) {
 		for _, w := range uses(f, "log/slog", writers) {
 			all = append(all, "uses "+w+" in a pure package")

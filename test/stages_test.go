@@ -53,22 +53,10 @@ func stageFaults(f file) (all []string) {
 	if (stage == 0 || f.dir == planner+"/rollout") && len(uses(f, module+"gen/homelab/v1", []string{"Step"})) > 0 {
 		all = append(all, "uses the type Step: this stage does not know steps")
 	}
-	if writesCommand(f) {
-		all = append(all, "has a command of hlctl in a string: use package wayout")
-	}
 	if buildsStep(f) {
 		all = append(all, "builds a Step: only package steps does")
 	}
 	return all
-}
-
-func writesCommand(f file) (writes bool) {
-	ast.Inspect(f.ast, func(n ast.Node) bool {
-		lit, ok := n.(*ast.BasicLit)
-		writes = writes || (ok && lit.Kind == token.STRING && strings.Contains(lit.Value, "hlctl "))
-		return true
-	})
-	return writes
 }
 
 func buildsStep(f file) (builds bool) {
