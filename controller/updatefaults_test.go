@@ -1,0 +1,330 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// updateFault is what strikes an update.
+type updateFault string
+
+const (
+	killedController updateFault = "killed controller"
+	hostPowerCut     updateFault = "power cut of the host"
+	fullPowerCut     updateFault = "power cut of everything"
+	hostStaysOff     updateFault = "host stays off"
+	personPauses     updateFault = "pause"
+)
+
+// turnPhase is a moment in the turn of a host.
+type turnPhase string
+
+const (
+	duringInstallation turnPhase = "installation"
+	duringDrain        turnPhase = "drain"
+	duringReboot       turnPhase = "reboot"
+	duringReturn       turnPhase = "return"
+)
+
+// Each fault strikes in the turn of pve2, so one host is done and one is to come. With -v, the test prints what came of each.
+func TestAFaultInAnUpdateOfHostsIsOvercomeOrReachesAPerson(t *testing.T) {
+	t.Parallel()
+	faults := []updateFault{killedController, hostPowerCut, fullPowerCut, hostStaysOff, personPauses}
+	phases := []turnPhase{duringInstallation, duringDrain, duringReboot, duringReturn}
+	rows := make([]string, len(faults)*len(phases))
+	t.Cleanup(func() { t.Log("\n|fault|during|an hour later|way out|\n|-|-|-|-|\n" + strings.Join(rows, "\n")) })
+	for i := range rows {
+		fault := faults[i/len(phases)]
+		phase := phases[i%len(phases)]
+		t.Run(fmt.Sprint(fault, " during ", phase), func(t *testing.T) {
+			t.Parallel()
+			u := updateWithFault(t, fault, phase)
+			state := u.checkUnattended()
+			way := u.finish()
+			rows[i] = fmt.Sprintf("|%s|%s|%s|%s|", fault, phase, state, way)
+		})
+	}
+}
+
+// struckUpdate is an update of three hosts and three servers that a fault strikes.
+type struckUpdate struct {
+	t     *testing.T
+	f     *fakeFleet
+	c     *running
+	fault updateFault
+	phase turnPhase
+	// claimedSuccess is true if the command has ended as if all were done.
+	claimedSuccess bool
+	struck         atomic.Bool
+	rebootsAtFault atomic.Int64
+
+	mu       sync.Mutex
+	received []string // notifications
+}
+
+func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUpdate {
+	u := &struckUpdate{t: t, fault: fault, phase: phase}
+	phone := httptest.NewServer(http.HandlerFunc(u.receive))
+	t.Cleanup(phone.Close)
+	u.f, u.c = maintainable(t, fleettest.Spec(3), "generic+"+phone.URL)
+	if fault == hostStaysOff {
+		u.c.engine.Timing.HostGone = 100 * time.Millisecond
+	}
+	u.f.offerKernel("pve1", "pve2", "pve3", "k3s-1", "k3s-2", "k3s-3")
+	u.arm()
+	o := u.c.ask(t.Context(), updateOfAll())
+	if !u.struck.Load() {
+		t.Fatalf("it never came to that: %v, %v", o.err, u.f.steps)
+	}
+	if fault == killedController || fault == fullPowerCut {
+		u.c.kill()
+		u.f.awaitSteps()
+		u.c = u.f.up()
+		return u
+	}
+	u.claimedSuccess = o.err == nil && u.c.listed(t)[0].GetState() == store.StateDone
+	return u
+}
+
+// arm lets the fault strike when its phase has come.
+func (u *struckUpdate) arm() {
+	f := u.f
+	if u.phase == duringReboot {
+		f.locked(func() { f.agents["pve2"].staysOff = true })
+		f.whileWaiting = u.strike
+		return
+	}
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		reached := map[turnPhase]bool{
+			duringInstallation: s.GetId() == "host_install/pve2",
+			duringDrain:        s.GetGuest() == "k3s-2" && s.GetAction() == homelabv1.Action_ACTION_DRAIN,
+			duringReturn:       s.GetGuest() == "k3s-2" && slices.Contains(f.rebooted(), "pve2"),
+		}
+		if when == "before" && reached[u.phase] {
+			u.strike()
+		}
+	}
+}
+
+func (u *struckUpdate) strike() {
+	if u.struck.Swap(true) {
+		return
+	}
+	u.rebootsAtFault.Store(int64(len(u.f.rebooted())))
+	var losePower []string
+	switch u.fault {
+	case killedController:
+		u.c.reconciler.Shutdown()
+	case fullPowerCut:
+		u.c.reconciler.Shutdown()
+		losePower = hostNames(3)
+	case hostPowerCut, hostStaysOff:
+		losePower = []string{"pve2"}
+	case personPauses:
+		u.c.pauseNow(u.t, "not now")
+	}
+	u.f.locked(func() {
+		for _, host := range losePower {
+			u.f.agents[host].switchOff()
+		}
+		u.f.agents["pve2"].system.unfinished = len(losePower) > 0 && u.phase == duringInstallation
+	})
+	if u.fault != hostStaysOff {
+		u.switchHostsOn()
+	}
+}
+
+func (u *struckUpdate) switchHostsOn() {
+	u.f.locked(func() {
+		for _, a := range u.f.agents {
+			if a.off {
+				a.switchOn()
+			}
+		}
+	})
+}
+
+// leaveAlone lets an hour pass, in which the controller checks the fleet and does what is due.
+func (u *struckUpdate) leaveAlone() {
+	for _, d := range []time.Duration{0, 5 * time.Minute, 25 * time.Minute, 30 * time.Minute} {
+		u.f.clock.advance(d)
+		if err := u.c.watcher.Check(u.t.Context()); err != nil {
+			u.t.Fatal(err)
+		}
+		u.c.upkeep(u.t)
+	}
+}
+
+// checkUnattended checks and describes what has come of the update while nobody was there.
+func (u *struckUpdate) checkUnattended() string {
+	u.leaveAlone()
+	if u.fault == personPauses {
+		return u.checkPause()
+	}
+	behind := u.f.behind()
+	problems := u.c.problems(u.t)
+	switch {
+	case len(behind)+len(problems) == 0:
+		return "all is installed, and runs"
+	case u.claimedSuccess && len(behind) > 0:
+		return u.wrong("the command has succeeded, and %v are not updated", behind)
+	case len(problems) == 0:
+		return u.wrong("doctor passes, and %v are not updated", behind)
+	case u.fault == hostStaysOff && slices.Contains(u.f.rebooted(), "pve3"):
+		return u.wrong("pve3 has rebooted while pve2 is off")
+	case !u.notified("pve2") && !u.notified("k3s-2"):
+		return u.wrong("no notification names the machine; problems: %v", problems)
+	}
+	return "notified; doctor fails: " + strings.Join(problems, ", ")
+}
+
+func (u *struckUpdate) checkPause() string {
+	u.c.resumeNow(u.t, "")
+	u.leaveAlone()
+	since := u.f.rebooted()[u.rebootsAtFault.Load():]
+	switch {
+	case len(since) > 0:
+		return u.wrong("%v rebooted after the pause", since)
+	case u.claimedSuccess:
+		return u.wrong("the command has succeeded")
+	case u.notified("failed"):
+		return u.wrong("a notification calls the pause a failure")
+	}
+	return "no reboot, also after resume; doctor: " + cmp.Or(strings.Join(u.c.problems(u.t), ", "), "passes")
+}
+
+// finish removes the cause, and types what doctor says. It returns those commands.
+func (u *struckUpdate) finish() string {
+	if u.fault == hostStaysOff {
+		u.switchHostsOn()
+		u.leaveAlone()
+	}
+	var typed []string
+	const patience = 3
+	for range patience {
+		typed = append(typed, u.c.follow(u.t, u.c.firstAdvice(u.t))...)
+	}
+	if u.fault == personPauses { // nothing has failed, so nothing advises to go on
+		typed = append(typed, u.c.follow(u.t, wayout.Update.To("to go on", "--hosts"))...)
+	}
+	way := cmp.Or(strings.Join(typed, "; "), "none")
+	if left := slices.Concat(u.f.behind(), u.c.problems(u.t), u.cordoned()); len(left) > 0 {
+		return u.wrong("%s, which leaves %v", way, left)
+	}
+	return way
+}
+
+func (u *struckUpdate) cordoned() (texts []string) {
+	u.f.locked(func() {
+		for name, node := range u.f.nodes {
+			if node.GetCordoned() {
+				texts = append(texts, "cordoned:"+name)
+			}
+		}
+	})
+	return texts
+}
+
+// wrong fails the test, and returns the text for the table.
+func (u *struckUpdate) wrong(format string, args ...any) string {
+	u.t.Helper()
+	text := fmt.Sprintf(format, args...)
+	u.t.Errorf("%s\nsteps: %v\nnotifications: %q\nlast run: %s", text, u.f.steps, u.notifications(), u.c.lastRunSaid(u.t))
+	return "WRONG: " + text
+}
+
+func (u *struckUpdate) receive(_ http.ResponseWriter, req *http.Request) {
+	text, _ := io.ReadAll(req.Body) // a controller that is killed may send only a part
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.received = append(u.received, string(text))
+}
+
+// notifications returns those that have arrived, or are on their way.
+func (u *struckUpdate) notifications() (texts []string) {
+	for _, notice := range must(u.c.Store.Notices.Change(u.t.Context(), func(*store.Notices) {})).Queue {
+		texts = append(texts, notice.Text)
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.DeleteFunc(append(texts, u.received...), func(text string) bool { return strings.Contains(text, "certificate") })
+}
+
+func (u *struckUpdate) notified(word string) bool {
+	return slices.ContainsFunc(u.notifications(), func(text string) bool { return strings.Contains(text, word) })
+}
+
+// firstAdvice returns the first way out of doctor's that changes something, or the zero Way.
+func (r *running) firstAdvice(t *testing.T) wayout.Way {
+	t.Helper()
+	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
+		if !failsDoctor(p) {
+			continue
+		}
+		for _, way := range p.Ways() {
+			if len(changingCommands(way)) > 0 {
+				return way
+			}
+		}
+	}
+	return wayout.Way{}
+}
+
+func changingCommands(way wayout.Way) (commands []wayout.Way) {
+	for w := &way; w != nil; w = w.Next {
+		if w.Kind == wayout.KindCommand && !w.Command.OnlyShows() {
+			commands = append(commands, *w)
+		}
+	}
+	return commands
+}
+
+// follow runs the commands of a way out with --yes, and returns them.
+func (r *running) follow(t *testing.T, way wayout.Way) (lines []string) {
+	t.Helper()
+	for _, w := range changingCommands(way) {
+		line := w.Line()
+		o := r.ask(t.Context(), requestOf(t, w))
+		if o.err != nil || o.summary.GetFailed()+o.summary.GetRefused() > 0 {
+			t.Errorf("%s: %v\n%s", line, o.err, r.lastRunSaid(t))
+			line += " (WRONG: it fails)"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func requestOf(t *testing.T, w wayout.Way) *controllerv1.ApplyRequest {
+	t.Helper()
+	req := updateOf(w.Names()...)
+	switch {
+	case w.IsPlain(wayout.Update):
+	case w.Command == wayout.Update && slices.Equal(w.Args[len(w.Names()):], []string{"--hosts"}):
+		req.Operation.All = true
+	case w.IsPlain(wayout.RebootHost):
+		req.Operation.Kind = controllerv1.OperationKind_OPERATION_KIND_REBOOT
+	case w.IsPlain(wayout.Undrain):
+		req.Operation = &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, Host: w.Args[0]}
+	case w.IsPlain(wayout.Apply):
+		req.Operation = nil
+	default:
+		t.Fatalf("this test cannot type: %s", w.Line())
+	}
+	return req
+}
