@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,10 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-const newKernel = "6.14.8-2-pve"
+const (
+	firstKernel = "6.14.5-1-pve"
+	newKernel   = "6.14.8-2-pve"
+)
 
 // What a host that is off gives to a step, and to a question. gRPC would repeat a question after ErrUnavailable, in real time.
 var (
@@ -35,6 +39,8 @@ type fakeSystem struct {
 	installed  string   // a kernel that does not run yet
 	removals   []string // what the update removes
 	unfinished bool
+	unreadable bool   // its package manager does not answer
+	running    string // empty: firstKernel
 	boots      int
 }
 
@@ -42,6 +48,7 @@ func (s *fakeSystem) bootID() string { return fmt.Sprint("boot-", s.boots) }
 
 func (s *fakeSystem) boot() {
 	s.boots++
+	s.running = cmp.Or(s.installed, s.running)
 	s.installed = ""
 }
 
@@ -57,7 +64,12 @@ func (s *fakeSystem) install() {
 func (s *fakeSystem) upToDate() bool { return s.offered == "" && s.installed == "" && !s.unfinished }
 
 func (s *fakeSystem) observed(now time.Time) *homelabv1.Packages {
+	if s.unreadable {
+		return unknownPackages()
+	}
 	p := &homelabv1.Packages{Known: yesFact(), Manager: "apt", Kernel: s.offered, Removals: s.removals, Unfinished: s.unfinished, At: timestamppb.New(now)}
+	p.RunningKernel = cmp.Or(s.running, firstKernel)
+	p.NextKernel = s.installed
 	if s.offered != "" {
 		p.Updates = 1
 	}
@@ -71,13 +83,21 @@ func (s *fakeSystem) inspected(now time.Time) *homelabv1.Packages {
 	p := s.observed(now)
 	if s.offered != "" {
 		p.Names = []string{"linux-image-" + s.offered}
+		p.Versions = []string{"linux-image-" + s.offered + "=1"}
 	}
 	return p
+}
+
+func unknownPackages() *homelabv1.Packages {
+	return &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "it does not answer"}}
 }
 
 // Inspect implements the agent's service.
 func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
 	f := a.f
+	if f.whileInspecting != nil {
+		f.whileInspecting()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -88,7 +108,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	}
 	resp := &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}
 	for _, want := range req.GetGuests() {
-		found := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "it does not answer"}}
+		found := unknownPackages()
 		if vm := a.vms[want.GetIdentity().GetVmid()]; vm != nil && vm.booted {
 			found = vm.system.inspected(f.clock.now())
 		}

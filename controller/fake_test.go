@@ -58,6 +58,8 @@ type fakeFleet struct {
 	maintains bool
 	// whileWaiting is called whenever a plan of a maintainable fleet waits; may be nil.
 	whileWaiting func()
+	// whileInspecting is called before an agent inspects, with no lock held; may be nil.
+	whileInspecting func()
 	// notifyURLs get the notifications.
 	notifyURLs []string
 

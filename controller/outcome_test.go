@@ -98,7 +98,8 @@ func TestAnUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 		f.offerKernel(pair...)
 		f.at = func(when, _ string, s *homelabv1.Step) {
 			if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
-				f.offerKernel(pair[0]) // as if somebody had removed it at the console
+				f.eachSystem(func(_ string, system *fakeSystem) { system.installed = "" }) // somebody removes it at the console
+				f.offerKernel(pair[0])
 			}
 		}
 		c.ask(t.Context(), updateOf(pair...))

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
@@ -70,6 +72,61 @@ func TestAGoalOfARestoreThatWasInterruptedGoesOnAfterAPause(t *testing.T) {
 	if ids := c.problems(t); len(ids) > 0 || !f.ran("restore") {
 		t.Errorf("problems %v after %v", ids, f.steps)
 	}
+}
+
+func TestAGoalDoesNotGoOnADayLater(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	f.clock.advance(day + time.Minute)
+	c.upkeep(t)
+	f.mustBeBehind("pve1")
+	c.mustHaveProblem(t, "goal-failed", true)
+}
+
+// After a long power cut, the controller may be back before the host.
+func TestAGoalGivesAHostItsTimeAgainWhenTheControllerStarts(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.locked(func() { f.agents["pve1"].staysOff = true })
+	f.whileWaiting = c.reconciler.Shutdown
+	c.ask(t.Context(), updateOfAll())
+	g := *must(c.ChooseSpec(t.Context())).Goal
+	g.Operation.Reboot().BackBy = c.Now().UTC().Add(-time.Hour)
+	c.putGoal(t, g)
+	c.kill()
+	c = f.up()
+	c.mustStayIdle(t)
+	f.locked(f.agents["pve1"].switchOn)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
+
+func TestAGoalThatHasFailedShowsNoOutputOfAGuest(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("web-1")
+	f.fail = func(*homelabv1.Step) error { return errors.New("apt has failed. The end of its log:\ns3cret") }
+	c.ask(t.Context(), updateOf())
+	state := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().String()
+	if !strings.Contains(state, "apt has failed") || strings.Contains(state, "s3cret") {
+		t.Error(state)
+	}
+}
+
+func TestAGoalThatHasFailedIsNotSettledByHeal(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, append(webSpec(), "heal: auto\n"...))
+	f.failAt(homelabv1.Action_ACTION_ADOPT)
+	renamed := strings.Replace(string(webSpec()), "web-1: {", "first: {was: web-1, ", 1) + "heal: auto\n"
+	_, req := c.confirmed(t, []byte(renamed), nil)
+	c.ask(t.Context(), req)
+	f.locked(func() { f.powerOff(f.agents["pve2"].vms[212]) })
+	c.upkeep(t)
+	if !f.ran("start") {
+		t.Fatalf("nothing was healed: %v", f.steps)
+	}
+	c.mustHaveProblem(t, "goal-failed", true)
 }
 
 // pinned reads a goal as an earlier release has stored it. Those files never change.

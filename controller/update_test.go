@@ -3,7 +3,6 @@ package controller
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -56,12 +55,6 @@ func (f *fakeFleet) planAndWait(want assess.Want, seen assess.Seen, now time.Tim
 // webSpec has the guests web-1 to web-3. They form no cluster, so no quorum holds an update back.
 func webSpec() []byte { return plainSpec("web", 210, 3) }
 
-// withOpenWindow adds a daily window that has opened an hour ago, and closes in two.
-func withOpenWindow(text []byte) []byte {
-	now := time.Now().UTC()
-	return fmt.Appendf(text, "updates: {window: \"daily %s-%s UTC\"}\n", now.Add(-time.Hour).Format("15:04"), now.Add(2*time.Hour).Format("15:04"))
-}
-
 // updateOf is hlctl update NAME... --yes.
 func updateOf(names ...string) *controllerv1.ApplyRequest {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE, Names: names}
@@ -92,27 +85,6 @@ func (f *fakeFleet) mustBeBehind(names ...string) {
 	}
 }
 
-func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
-	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
-	f.offerKernel("web-1")
-	f.failAt(homelabv1.Action_ACTION_INSTALL)
-	c.upkeep(t)
-	if !f.ran("install") {
-		t.Fatalf("the window was not used: %v", f.steps)
-	}
-	f.fail = nil
-	f.clock.advance(day)
-	c.mustStayIdle(t)
-	f.mustBeBehind("web-1")
-
-	c.ask(t.Context(), updateOf()).did(t)
-	f.offerKernel("web-2")
-	f.clock.advance(day)
-	c.upkeep(t)
-	f.mustBeBehind()
-}
-
 func TestALaterPartRemovesNoPackageThatThePlanDidNotName(t *testing.T) {
 	t.Parallel()
 	f, c := maintainable(t, webSpec())
@@ -138,5 +110,25 @@ func TestNothingFollowsAHostThatIsNotBackFromItsReboot(t *testing.T) {
 	}
 	if got := f.rebooted(); !slices.Equal(got, []string{"pve1"}) {
 		t.Errorf("rebooted %v", got)
+	}
+}
+
+func TestNothingFollowsAHostThatIsNotSeenToRunItsUpdate(t *testing.T) {
+	t.Parallel()
+	for says, afterBoot := range map[string]func(*fakeSystem){
+		"still needs a reboot": func(s *fakeSystem) { s.installed = newKernel },
+		"unknown whether":      func(s *fakeSystem) { s.unreadable = true },
+	} {
+		f, c := maintainable(t, webSpec())
+		f.offerKernel("pve1", "pve2")
+		f.at = func(when, host string, s *homelabv1.Step) {
+			if when == "after" && s.GetId() == "reboot/pve1" {
+				f.locked(func() { afterBoot(&f.agents[host].system) })
+			}
+		}
+		c.ask(t.Context(), updateOfAll())
+		if said := c.lastRunSaid(t); !strings.Contains(said, says) || len(f.rebooted()) != 1 {
+			t.Errorf("%s: rebooted %v\n%s", says, f.rebooted(), said)
+		}
 	}
 }

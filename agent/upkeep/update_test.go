@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -75,5 +76,22 @@ func TestAnInstallationIsJudgedByThePackagesNotByItsExitCode(t *testing.T) {
 	apt = &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + section("unfinished", "libc6")}
 	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "not set up") {
 		t.Errorf("libc6 is only unpacked: %v, %v", result, err)
+	}
+}
+
+func TestAnInterruptedInstallationIsNoSuccess(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate, job: endedJob(""), after: noUpdates}
+	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "was interrupted") {
+		t.Errorf("%v, %v", result, err)
+	}
+}
+
+func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
+	shutsDown := errors.New("it is shutting down")
+	m := apt.machine()
+	m.ready = func() error { return shutsDown }
+	if _, err := installOn(t, m); !errors.Is(err, shutsDown) || apt.started {
+		t.Errorf("%v; started: %t", err, apt.started)
 	}
 }

@@ -33,6 +33,7 @@ func TestWhatAConfirmedPreviewCovers(t *testing.T) {
 		"more of an outdated guest": {destroy, func(s *homelabv1.Step) { s.Guest, s.Loss = "k3s-3", volumes("scsi0", "scsi1") }, false},
 		"another guest":             {drain, func(s *homelabv1.Step) { s.Guest = "nas" }, false},
 		"another VM":                {destroy, func(s *homelabv1.Step) { s.Vmid = 202 }, false},
+		"a later VM with that VMID": {destroy, func(s *homelabv1.Step) { s.Generation++ }, false},
 		"another interruption":      {drain, func(s *homelabv1.Step) { s.Action = homelabv1.Action_ACTION_RESET }, false},
 		"another disk":              {destroy, func(s *homelabv1.Step) { s.Loss = volumes("scsi0", "scsi1") }, false},
 		"another object":            {update, func(s *homelabv1.Step) { s.Deletes = []string{"namespace/db"} }, false},
@@ -66,6 +67,16 @@ func TestAnApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
 		{Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-1"}, {Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-2"},
 	}}
 	if left := Unapproved(p, approval); len(left) != 1 || left[0].GetGuest() != "k3s-2" {
+		t.Errorf("not approved: %v", left)
+	}
+}
+
+func TestNoApprovalCountsTwice(t *testing.T) {
+	first := &homelabv1.Step{Id: "reboot/pve1", Action: homelabv1.Action_ACTION_REBOOT}
+	second := &homelabv1.Step{Id: "reboot/pve2", Action: homelabv1.Action_ACTION_REBOOT}
+	p := &homelabv1.Plan{Steps: []*homelabv1.Step{first, second}}
+	left := Unapproved(p, Remaining(ApprovalOf(p), []*homelabv1.Step{first}))
+	if len(left) != 1 || left[0] != first {
 		t.Errorf("not approved: %v", left)
 	}
 }

@@ -1,0 +1,81 @@
+package controller
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// withOpenWindow adds a daily window that has opened an hour ago, and closes in two.
+func withOpenWindow(text []byte) []byte {
+	now := time.Now().UTC()
+	return fmt.Appendf(text, "updates: {window: \"daily %s-%s UTC\"}\n", now.Add(-time.Hour).Format("15:04"), now.Add(2*time.Hour).Format("15:04"))
+}
+
+func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.offerKernel("web-1")
+	f.failAt(homelabv1.Action_ACTION_INSTALL)
+	c.upkeep(t)
+	if !f.ran("install") {
+		t.Fatalf("the window was not used: %v", f.steps)
+	}
+	f.fail = nil
+	c.resumeNow(t, "") // dismisses the failed goal, which holds windows back too
+	f.clock.advance(day)
+	c.mustStayIdle(t)
+	f.mustBeBehind("web-1")
+
+	c.ask(t.Context(), updateOf()).did(t)
+	f.offerKernel("web-2")
+	f.clock.advance(day)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
+
+func TestNoTurnBeginsAfterTheWindowHasClosed(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.offerKernel("web-1", "web-2")
+	f.before(homelabv1.Action_ACTION_INSTALL, func() { f.clock.advance(3 * time.Hour) })
+	c.upkeep(t)
+	f.mustBeBehind("web-2")
+	f.clock.advance(21 * time.Hour)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
+
+func TestAWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.offerKernel("web-1")
+	_, closes, _ := must(c.LastSpec(t.Context())).Window.At(c.Now())
+	f.whileInspecting = sync.OnceFunc(func() {
+		lock := must(c.Store.RunLock.Acquire(t.Context(), "window", c.Now()))
+		defer lock.Unlock()
+		if err := c.Store.Windows.Put(t.Context(), lock, store.FirstSpec, store.Window{Closed: closes}); err != nil {
+			t.Error(err)
+		}
+	})
+	c.upkeep(t)
+	f.mustBeBehind("web-1")
+}
+
+func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
+	t.Parallel()
+	text := withOpenWindow(webSpec())
+	f, c := maintainable(t, text)
+	f.offerKernel("web-1")
+	if err := c.markRecovered(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.mustStayIdle(t)
+	c.apply(t.Context(), text, "", true)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
