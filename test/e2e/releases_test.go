@@ -20,6 +20,7 @@ const (
 	sinceBackups      = "a7c18d1"
 	sinceShortSpecs   = "a7c18d1"
 	sinceSeveralSpecs = "c594e4f"
+	sinceUpdates      = "c594e4f"
 	sinceShortHelp    = "c594e4f"
 )
 

@@ -1,0 +1,40 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// The release's controller is killed when the first host has its updates, and has not rebooted yet.
+func TestAnUpdateThatAReleaseHasBegunIsFinished(t *testing.T) {
+	begin(t)
+	forEachRelease(t, func(t *testing.T, r release) {
+		if !r.has(sinceUpdates) {
+			return
+		}
+		l := newReleasedLab(t, r)
+		spec := l.hasty(l.spec)
+		l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
+		machines := append(names(2), l.hostNames()...)
+		l.publishUpdates("plain,kernel", machines...)
+		boots := l.countBoots()
+
+		installs := func(e eventDoc) bool { return e.Kind == "step-started" && e.Step == "install/pve1/k3s-1" }
+		kill := func(*applying) func(eventDoc) {
+			return func(eventDoc) { l.fault("controller-kill", "controller-1") }
+		}
+		l.killIn("of the first guest's update", installs, kill, "update", "--hosts") // it then starts the current controller
+		// The agents are still the release's, and doctor warns of that.
+		l.eventually(2*time.Minute, "the update ends by itself", func() (bool, string) {
+			status := l.hlctl("status").stdout
+			goesOn := strings.Contains(status, "is running") || strings.Contains(status, "goes on by itself")
+			return !goesOn && !strings.Contains(status, "failed") && len(boots()) >= len(machines), status
+		})
+		l.mustSay(l.hlctl("runs"), 0, "continued")
+		l.mustHaveBooted(boots(), machines...)
+		l.mustBeUpToDate(spec, names(2)...)
+	})
+}
