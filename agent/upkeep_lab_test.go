@@ -90,7 +90,8 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	plan := inspect()
 	want := &homelabv1.Packages{
 		Known: fact.Yes(""), Manager: "apt", Updates: 5, Kernel: "6.8.0-89-generic", Removals: []string{"libold1"}, At: plan.GetAt(),
-		Names: []string{"curl", "libnew1", "linux-image-6.8.0-89-generic", "openssl", "tzdata"},
+		Names:         []string{"curl", "libnew1", "linux-image-6.8.0-89-generic", "openssl", "tzdata"},
+		RunningKernel: "6.8.0-88-generic", Versions: []string{"curl=1.1", "libnew1=1.1", "linux-image-6.8.0-89-generic=1.1", "openssl=1.1", "tzdata=1.1"},
 	}
 	if diff := cmp.Diff(want, plan, protocmp.Transform()); diff != "" {
 		t.Fatal(diff)
