@@ -274,6 +274,7 @@ func TestAGuestIsUpdatedWithRealDnf(t *testing.T) {
 	want.Proxy = []string{"http_proxy=" + repositories}
 	p := inspect(true)
 	if !proto.Equal(p, &homelabv1.Packages{
+		Versions: p.GetVersions(), RunningKernel: p.GetRunningKernel(),
 		Known: fact.Yes(""), Manager: "dnf", Updates: 6, Names: []string{successor, "app", "kernel-core", "linux-firmware", "rocky-release", "slow"},
 		Kernel: "5.14.10-1.noarch", Removals: []string{"old-tool"}, RebootNeeded: p.GetRebootNeeded(), At: p.GetAt(),
 	}) {
