@@ -43,7 +43,7 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 		return err
 	case job.State == packages.Failed:
 		// Viewers get only the first line.
-		return fmt.Errorf("%s; see %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
+		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
 	}
 	// Somebody may have stopped it on purpose, so this is not tried again.
 	return fmt.Errorf("%s was interrupted on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", p.GetManager(), m.name)

@@ -191,7 +191,7 @@ func (a realAgent) finishesDpkg() {
 	a.installOnHost(p, nil).mustSay(t, 1, "finished an interrupted installation")
 
 	a.publishDebs("broken", "broken=2")
-	if r := a.installOnHost(a.hostPackages(), nil); r.err == nil || !strings.HasPrefix(r.err.Error(), "dpkg cannot install broken; see /var/log/hl-update.log on pve1") {
+	if r := a.installOnHost(a.hostPackages(), nil); r.err == nil || !strings.HasPrefix(r.err.Error(), "dpkg cannot install broken\nsee /var/log/hl-update.log on pve1") {
 		t.Fatal("the package that fails is not named")
 	}
 	a.root("touch /run/mended")
