@@ -36,12 +36,14 @@ type Story struct {
 	impacts   []*homelabv1.Impact
 	unchanged []*homelabv1.Note // the plan's notes about guests that need nothing
 	runNotes  []string          // the notes that steps have sent during the run
-	Named     bool              // the run is an operation, not an apply
-	started   time.Time         // zero until the run has started
-	wait      wait              // of the whole run
-	acted     bool              // a step has begun that does more than check or wait
-	heard     bool              // the controller has sent an event
-	widths    [2]int            // the widths of the longest guest or image name, and of the longest host name
+	// planNotesLeft is how many notes of the plan the run has yet to repeat.
+	planNotesLeft int
+	Named         bool      // the run is an operation, not an apply
+	started       time.Time // zero until the run has started
+	wait          wait      // of the whole run
+	acted         bool      // a step has begun that does more than check or wait
+	heard         bool      // the controller has sent an event
+	widths        [2]int    // the widths of the longest guest or image name, and of the longest host name
 }
 
 // wait is what a run waits for before it can continue.
@@ -81,6 +83,7 @@ type stepTime struct {
 // NewStory returns the Story for a run of a plan.
 func NewStory(p *homelabv1.Plan) *Story {
 	s := &Story{spec: p.GetSpec(), impacts: p.GetImpacts(), guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
+	s.planNotesLeft = len(p.GetNotes())
 	for _, steps := range imageGroups(p.GetSteps()) {
 		for _, step := range steps {
 			g := s.imageAt(imageName(step), step.GetHost())
@@ -134,6 +137,7 @@ func (s *Story) Replan(p *homelabv1.Plan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.order, s.guests, s.steps, s.ended, s.warnings, s.unchanged, s.widths = now.order, now.guests, now.steps, now.ended, now.warnings, now.unchanged, now.widths
+	s.planNotesLeft = now.planNotesLeft
 	s.impacts = now.impacts
 }
 
@@ -242,9 +246,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
 		return s.progressed(e)
 	case homelabv1.EventKind_EVENT_KIND_NOTE:
-		if e.GetStep() != "" { // a note without a step is from the plan, and was shown with it
-			s.runNotes = append(s.runNotes, e.GetText())
-		}
+		s.addNote(e)
 		return false
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		s.ended[e.GetStep()] = true
@@ -493,4 +495,16 @@ func (g *Progress) outcome() (word, colour, text string) {
 		return effects, terminal.Green, g.kept
 	}
 	return effects, terminal.Green, ""
+}
+
+// addNote keeps a note for the report. A run first repeats the notes of its plan, which were shown with it.
+func (s *Story) addNote(e *homelabv1.Event) {
+	switch {
+	case e.GetStep() != "":
+		s.runNotes = append(s.runNotes, e.GetText())
+	case s.planNotesLeft > 0:
+		s.planNotesLeft--
+	case e.GetNote() != "info":
+		s.runNotes = append(s.runNotes, strings.TrimPrefix(e.GetGuest()+": "+e.GetText(), ": "))
+	}
 }

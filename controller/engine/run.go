@@ -157,7 +157,8 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 // result returns what the run has done. Later stages that a pause prevents count as skipped.
 func (r *run) result(w fleet.State, p *homelabv1.Plan, complete bool) Result {
 	stopped := r.pauseReason()
-	if _, follows := r.req.Next(p); stopped != "" && follows {
+	_, follows := r.req.Next(p)
+	if stopped != "" && (follows || len(r.req.Stages) > 0) {
 		complete = false
 		r.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		r.reportNote("", homelabv1.NoteKind_NOTE_KIND_SKIPPED, "no further part starts: "+stopped)
