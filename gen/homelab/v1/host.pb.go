@@ -1614,6 +1614,10 @@ type Observation struct {
 	WritesNetworkData bool `protobuf:"varint,160,opt,name=writes_network_data,json=writesNetworkData,proto3" json:"writes_network_data,omitempty"`
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
 	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
+	// The resource pools of the PVE cluster.
+	Pools []string `protobuf:"bytes,380,rep,name=pools,proto3" json:"pools,omitempty"`
+	// Whether they could be read; missing from agents that cannot change the pool of a VM.
+	PoolsKnown *Fact `protobuf:"bytes,381,opt,name=pools_known,json=poolsKnown,proto3" json:"pools_known,omitempty"`
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
 	HostKeys []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	// Whether the agent knows ACTION_SWEEP, and frees a kept disk before its time when a person asks for that.
@@ -2018,6 +2022,20 @@ func (x *Observation) GetWritesNetworkData() bool {
 func (x *Observation) GetMappings() []string {
 	if x != nil {
 		return x.Mappings
+	}
+	return nil
+}
+
+func (x *Observation) GetPools() []string {
+	if x != nil {
+		return x.Pools
+	}
+	return nil
+}
+
+func (x *Observation) GetPoolsKnown() *Fact {
+	if x != nil {
+		return x.PoolsKnown
 	}
 	return nil
 }
@@ -2721,7 +2739,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xc0\x14\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x8b\x15\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2782,7 +2800,10 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
 	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12/\n" +
 	"\x13writes_network_data\x18\xa0\x01 \x01(\bR\x11writesNetworkData\x12\x1a\n" +
-	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
+	"\bmappings\x18e \x03(\tR\bmappings\x12\x15\n" +
+	"\x05pools\x18\xfc\x02 \x03(\tR\x05pools\x122\n" +
+	"\vpools_known\x18\xfd\x02 \x01(\v2\x10.homelab.v1.FactR\n" +
+	"poolsKnown\x12\x1b\n" +
 	"\thost_keys\x18f \x03(\tR\bhostKeys\x12\x16\n" +
 	"\x06sweeps\x18g \x01(\bR\x06sweeps\x12\x1d\n" +
 	"\n" +
@@ -2963,24 +2984,25 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	13, // 41: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
 	24, // 42: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
 	14, // 43: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	17, // 44: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	31, // 45: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
-	12, // 46: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	13, // 47: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 48: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	26, // 49: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	16, // 50: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	26, // 51: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	20, // 52: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	23, // 53: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	32, // 54: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	26, // 55: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	24, // 56: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	24, // 44: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
+	17, // 45: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	31, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
+	12, // 47: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	13, // 48: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 49: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	26, // 50: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	16, // 51: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	26, // 52: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	20, // 53: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	23, // 54: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	32, // 55: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	26, // 56: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	24, // 57: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
