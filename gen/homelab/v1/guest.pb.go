@@ -1855,6 +1855,8 @@ type VirtualMachine struct {
 	Protection bool `protobuf:"varint,10,opt,name=protection,proto3" json:"protection,omitempty"`
 	// Whether the Proxmox HA manager manages it.
 	HaManaged bool `protobuf:"varint,11,opt,name=ha_managed,json=haManaged,proto3" json:"ha_managed,omitempty"`
+	// Whether its HA resource is in the state ignored. ha_managed is set then too. False from older agents.
+	HaIgnored bool `protobuf:"varint,390,opt,name=ha_ignored,json=haIgnored,proto3" json:"ha_ignored,omitempty"`
 	// Configured memory in bytes.
 	MemoryBytes int64 `protobuf:"varint,12,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// Configured number of virtual CPUs.
@@ -2027,6 +2029,13 @@ func (x *VirtualMachine) GetProtection() bool {
 func (x *VirtualMachine) GetHaManaged() bool {
 	if x != nil {
 		return x.HaManaged
+	}
+	return false
+}
+
+func (x *VirtualMachine) GetHaIgnored() bool {
+	if x != nil {
+		return x.HaIgnored
 	}
 	return false
 }
@@ -2995,7 +3004,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xc0\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xe0\n" +
 	"\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
@@ -3012,7 +3021,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"protection\x12\x1d\n" +
 	"\n" +
-	"ha_managed\x18\v \x01(\bR\thaManaged\x12!\n" +
+	"ha_managed\x18\v \x01(\bR\thaManaged\x12\x1e\n" +
+	"\n" +
+	"ha_ignored\x18\x86\x03 \x01(\bR\thaIgnored\x12!\n" +
 	"\fmemory_bytes\x18\f \x01(\x03R\vmemoryBytes\x12\x12\n" +
 	"\x04cpus\x18\r \x01(\x05R\x04cpus\x12,\n" +
 	"\avolumes\x18\x0e \x03(\v2\x12.homelab.v1.VolumeR\avolumes\x12\x12\n" +

@@ -1641,7 +1641,9 @@ type Observation struct {
 	// The kernel's id of this boot; empty from older agents.
 	BootId string `protobuf:"bytes,220,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// The host's pending updates, by the lists that it has; unset until they were read, and from older agents.
-	Packages      *Packages `protobuf:"bytes,221,opt,name=packages,proto3" json:"packages,omitempty"`
+	Packages *Packages `protobuf:"bytes,221,opt,name=packages,proto3" json:"packages,omitempty"`
+	// What runs in its PVE cluster; unset from older agents.
+	Uptimes       *Uptimes `protobuf:"bytes,390,opt,name=uptimes,proto3" json:"uptimes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2120,6 +2122,13 @@ func (x *Observation) GetBootId() string {
 func (x *Observation) GetPackages() *Packages {
 	if x != nil {
 		return x.Packages
+	}
+	return nil
+}
+
+func (x *Observation) GetUptimes() *Uptimes {
+	if x != nil {
+		return x.Uptimes
 	}
 	return nil
 }
@@ -2739,7 +2748,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x8b\x15\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xbb\x15\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2817,7 +2826,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x0etries_storages\x18\x96\x01 \x01(\bR\rtriesStorages\x12/\n" +
 	"\x13replaces_cloud_init\x18\x97\x01 \x01(\bR\x11replacesCloudInit\x12\x18\n" +
 	"\aboot_id\x18\xdc\x01 \x01(\tR\x06bootId\x121\n" +
-	"\bpackages\x18\xdd\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\"x\n" +
+	"\bpackages\x18\xdd\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12.\n" +
+	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
@@ -2937,7 +2947,8 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*VirtualMachine)(nil),        // 29: homelab.v1.VirtualMachine
 	(*GuestLook)(nil),             // 30: homelab.v1.GuestLook
 	(*Packages)(nil),              // 31: homelab.v1.Packages
-	(*Maintenance)(nil),           // 32: homelab.v1.Maintenance
+	(*Uptimes)(nil),               // 32: homelab.v1.Uptimes
+	(*Maintenance)(nil),           // 33: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
 	24, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
@@ -2987,22 +2998,23 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	24, // 44: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
 	17, // 45: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
 	31, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
-	12, // 47: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	13, // 48: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 49: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	26, // 50: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	16, // 51: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	26, // 52: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	20, // 53: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	23, // 54: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	32, // 55: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	26, // 56: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	24, // 57: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	32, // 47: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
+	12, // 48: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	13, // 49: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 50: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	26, // 51: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	16, // 52: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	26, // 53: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	20, // 54: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	23, // 55: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	33, // 56: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	26, // 57: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	24, // 58: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }

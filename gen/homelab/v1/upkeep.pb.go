@@ -324,9 +324,19 @@ type HostInspection struct {
 	Containers []*Container `protobuf:"bytes,6,rep,name=containers,proto3" json:"containers,omitempty"`
 	// What a reboot would interrupt now, with the way out: a backup, an unfinished installation of packages, or a program
 	// that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
-	Busy          string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Busy string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
+	// The VMs and containers of its PVE cluster, without templates. Empty from older agents.
+	Residents []*Resident `protobuf:"bytes,390,rep,name=residents,proto3" json:"residents,omitempty"`
+	// The servers of its PVE cluster's storages, and the QDevice. Empty from older agents.
+	Providers []*Provider `protobuf:"bytes,391,rep,name=providers,proto3" json:"providers,omitempty"`
+	// Its own IP addresses. Empty from older agents.
+	Addresses []string `protobuf:"bytes,392,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// HA's watchdogs on the other nodes that are online. Unset if no other node is known, and from older agents.
+	Watchdogs *Watchdogs `protobuf:"bytes,393,opt,name=watchdogs,proto3" json:"watchdogs,omitempty"`
+	// How long it waits after a boot before it starts the first VM (startall-onboot-delay).
+	OnbootDelaySeconds int32 `protobuf:"varint,394,opt,name=onboot_delay_seconds,json=onbootDelaySeconds,proto3" json:"onboot_delay_seconds,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *HostInspection) Reset() {
@@ -408,6 +418,41 @@ func (x *HostInspection) GetBusy() string {
 	return ""
 }
 
+func (x *HostInspection) GetResidents() []*Resident {
+	if x != nil {
+		return x.Residents
+	}
+	return nil
+}
+
+func (x *HostInspection) GetProviders() []*Provider {
+	if x != nil {
+		return x.Providers
+	}
+	return nil
+}
+
+func (x *HostInspection) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *HostInspection) GetWatchdogs() *Watchdogs {
+	if x != nil {
+		return x.Watchdogs
+	}
+	return nil
+}
+
+func (x *HostInspection) GetOnbootDelaySeconds() int32 {
+	if x != nil {
+		return x.OnbootDelaySeconds
+	}
+	return 0
+}
+
 // Votes is corosync's count, as one host sees it.
 type Votes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -418,7 +463,9 @@ type Votes struct {
 	// The votes that are present now, with that of a QDevice.
 	Total int32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	// The votes that a quorum needs.
-	Needed        int32 `protobuf:"varint,4,opt,name=needed,proto3" json:"needed,omitempty"`
+	Needed int32 `protobuf:"varint,4,opt,name=needed,proto3" json:"needed,omitempty"`
+	// The part of total that a QDevice gives; 0 from older agents.
+	Qdevice       int32 `protobuf:"varint,390,opt,name=qdevice,proto3" json:"qdevice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +524,13 @@ func (x *Votes) GetTotal() int32 {
 func (x *Votes) GetNeeded() int32 {
 	if x != nil {
 		return x.Needed
+	}
+	return 0
+}
+
+func (x *Votes) GetQdevice() int32 {
+	if x != nil {
+		return x.Qdevice
 	}
 	return 0
 }
@@ -600,6 +654,298 @@ func (x *Container) GetOnboot() bool {
 	return false
 }
 
+// Resident is a VM or a container, whoever owns it.
+type Resident struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The VMID.
+	Vmid int32 `protobuf:"varint,1,opt,name=vmid,proto3" json:"vmid,omitempty"`
+	// Its name, or a container's hostname.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether it is a container.
+	Container bool `protobuf:"varint,3,opt,name=container,proto3" json:"container,omitempty"`
+	// The PVE node that has it.
+	Node string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
+	// Whether pvestatd last saw it running.
+	Running bool `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
+	// How long Proxmox waits after its start (startup: up=).
+	UpSeconds int32 `protobuf:"varint,6,opt,name=up_seconds,json=upSeconds,proto3" json:"up_seconds,omitempty"`
+	// The storages of its attached disks.
+	Storages []string `protobuf:"bytes,7,rep,name=storages,proto3" json:"storages,omitempty"`
+	// Its fixed IP addresses, and those that the host's ARP table has for its interfaces.
+	Addresses     []string `protobuf:"bytes,8,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Resident) Reset() {
+	*x = Resident{}
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Resident) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Resident) ProtoMessage() {}
+
+func (x *Resident) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Resident.ProtoReflect.Descriptor instead.
+func (*Resident) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Resident) GetVmid() int32 {
+	if x != nil {
+		return x.Vmid
+	}
+	return 0
+}
+
+func (x *Resident) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Resident) GetContainer() bool {
+	if x != nil {
+		return x.Container
+	}
+	return false
+}
+
+func (x *Resident) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Resident) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *Resident) GetUpSeconds() int32 {
+	if x != nil {
+		return x.UpSeconds
+	}
+	return 0
+}
+
+func (x *Resident) GetStorages() []string {
+	if x != nil {
+		return x.Storages
+	}
+	return nil
+}
+
+func (x *Resident) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// Provider is the server of a storage, or the QDevice.
+type Provider struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage; empty for the QDevice.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The name or address in the configuration.
+	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	// Its IP addresses; empty if the name cannot be resolved.
+	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// Whether it is the inspected host, or a VM or container there. Unknown if neither configurations nor the ARP table tell.
+	Here          *Fact `protobuf:"bytes,4,opt,name=here,proto3" json:"here,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Provider) Reset() {
+	*x = Provider{}
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Provider) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Provider) ProtoMessage() {}
+
+func (x *Provider) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Provider.ProtoReflect.Descriptor instead.
+func (*Provider) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Provider) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *Provider) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Provider) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *Provider) GetHere() *Fact {
+	if x != nil {
+		return x.Here
+	}
+	return nil
+}
+
+// Watchdogs says which nodes would reset themselves without a quorum.
+type Watchdogs struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes whose local resource manager is not known to be idle.
+	Armed []string `protobuf:"bytes,1,rep,name=armed,proto3" json:"armed,omitempty"`
+	// The nodes whose local resource manager has never written its state.
+	Unreported []string `protobuf:"bytes,2,rep,name=unreported,proto3" json:"unreported,omitempty"`
+	// Whether HA moves guests to other nodes when the inspected host shuts down. That arms their watchdogs.
+	ArmedByShutdown bool `protobuf:"varint,3,opt,name=armed_by_shutdown,json=armedByShutdown,proto3" json:"armed_by_shutdown,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Watchdogs) Reset() {
+	*x = Watchdogs{}
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Watchdogs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Watchdogs) ProtoMessage() {}
+
+func (x *Watchdogs) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Watchdogs.ProtoReflect.Descriptor instead.
+func (*Watchdogs) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Watchdogs) GetArmed() []string {
+	if x != nil {
+		return x.Armed
+	}
+	return nil
+}
+
+func (x *Watchdogs) GetUnreported() []string {
+	if x != nil {
+		return x.Unreported
+	}
+	return nil
+}
+
+func (x *Watchdogs) GetArmedByShutdown() bool {
+	if x != nil {
+		return x.ArmedByShutdown
+	}
+	return false
+}
+
+// Uptimes says which VMs and containers of a PVE cluster run, by pvestatd's reports since the host's boot.
+type Uptimes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long each has been running, by VMID.
+	Seconds       map[int32]int64 `protobuf:"bytes,1,rep,name=seconds,proto3" json:"seconds,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Uptimes) Reset() {
+	*x = Uptimes{}
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Uptimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Uptimes) ProtoMessage() {}
+
+func (x *Uptimes) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Uptimes.ProtoReflect.Descriptor instead.
+func (*Uptimes) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Uptimes) GetSeconds() map[int32]int64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return nil
+}
+
 var File_homelab_v1_upkeep_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_upkeep_proto_rawDesc = "" +
@@ -636,7 +982,7 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\aoverdue\x18\x05 \x01(\bR\aoverdue\x12\x12\n" +
 	"\x04held\x18\x06 \x01(\tR\x04held\x12\x19\n" +
 	"\bleft_out\x18\a \x01(\tR\aleftOut\x12%\n" +
-	"\x0emissed_windows\x18\b \x01(\x05R\rmissedWindows\"\xbf\x02\n" +
+	"\x0emissed_windows\x18\b \x01(\x05R\rmissedWindows\"\xb1\x04\n" +
 	"\x0eHostInspection\x120\n" +
 	"\bpackages\x18\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12'\n" +
 	"\x05votes\x18\x02 \x01(\v2\x11.homelab.v1.VotesR\x05votes\x129\n" +
@@ -646,12 +992,18 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\n" +
 	"containers\x18\x06 \x03(\v2\x15.homelab.v1.ContainerR\n" +
 	"containers\x12\x12\n" +
-	"\x04busy\x18\a \x01(\tR\x04busy\"o\n" +
+	"\x04busy\x18\a \x01(\tR\x04busy\x123\n" +
+	"\tresidents\x18\x86\x03 \x03(\v2\x14.homelab.v1.ResidentR\tresidents\x123\n" +
+	"\tproviders\x18\x87\x03 \x03(\v2\x14.homelab.v1.ProviderR\tproviders\x12\x1d\n" +
+	"\taddresses\x18\x88\x03 \x03(\tR\taddresses\x124\n" +
+	"\twatchdogs\x18\x89\x03 \x01(\v2\x15.homelab.v1.WatchdogsR\twatchdogs\x121\n" +
+	"\x14onboot_delay_seconds\x18\x8a\x03 \x01(\x05R\x12onbootDelaySeconds\"\x8a\x01\n" +
 	"\x05Votes\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\x05R\x03own\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x05R\x05total\x12\x16\n" +
-	"\x06needed\x18\x04 \x01(\x05R\x06needed\"0\n" +
+	"\x06needed\x18\x04 \x01(\x05R\x06needed\x12\x19\n" +
+	"\aqdevice\x18\x86\x03 \x01(\x05R\aqdevice\"0\n" +
 	"\n" +
 	"HaResource\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -659,7 +1011,33 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\tContainer\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06onboot\x18\x03 \x01(\bR\x06onbootB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x06onboot\x18\x03 \x01(\bR\x06onboot\"\xd7\x01\n" +
+	"\bResident\x12\x12\n" +
+	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
+	"\tcontainer\x18\x03 \x01(\bR\tcontainer\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\bR\arunning\x12\x1d\n" +
+	"\n" +
+	"up_seconds\x18\x06 \x01(\x05R\tupSeconds\x12\x1a\n" +
+	"\bstorages\x18\a \x03(\tR\bstorages\x12\x1c\n" +
+	"\taddresses\x18\b \x03(\tR\taddresses\"\x80\x01\n" +
+	"\bProvider\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x12\x1c\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\x12$\n" +
+	"\x04here\x18\x04 \x01(\v2\x10.homelab.v1.FactR\x04here\"m\n" +
+	"\tWatchdogs\x12\x14\n" +
+	"\x05armed\x18\x01 \x03(\tR\x05armed\x12\x1e\n" +
+	"\n" +
+	"unreported\x18\x02 \x03(\tR\n" +
+	"unreported\x12*\n" +
+	"\x11armed_by_shutdown\x18\x03 \x01(\bR\x0farmedByShutdown\"\x81\x01\n" +
+	"\aUptimes\x12:\n" +
+	"\aseconds\x18\x01 \x03(\v2 .homelab.v1.Uptimes.SecondsEntryR\aseconds\x1a:\n" +
+	"\fSecondsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_upkeep_proto_rawDescOnce sync.Once
@@ -673,7 +1051,7 @@ func file_homelab_v1_upkeep_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_upkeep_proto_rawDescData
 }
 
-var file_homelab_v1_upkeep_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_homelab_v1_upkeep_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_homelab_v1_upkeep_proto_goTypes = []any{
 	(*Packages)(nil),              // 0: homelab.v1.Packages
 	(*Maintenance)(nil),           // 1: homelab.v1.Maintenance
@@ -681,23 +1059,33 @@ var file_homelab_v1_upkeep_proto_goTypes = []any{
 	(*Votes)(nil),                 // 3: homelab.v1.Votes
 	(*HaResource)(nil),            // 4: homelab.v1.HaResource
 	(*Container)(nil),             // 5: homelab.v1.Container
-	(*Fact)(nil),                  // 6: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*Resident)(nil),              // 6: homelab.v1.Resident
+	(*Provider)(nil),              // 7: homelab.v1.Provider
+	(*Watchdogs)(nil),             // 8: homelab.v1.Watchdogs
+	(*Uptimes)(nil),               // 9: homelab.v1.Uptimes
+	nil,                           // 10: homelab.v1.Uptimes.SecondsEntry
+	(*Fact)(nil),                  // 11: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
 }
 var file_homelab_v1_upkeep_proto_depIdxs = []int32{
-	6, // 0: homelab.v1.Packages.known:type_name -> homelab.v1.Fact
-	7, // 1: homelab.v1.Packages.at:type_name -> google.protobuf.Timestamp
-	7, // 2: homelab.v1.Maintenance.due_by:type_name -> google.protobuf.Timestamp
-	0, // 3: homelab.v1.HostInspection.packages:type_name -> homelab.v1.Packages
-	3, // 4: homelab.v1.HostInspection.votes:type_name -> homelab.v1.Votes
-	4, // 5: homelab.v1.HostInspection.ha_resources:type_name -> homelab.v1.HaResource
-	5, // 6: homelab.v1.HostInspection.containers:type_name -> homelab.v1.Container
-	6, // 7: homelab.v1.Votes.known:type_name -> homelab.v1.Fact
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	11, // 0: homelab.v1.Packages.known:type_name -> homelab.v1.Fact
+	12, // 1: homelab.v1.Packages.at:type_name -> google.protobuf.Timestamp
+	12, // 2: homelab.v1.Maintenance.due_by:type_name -> google.protobuf.Timestamp
+	0,  // 3: homelab.v1.HostInspection.packages:type_name -> homelab.v1.Packages
+	3,  // 4: homelab.v1.HostInspection.votes:type_name -> homelab.v1.Votes
+	4,  // 5: homelab.v1.HostInspection.ha_resources:type_name -> homelab.v1.HaResource
+	5,  // 6: homelab.v1.HostInspection.containers:type_name -> homelab.v1.Container
+	6,  // 7: homelab.v1.HostInspection.residents:type_name -> homelab.v1.Resident
+	7,  // 8: homelab.v1.HostInspection.providers:type_name -> homelab.v1.Provider
+	8,  // 9: homelab.v1.HostInspection.watchdogs:type_name -> homelab.v1.Watchdogs
+	11, // 10: homelab.v1.Votes.known:type_name -> homelab.v1.Fact
+	11, // 11: homelab.v1.Provider.here:type_name -> homelab.v1.Fact
+	10, // 12: homelab.v1.Uptimes.seconds:type_name -> homelab.v1.Uptimes.SecondsEntry
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_upkeep_proto_init() }
@@ -712,7 +1100,7 @@ func file_homelab_v1_upkeep_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_upkeep_proto_rawDesc), len(file_homelab_v1_upkeep_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
