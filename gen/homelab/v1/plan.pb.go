@@ -134,6 +134,10 @@ const (
 	// Delete the password Secret of the guest's Node, unless it matches RunRequest.node_password. The controller sends this as
 	// part of a join, so no plan has it.
 	Action_ACTION_ADMIT Action = 320
+	// Remove those of the step's unneeded_kernels that the guest still does not need. A failure is only a warning.
+	Action_ACTION_REMOVE_KERNELS Action = 410
+	// The same for the host.
+	Action_ACTION_HOST_REMOVE_KERNELS Action = 411
 )
 
 // Enum value maps for Action.
@@ -188,57 +192,61 @@ var (
 		225: "ACTION_REBOOT",
 		260: "ACTION_AWAIT",
 		320: "ACTION_ADMIT",
+		410: "ACTION_REMOVE_KERNELS",
+		411: "ACTION_HOST_REMOVE_KERNELS",
 	}
 	Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED":    0,
-		"ACTION_FETCH":          1,
-		"ACTION_ROLLBACK":       2,
-		"ACTION_CREATE":         3,
-		"ACTION_START":          4,
-		"ACTION_BOOT":           5,
-		"ACTION_INIT":           6,
-		"ACTION_JOIN":           7,
-		"ACTION_VERIFY":         8,
-		"ACTION_SAVE":           9,
-		"ACTION_SNAPSHOT":       10,
-		"ACTION_DRAIN":          11,
-		"ACTION_HALT":           12,
-		"ACTION_STOP":           13,
-		"ACTION_LEAVE":          14,
-		"ACTION_CLEAN":          15,
-		"ACTION_DETACH":         16,
-		"ACTION_DESTROY":        17,
-		"ACTION_ATTACH":         18,
-		"ACTION_RESET":          19,
-		"ACTION_RESUME":         20,
-		"ACTION_SOAK":           21,
-		"ACTION_ADOPT":          22,
-		"ACTION_TEMPLATE":       23,
-		"ACTION_PRUNE":          24,
-		"ACTION_CHANGE":         25,
-		"ACTION_UNCORDON":       26,
-		"ACTION_FREE":           27,
-		"ACTION_MIGRATE":        28,
-		"ACTION_UPDATE":         29,
-		"ACTION_LABEL":          30,
-		"ACTION_RESTORE":        31,
-		"ACTION_RESTART":        32,
-		"ACTION_CHECK":          60,
-		"ACTION_DEFRAG":         90,
-		"ACTION_DISARM":         91,
-		"ACTION_SNIPPET":        100,
-		"ACTION_SWEEP":          101,
-		"ACTION_ALLOW":          170,
-		"ACTION_MOUNT":          140,
-		"ACTION_MOVE":           210,
-		"ACTION_VERIFY_CLUSTER": 220,
-		"ACTION_DOWNLOAD":       221,
-		"ACTION_INSTALL":        222,
-		"ACTION_HOST_DOWNLOAD":  223,
-		"ACTION_HOST_INSTALL":   224,
-		"ACTION_REBOOT":         225,
-		"ACTION_AWAIT":          260,
-		"ACTION_ADMIT":          320,
+		"ACTION_UNSPECIFIED":         0,
+		"ACTION_FETCH":               1,
+		"ACTION_ROLLBACK":            2,
+		"ACTION_CREATE":              3,
+		"ACTION_START":               4,
+		"ACTION_BOOT":                5,
+		"ACTION_INIT":                6,
+		"ACTION_JOIN":                7,
+		"ACTION_VERIFY":              8,
+		"ACTION_SAVE":                9,
+		"ACTION_SNAPSHOT":            10,
+		"ACTION_DRAIN":               11,
+		"ACTION_HALT":                12,
+		"ACTION_STOP":                13,
+		"ACTION_LEAVE":               14,
+		"ACTION_CLEAN":               15,
+		"ACTION_DETACH":              16,
+		"ACTION_DESTROY":             17,
+		"ACTION_ATTACH":              18,
+		"ACTION_RESET":               19,
+		"ACTION_RESUME":              20,
+		"ACTION_SOAK":                21,
+		"ACTION_ADOPT":               22,
+		"ACTION_TEMPLATE":            23,
+		"ACTION_PRUNE":               24,
+		"ACTION_CHANGE":              25,
+		"ACTION_UNCORDON":            26,
+		"ACTION_FREE":                27,
+		"ACTION_MIGRATE":             28,
+		"ACTION_UPDATE":              29,
+		"ACTION_LABEL":               30,
+		"ACTION_RESTORE":             31,
+		"ACTION_RESTART":             32,
+		"ACTION_CHECK":               60,
+		"ACTION_DEFRAG":              90,
+		"ACTION_DISARM":              91,
+		"ACTION_SNIPPET":             100,
+		"ACTION_SWEEP":               101,
+		"ACTION_ALLOW":               170,
+		"ACTION_MOUNT":               140,
+		"ACTION_MOVE":                210,
+		"ACTION_VERIFY_CLUSTER":      220,
+		"ACTION_DOWNLOAD":            221,
+		"ACTION_INSTALL":             222,
+		"ACTION_HOST_DOWNLOAD":       223,
+		"ACTION_HOST_INSTALL":        224,
+		"ACTION_REBOOT":              225,
+		"ACTION_AWAIT":               260,
+		"ACTION_ADMIT":               320,
+		"ACTION_REMOVE_KERNELS":      410,
+		"ACTION_HOST_REMOVE_KERNELS": 411,
 	}
 )
 
@@ -2140,7 +2148,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xbf\a\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xfc\a\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2191,7 +2199,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x13ACTION_HOST_INSTALL\x10\xe0\x01\x12\x12\n" +
 	"\rACTION_REBOOT\x10\xe1\x01\x12\x11\n" +
 	"\fACTION_AWAIT\x10\x84\x02\x12\x11\n" +
-	"\fACTION_ADMIT\x10\xc0\x02*\xa0\x01\n" +
+	"\fACTION_ADMIT\x10\xc0\x02\x12\x1a\n" +
+	"\x15ACTION_REMOVE_KERNELS\x10\x9a\x03\x12\x1f\n" +
+	"\x1aACTION_HOST_REMOVE_KERNELS\x10\x9b\x03*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

@@ -58,9 +58,15 @@ type Packages struct {
 	// The kernel that runs; empty from older agents.
 	RunningKernel string `protobuf:"bytes,341,opt,name=running_kernel,json=runningKernel,proto3" json:"running_kernel,omitempty"`
 	// The kernel that boots next; empty if that is the running one, and from older agents.
-	NextKernel    string `protobuf:"bytes,342,opt,name=next_kernel,json=nextKernel,proto3" json:"next_kernel,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NextKernel string `protobuf:"bytes,342,opt,name=next_kernel,json=nextKernel,proto3" json:"next_kernel,omitempty"`
+	// Why the machine must not boot its next kernel, with the way out, in one line; empty if nothing is known against that.
+	BootObstacle string `protobuf:"bytes,410,opt,name=boot_obstacle,json=bootObstacle,proto3" json:"boot_obstacle,omitempty"`
+	// Those of pve-manager and base-files that are installed, and that no repository offers.
+	NotOffered []string `protobuf:"bytes,411,rep,name=not_offered,json=notOffered,proto3" json:"not_offered,omitempty"`
+	// The versions of the kernels that can go once the update runs. The running one, a pinned one and a fallback are not among them.
+	UnneededKernels []string `protobuf:"bytes,412,rep,name=unneeded_kernels,json=unneededKernels,proto3" json:"unneeded_kernels,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Packages) Reset() {
@@ -196,6 +202,27 @@ func (x *Packages) GetNextKernel() string {
 		return x.NextKernel
 	}
 	return ""
+}
+
+func (x *Packages) GetBootObstacle() string {
+	if x != nil {
+		return x.BootObstacle
+	}
+	return ""
+}
+
+func (x *Packages) GetNotOffered() []string {
+	if x != nil {
+		return x.NotOffered
+	}
+	return nil
+}
+
+func (x *Packages) GetUnneededKernels() []string {
+	if x != nil {
+		return x.UnneededKernels
+	}
+	return nil
 }
 
 // Maintenance is the outcome of the last update or reboot of a guest or a host.
@@ -951,7 +978,7 @@ var File_homelab_v1_upkeep_proto protoreflect.FileDescriptor
 const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/upkeep.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xed\x03\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xe1\x04\n" +
 	"\bPackages\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12\x18\n" +
 	"\amanager\x18\x02 \x01(\tR\amanager\x12\x18\n" +
@@ -973,7 +1000,11 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\bversions\x18\xd4\x02 \x03(\tR\bversions\x12&\n" +
 	"\x0erunning_kernel\x18\xd5\x02 \x01(\tR\rrunningKernel\x12 \n" +
 	"\vnext_kernel\x18\xd6\x02 \x01(\tR\n" +
-	"nextKernel\"\xf2\x01\n" +
+	"nextKernel\x12$\n" +
+	"\rboot_obstacle\x18\x9a\x03 \x01(\tR\fbootObstacle\x12 \n" +
+	"\vnot_offered\x18\x9b\x03 \x03(\tR\n" +
+	"notOffered\x12*\n" +
+	"\x10unneeded_kernels\x18\x9c\x03 \x03(\tR\x0funneededKernels\"\xf2\x01\n" +
 	"\vMaintenance\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x03R\x03run\x12\x18\n" +
