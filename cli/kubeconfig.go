@@ -23,6 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/textfile"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func kubeconfigCommand(env *command.Env) *cobra.Command {
@@ -72,7 +73,7 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 func readKubeconfig(text []byte) (map[string]any, error) {
 	config := map[string]any{}
 	if err := yaml.Unmarshal(text, &config); err != nil {
-		return nil, errors.New("the kubeconfig is not YAML; to see it: hlctl kubeconfig")
+		return nil, wayout.Errorf("the kubeconfig is not YAML; %v", wayout.Command("kubeconfig").To("to see it"))
 	}
 	return config, nil
 }
@@ -107,7 +108,7 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	}
 	mine := map[string]any{}
 	if err := yaml.Unmarshal(old, &mine); err != nil {
-		return fmt.Errorf("%s is not YAML and was not changed; use another file: hlctl kubeconfig > FILE", file)
+		return wayout.Errorf("%s is not YAML and was not changed; %v", file, wayout.Command("kubeconfig").To("use another file", ">", "FILE"))
 	}
 	other := namesAnotherCluster(mine, ours, name)
 	if err := mergeContext(mine, ours, name); err != nil {

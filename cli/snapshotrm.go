@@ -16,6 +16,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/snapshot"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func snapshotRemoveCommand(env *command.Env) *cobra.Command {
@@ -23,7 +24,7 @@ func snapshotRemoveCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME...", Short: "Delete etcd snapshots", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return errors.New("name the snapshots to delete; to see them: hlctl k3s snapshot ls")
+				return wayout.Errorf("name the snapshots to delete; %v", wayout.Snapshots.To("to see them"))
 			}
 			return nil
 		},
@@ -70,7 +71,7 @@ func removeSnapshots(ctx context.Context, env *command.Env, names []string, yes 
 		return err
 	}
 	doc := snapshotsJSON(&controllerv1.ListSnapshotsResponse{Snapshots: resp.GetDeleted(), Unknown: resp.GetLeft(), Specs: list.GetSpecs()})
-	err = env.Print(doc, func() { showRemoved(env.Terminal, resp, names) })
+	err = env.Print(doc, func() { showRemoved(env, resp, names) })
 	switch {
 	case err != nil || len(resp.GetLeft()) == 0:
 		return err
@@ -97,9 +98,9 @@ func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (
 			return nil, nil, fmt.Errorf("nothing was done: %s means different snapshots; name one by its SHA-256\n  %s", name, strings.Join(found, "\n  "))
 		case len(found) == 1:
 		case len(list.GetUnknown()) > 0:
-			return nil, nil, fmt.Errorf("nothing was done: there is no snapshot %q on the hosts that answer (%d did not); see: hlctl k3s snapshot ls", name, len(list.GetUnknown()))
+			return nil, nil, wayout.Errorf("nothing was done: there is no snapshot %q on the hosts that answer (%d did not); %v", name, len(list.GetUnknown()), wayout.Snapshots.See())
 		default:
-			return nil, nil, fmt.Errorf("nothing was done: there is no snapshot %q; see: hlctl k3s snapshot ls", name)
+			return nil, nil, wayout.Errorf("nothing was done: there is no snapshot %q; %v", name, wayout.Snapshots.See())
 		}
 	}
 	for i, r := range rows {
@@ -152,7 +153,8 @@ func confirmRemoval(ctx context.Context, term *terminal.Terminal, yes bool) erro
 	return err
 }
 
-func showRemoved(term *terminal.Terminal, resp *controllerv1.DeleteSnapshotsResponse, names []string) {
+func showRemoved(env *command.Env, resp *controllerv1.DeleteSnapshotsResponse, names []string) {
+	term := env.Terminal
 	for _, r := range snapshot.Rows(resp.GetDeleted(), nil) {
 		fmt.Fprintf(term.Out, "Deleted %s on %s.\n", r.GetName(), human.Enumerate(r.Hosts))
 	}
@@ -163,6 +165,6 @@ func showRemoved(term *terminal.Terminal, resp *controllerv1.DeleteSnapshotsResp
 		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" may still have a copy: "+n.GetText(), 2))
 	}
 	if len(resp.GetLeft()) > 0 {
-		fmt.Fprintf(term.Out, "  afterwards: hlctl k3s snapshot rm %s\n", strings.Join(names, " "))
+		fmt.Fprintf(term.Out, "  afterwards: %s\n", env.Line(wayout.Snapshot, append([]string{"rm"}, names...)...))
 	}
 }

@@ -89,7 +89,7 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 // message returns the text to print for an error, or "" if the command has printed everything.
 func (env *Env) message(cmd *cobra.Command, err error) string {
 	var faults *faultsError
-	text := strings.TrimSpace(err.Error())
+	text := strings.TrimSpace(wayout.ForSpec(err, env.Spec).Error())
 	switch {
 	case errors.As(err, &faults):
 		return faults.Error()
