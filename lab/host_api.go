@@ -113,20 +113,22 @@ func (m *Machine) serveAPI(ctx context.Context) error {
 // acceptAPI serves until the listener is closed.
 func (m *Machine) acceptAPI(ln net.Listener) {
 	config := &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return m.lab.certificate(m.name) },
-		MinVersion:     tls.VersionTLS12,
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			m.countAPI(hello.Conn.RemoteAddr().String())
+			return m.lab.certificate(m.name)
+		},
+		MinVersion: tls.VersionTLS12,
 	}
 	for {
 		conn, err := ln.Accept()
 		if err != nil {
 			return
 		}
-		m.countAPI(conn.RemoteAddr().String())
 		go pve.ServeAPI(m.lab.hostDir(m.name), tls.Server(conn, config))
 	}
 }
 
-// apiConnections is the file with one line for each connection to port 8006.
+// apiConnections is the file with one line for each TLS handshake at port 8006.
 func (l *Lab) apiConnections(host string) string {
 	return filepath.Join(l.hostDir(host), "api-connections")
 }
