@@ -35,7 +35,7 @@ func TestAGuestIsAskedBeforeItsPowerIsCut(t *testing.T) {
 		{name: "well", power: homelabv1.Power_POWER_RUNNING, stops: []string{"shutdown"}, quiet: 1, text: "it shut down"},
 		{name: "k3s does not stop", power: homelabv1.Power_POWER_RUNNING, busy: true, stops: []string{"shutdown"}, quiet: 1, text: "it shut down"},
 		{name: "does not shut down", power: homelabv1.Power_POWER_RUNNING, hangs: true, stops: []string{"shutdown", "stop"}, quiet: 1, text: "its power was cut"},
-		{name: "mute", power: homelabv1.Power_POWER_RUNNING, mute: true, stops: []string{"stop"}, text: "its power was cut"},
+		{name: "mute", power: homelabv1.Power_POWER_RUNNING, mute: true, stops: []string{"shutdown"}, text: "it shut down"},
 		{name: "mute, but its agent answers", power: homelabv1.Power_POWER_RUNNING, mute: true, agent: true, stops: []string{"shutdown"}, text: "it shut down"},
 		{name: "paused", power: homelabv1.Power_POWER_PAUSED, stops: []string{"stop"}, text: "its power was cut"},
 		{name: "forced", power: homelabv1.Power_POWER_RUNNING, force: true, stops: []string{"stop"}, text: "its power was cut"},
@@ -77,6 +77,12 @@ func TestAGuestIsAskedBeforeItsPowerIsCut(t *testing.T) {
 			if !slices.Equal(w.hyp.stops, tc.stops) || int(quiet.Load()) != tc.quiet {
 				t.Errorf("stops %v, k3s asked %d times", w.hyp.stops, quiet.Load())
 			}
+			warned := slices.ContainsFunc(s.events, func(e *homelabv1.Event) bool {
+				return e.GetNote() == "warning" && strings.Contains(e.GetText(), "was cut")
+			})
+			if warned != slices.Contains(tc.stops, "stop") {
+				t.Errorf("warned of a cut: %t", warned)
+			}
 			w.hyp.stops = nil
 			if s, err = w.do(req); err != nil || s.result.GetChanged() || len(w.hyp.stops) != 0 {
 				t.Errorf("again: %v %v", s.result, err)
@@ -85,17 +91,18 @@ func TestAGuestIsAskedBeforeItsPowerIsCut(t *testing.T) {
 	}
 }
 
-func TestAShutdownThatEndsPodsGetsAsLongAsProxmoxGivesIt(t *testing.T) {
+func TestAShutdownGetsAsLongAsProxmoxGivesIt(t *testing.T) {
 	for _, tc := range []struct {
 		said string // by the guest, when it is asked to stop k3s
 		down int32
 		want time.Duration
 	}{
-		{"", 300, time.Minute},
+		{"", 0, 3 * time.Minute},
+		{"", 480, 8 * time.Minute},
 		{"kubelet\n", 0, 3 * time.Minute},
 		{"kubelet\n", 30, 3 * time.Minute},
 		{"kubelet\n", 300, 5 * time.Minute},
-		{"kubelet\n", 86400, 10 * time.Minute},
+		{"kubelet\n", 900, 15 * time.Minute},
 	} {
 		w := newWorld(t)
 		vm := running(w)
@@ -133,11 +140,12 @@ func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
 // answers either.
 func TestAVMWhoseQEMUIsMuteIsStopped(t *testing.T) {
 	w := newWorld(t)
+	w.hyp.hangs = true
 	w.hyp.vms[201] = running(w)
 	w.hyp.vms[201].Power, w.hyp.vms[201].Process = homelabv1.Power_POWER_UNSPECIFIED, fact.Yes("")
 	w.guestOS(goodInside().answer).Stop()
 	s, err := w.do(w.request(stopStep))
-	if err != nil || !slices.Equal(w.hyp.stops, []string{"stop"}) || w.hyp.vms[201].GetPower() != homelabv1.Power_POWER_STOPPED {
+	if err != nil || !slices.Equal(w.hyp.stops, []string{"shutdown", "stop"}) || w.hyp.vms[201].GetPower() != homelabv1.Power_POWER_STOPPED {
 		t.Errorf("%v %v, stops %v", s.result, err, w.hyp.stops)
 	}
 }

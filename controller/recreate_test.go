@@ -103,7 +103,7 @@ func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
 	a := f.agents["pve2"].asked
 	stop, destroy, create := a["stop/pve2/k3s-2"], a["destroy/pve2/k3s-2"], a["create/pve2/k3s-2"]
 	detach, attach := a["detach/pve2/k3s-2"], a["attach/pve2/k3s-2"]
-	if !stop.GetForce() || destroy.GetNamed() || destroy.GetPurge() || len(destroy.GetDataDisks()) != 1 {
+	if stop.GetForce() || destroy.GetNamed() || destroy.GetPurge() || len(destroy.GetDataDisks()) != 1 {
 		t.Errorf("stop %v\ndestroy %v", stop, destroy)
 	}
 	if destroy.GetWant().GetIdentity().GetGeneration() != 1 || create.GetWant().GetIdentity().GetGeneration() != 2 || len(create.GetWant().GetHardware().GetDataDisks()) != 0 {

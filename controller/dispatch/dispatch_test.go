@@ -11,43 +11,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
 )
-
-func TestAVMIsForcedToStopOnlyWhenNothingInItAnswers(t *testing.T) {
-	running := func(agent, ssh *homelabv1.Fact) fleet.State {
-		return fleet.State{Hosts: map[string]fleet.HostState{"pve1": {
-			Observation: &homelabv1.Observation{Vms: []*homelabv1.VirtualMachine{{Vmid: 201, Uuid: "u", Power: homelabv1.Power_POWER_RUNNING, GuestAgent: agent}}},
-			Looks:       map[string]*homelabv1.GuestLook{"k3s-1": {Ssh: ssh}},
-		}}}
-	}
-	paused := running(fact.Yes(""), fact.Yes(""))
-	paused.Hosts["pve1"].Observation.Vms[0].Power = homelabv1.Power_POWER_PAUSED
-	step := &homelabv1.Step{Guest: "k3s-1", Host: "pve1", Vmid: 201, Uuid: "u"}
-	byPerson := &assess.Operation{Kind: assess.OpStop, Guest: "k3s-1"}
-	for _, c := range []struct {
-		name string
-		w    fleet.State
-		op   *assess.Operation
-		want bool
-	}{
-		{"both answer", running(fact.Yes(""), fact.Yes("")), nil, false},
-		{"SSH alone", running(fact.No(""), fact.Yes("")), nil, false},
-		{"guest agent alone", running(fact.Yes(""), nil), nil, false},
-		{"mute", running(fact.No(""), fact.No("")), nil, true},
-		{"mute, and a person asks", running(fact.No(""), fact.No("")), byPerson, false},
-		{"paused", paused, nil, true},
-		{"paused, and a person asks", paused, byPerson, true},
-	} {
-		if got := forcesStop(step, c.w, c.op, false); got != c.want {
-			t.Errorf("%s: %t", c.name, got)
-		}
-	}
-	if forcesStop(step, running(fact.No(""), nil), nil, true) {
-		t.Error("a guest that left the Spec, and that nobody looks into, gets no shutdown")
-	}
-}
 
 // What is left of a VM that a person cleared away is freed only when that is what
 // was asked for: the VMID may have been used since.

@@ -13,7 +13,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -130,7 +129,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
 		err = d.joiner.fill(ctx, s, req)
 	case homelabv1.Action_ACTION_STOP:
-		req.Force = forcesStop(s, w, op, d.run.Purges(guest))
+		d.run.fillStop(s, req)
 	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK:
 		req.ListsDeletes = true
 		err = d.updater.fillUpdate(ctx, s, req)
@@ -182,23 +181,6 @@ func (d *Dispatcher) fillImageStep(ctx context.Context, s *homelabv1.Step, req *
 		return d.images.fillTemplate(s, image, host, req)
 	}
 	return d.Fetches.fill(ctx, s, image, req)
-}
-
-// forcesStop reports whether a VM is stopped without a shutdown. A running VM that a person wants stopped always
-// gets a shutdown. Any other VM gets one only if its guest agent or SSH answers, so that the run does not wait for
-// a mute guest. No agent looks into a guest that left the Spec, so one that is purged gets a shutdown too.
-func forcesStop(s *homelabv1.Step, w fleet.State, op *assess.Operation, purged bool) bool {
-	host := w.Hosts[s.GetHost()]
-	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
-	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
-		return true
-	}
-	askedByName := op.Is(assess.OpStop, assess.OpRestart, assess.OpUndo) && op.Names(s.GetGuest())
-	if purged || askedByName || op.Is(assess.OpDrain, assess.OpUpdate, assess.OpHostTurn) {
-		return false
-	}
-	look := host.Looks[s.GetGuest()]
-	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
 }
 
 // destination returns where a guest migrates to, and how.

@@ -198,7 +198,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{
 		Mark: "~", Sentence: "stop %s", Phase: "stopping", Done: "stopped",
-		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + longestShutdown + 2*Slack,
+		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + 2*Slack, ExtraTime: shutdownTime,
 	}},
 	{homelabv1.Action_ACTION_REBOOT, Info{
 		Subject: Host, Mark: "~", Sentence: "begin the reboot%s", Phase: "rebooting", Done: "reboots", Sum: "%s to reboot", Limit: Slack,

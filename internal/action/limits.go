@@ -19,21 +19,23 @@ const (
 const (
 	// GracefulStopLimit is how long k3s may take to stop before its VM is shut down.
 	GracefulStopLimit = 45 * time.Second
-	// ShutdownLimit is how long a VM may take to shut down: one minute, plus time for qm and our
-	// own checks.
-	ShutdownLimit = time.Minute + shutdownChecks
 
-	shutdownChecks = 12 * time.Second
+	// shutdownChecks is the time for qm and our own checks.
+	shutdownChecks = 20 * time.Second
 	// proxmoxShutdown is what Proxmox gives a VM without startup.down when its host shuts down.
 	proxmoxShutdown = 3 * time.Minute
-	longestShutdown = 10 * time.Minute
+	// unannouncedShutdown is the startup.down that a stop has time for, even if its request does not say so.
+	unannouncedShutdown = 10 * time.Minute
 )
 
-// PodsShutdownLimit replaces ShutdownLimit for a VM whose kubelet first ends the pods. The VM gets at least as long as
-// Proxmox would give it, up to ten minutes, because the grace periods may be the user's own.
-func PodsShutdownLimit(s *homelabv1.Startup) time.Duration {
+// ShutdownLimit returns how long a VM may take to shut down: at least as long as Proxmox would give it.
+func ShutdownLimit(s *homelabv1.Startup) time.Duration {
 	down := time.Duration(s.GetDownSeconds()) * time.Second
-	return min(max(down, proxmoxShutdown), longestShutdown) + shutdownChecks
+	return max(down, proxmoxShutdown) + shutdownChecks
+}
+
+func shutdownTime(req *agentv1.RunRequest) time.Duration {
+	return max(ShutdownLimit(req.GetWant().GetHardware().GetStartup()), unannouncedShutdown)
 }
 
 // Deadline returns a step's time limit. An agent runs a step without its caller's deadline, so this

@@ -1,0 +1,145 @@
+package vm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/pods"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// reachLimit is the timeout for opening a shell in a guest before its VM is stopped.
+const reachLimit = 10 * time.Second
+
+// stop shuts the VM down and verifies that it has stopped. It cuts the power, with a warning, if the guest does not shut down in
+// time, cannot because it is paused, or is known to hang.
+func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	id := req.GetWant().GetIdentity()
+	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	switch {
+	case err != nil:
+		return nil, err
+	case vm == nil:
+		return step.Done(false, "there is no VM %d", id.GetVmid()), guest.CheckFree(seen, id.GetVmid())
+	}
+	if err := guest.CheckIdentity(vm, id); err != nil {
+		return nil, err
+	}
+	switch vm.GetPower() {
+	case homelabv1.Power_POWER_STOPPED:
+		return step.Done(false, "VM %d is stopped", id.GetVmid()), nil
+	case homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_PAUSED:
+	default:
+		// A live process with an unknown state means that QEMU does not answer, which may be the
+		// reason for this stop.
+		if !fact.IsYes(vm.GetProcess()) {
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s, so it is not changed", id.GetVmid(), guest.PowerText(vm))
+		}
+	}
+	if err := s.ready(); err != nil {
+		return nil, err
+	}
+	why := "it does not respond"
+	switch {
+	case vm.GetPower() == homelabv1.Power_POWER_PAUSED:
+		why = "it was paused"
+	case !req.GetForce():
+		why = "it did not shut down when it was asked to"
+		if err := s.shutDown(ctx, req.GetWant(), vm, e); err != nil {
+			return nil, err
+		}
+	}
+	// Verify the state even after a successful shutdown.
+	if vm, _, err = s.guests.At(ctx, id.GetVmid()); err != nil {
+		return nil, err
+	}
+	if vm == nil || vm.GetPower() == homelabv1.Power_POWER_STOPPED {
+		return step.Done(true, "stopped VM %d, it shut down", id.GetVmid()), nil
+	}
+	if err := s.cutPower(ctx, id, e); err != nil {
+		return nil, err
+	}
+	e.Warn(fmt.Sprintf("the power of %s was cut, because %s; its last writes may be lost", id.GetGuest(), why))
+	return step.Done(true, "stopped VM %d, its power was cut", id.GetVmid()), nil
+}
+
+// shutDown asks a VM to shut down, and waits for that. It needs neither SSH nor a guest agent. A VM that still runs is no error.
+func (s *power) shutDown(ctx context.Context, want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, e step.Emit) error {
+	s.prepareShutdown(ctx, want, e)
+	limit := action.ShutdownLimit(vm.GetHardware().GetStartup())
+	short, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_, err := step.ChangeVM(short, s.driver.Stop, &driverv1.StopRequest{Identity: want.GetIdentity(), Deadline: step.Remaining(short)}, e)
+	if err == nil || errors.Is(err, errdefs.ErrRefused) || ctx.Err() != nil {
+		return err
+	}
+	e.Progress("stopping", fmt.Sprintf("it did not shut down (%v), so its power is cut", err))
+	return nil
+}
+
+func (s *power) cutPower(ctx context.Context, id *homelabv1.Identity, e step.Emit) error {
+	if _, err := step.ChangeVM(ctx, s.driver.Stop, &driverv1.StopRequest{Identity: id, Force: true, Deadline: step.Remaining(ctx)}, e); err != nil {
+		return err
+	}
+	vm, _, err := s.guests.At(ctx, id.GetVmid())
+	if err != nil {
+		return err
+	}
+	if vm != nil && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still %s; see: qm status %d --verbose", id.GetVmid(), guest.PowerText(vm), id.GetVmid())
+	}
+	return nil
+}
+
+// prepareShutdown tries to stop k3s and to end the pods, unless the kubelet ends them at the shutdown, with enough time.
+func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
+	reach, cancel := context.WithTimeout(ctx, reachLimit)
+	defer cancel()
+	sh, err := s.guests.Open(reach, want)
+	if err != nil {
+		e.Progress("stopping", "it gets the power button, because no command runs in it: "+err.Error())
+		return
+	}
+	defer sh.Close()
+	ctx, cancelAll := context.WithTimeout(ctx, action.EndPodsLimit)
+	defer cancelAll()
+	member := pods.Of(sh, e, "stopping")
+	script := k3s.GracefulStopScript
+	if want.GetK3S() {
+		guest.AddShutdownHook(ctx, sh, "", e)
+		if member.OutlastShutdown(ctx) {
+			script = k3s.StopUnitsScript
+		}
+	}
+	quiet, cancel := context.WithTimeout(ctx, action.GracefulStopLimit)
+	defer cancel()
+	e.Progress("stopping", "stopping k3s, if it has one")
+	var res guest.Result
+	err = e.Call(step.CallGuest, []string{"stop", "k3s"}, func() (exit int, err error) {
+		if res, err = sh.Run(quiet, script, nil); err == nil {
+			err = res.Check("stop k3s")
+		}
+		return res.Exit, err
+	})
+	switch {
+	case err != nil:
+		e.Progress("stopping", "its k3s did not stop, but the guest is shut down anyway: "+err.Error())
+		return
+	case k3s.KubeletEndsPods(res.Stdout):
+		e.Progress("stopping", "shutting down: applications end first, then their storage, then k3s")
+		return
+	}
+	if err := member.EndAll(ctx); err != nil {
+		e.Warn("its pods could not be ended before the shutdown: " + err.Error())
+	}
+}

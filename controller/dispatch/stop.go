@@ -1,0 +1,49 @@
+package dispatch
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// fillStop says whether a VM gets a shutdown, and how long that may take.
+func (r *run) fillStop(s *homelabv1.Step, req *agentv1.RunRequest) {
+	vm := r.VM(s)
+	if hw := req.GetWant().GetHardware(); hw != nil {
+		hw.Startup = vm.GetHardware().GetStartup() // somebody may have set it in Proxmox
+	}
+	if !isMute(vm, r.state.Hosts[s.GetHost()].Looks[s.GetGuest()]) {
+		return
+	}
+	var condition assess.Condition
+	if g := r.fleet.Assess(r.sp, r.state).Guest(s.GetGuest()); g != nil {
+		condition = g.Condition
+	}
+	req.Force = forcesStop(r.state.Request.Op, condition, r.keepsDisks(s.GetGuest()))
+}
+
+// isMute reports whether a VM that was not off has answered neither through its guest agent nor through SSH. look may be nil.
+func isMute(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
+	if vm == nil || vm.GetPower() == homelabv1.Power_POWER_STOPPED { // the run may start it first
+		return false
+	}
+	if look == nil && vm.GetPower() == homelabv1.Power_POWER_RUNNING { // nobody has asked it
+		return false
+	}
+	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
+}
+
+// forcesStop reports whether a mute VM loses its power without a shutdown: if none of its disks stays, or to repair it once its
+// fault has lasted long enough to be proven.
+func forcesStop(op *assess.Operation, c assess.Condition, keepsDisks bool) bool {
+	repairs := op == nil || op.Is(assess.OpRestart, assess.OpRecreate, assess.OpUndo, assess.OpRestore, assess.OpForgetCluster)
+	hangs := c.Health == assess.Unwell && c.Due
+	return !keepsDisks || (repairs && hangs)
+}
+
+// keepsDisks reports whether any disk of a guest is left after the run.
+func (r *run) keepsDisks(guest string) bool {
+	destroy := r.StepOf(guest, homelabv1.Action_ACTION_DESTROY)
+	return destroy == nil || destroy.GetKept() != nil || r.StepOf(guest, homelabv1.Action_ACTION_DETACH) != nil
+}

@@ -1,0 +1,50 @@
+package dispatch
+
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func TestAVMIsMuteOnlyIfItWasAskedInVain(t *testing.T) {
+	const running, stopped = homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_STOPPED
+	silent := &homelabv1.GuestLook{Ssh: fact.No("")}
+	for name, c := range map[string]struct {
+		vm   *homelabv1.VirtualMachine
+		look *homelabv1.GuestLook
+		want bool
+	}{
+		"nothing answers":         {&homelabv1.VirtualMachine{Power: running}, silent, true},
+		"SSH answers":             {&homelabv1.VirtualMachine{Power: running}, &homelabv1.GuestLook{Ssh: fact.Yes("")}, false},
+		"its agent answers":       {&homelabv1.VirtualMachine{Power: running, GuestAgent: fact.Yes("")}, silent, false},
+		"it has left the Spec":    {&homelabv1.VirtualMachine{Power: running}, nil, false},
+		"the run starts it first": {&homelabv1.VirtualMachine{Power: stopped}, silent, false},
+	} {
+		if got := isMute(c.vm, c.look); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestAMuteVMWhoseDisksStayIsForcedOffOnlyToRepairIt(t *testing.T) {
+	proven := assess.Condition{Health: assess.Unwell, Due: true}
+	recent := assess.Condition{Health: assess.Unwell}
+	for name, c := range map[string]struct {
+		op               *assess.Operation
+		condition        assess.Condition
+		keepsDisks, want bool
+	}{
+		"a repair":                    {nil, proven, true, true},
+		"a restart of one that hangs": {&assess.Operation{Kind: assess.OpRestart}, proven, true, true},
+		"one failed login":            {nil, recent, true, false},
+		"the reboot of its host":      {&assess.Operation{Kind: assess.OpHostTurn}, proven, true, false},
+		"a stop":                      {&assess.Operation{Kind: assess.OpStop}, proven, true, false},
+		"a teardown":                  {&assess.Operation{Kind: assess.OpDestroy}, recent, false, true},
+	} {
+		if got := forcesStop(c.op, c.condition, c.keepsDisks); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
