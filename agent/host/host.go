@@ -54,6 +54,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		o.CpuLoad, o.MemoryUsedBytes = n.cpu, n.memoryUsed
 	}
 	o.Mappings = h.mappings(o.NodeName)
+	o.Pools, o.PoolsKnown = h.resourcePools()
 	o.Bridges, o.BridgesKnown = h.bridges()
 	o.DnsServers = h.dnsServers(o.Bridges)
 	o.Storages, o.StoragesKnown = h.storages(o, stat, now)

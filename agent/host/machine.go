@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -177,4 +179,14 @@ func (h *Host) mappings(node string) []string {
 		}
 	}
 	return all
+}
+
+// resourcePools lists those of the PVE cluster.
+func (h *Host) resourcePools() ([]string, *homelabv1.Fact) {
+	text, err := os.ReadFile(h.Path("etc/pve/user.cfg"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fact.Unknownf("%v", err)
+	}
+	names, _ := pveparse.Pools(text)
+	return names, fact.Yes("")
 }

@@ -39,7 +39,7 @@ func (im *Import) check() {
 }
 
 // optional matches the paths of the settings that a guest can do without.
-var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|options|k3s)\b|\.(ip|mac|options\.[^.]+)$`)
+var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s)\b|\.(ip|mac|options\.[^.]+)$`)
 
 var otherLine = regexp.MustCompile(` \(line \d+\)`)
 
@@ -123,6 +123,9 @@ func (g *Guest) matchVM(sp *spec.Spec) bool {
 // adopted guest that its entry has.
 func (g *Guest) blockDefaults(defaults *spec.Guest) {
 	inherited := map[string][]string{"options": slices.Sorted(maps.Keys(defaults.Options))}
+	if get(g.entry, "pool") != nil {
+		inherited["options"] = slices.DeleteFunc(inherited["options"], func(name string) bool { return name == spec.PoolOption })
+	}
 	for part := range strings.SplitSeq(defaults.Startup.String(), ",") {
 		if name, _, ok := strings.Cut(part, "="); ok {
 			inherited["startup"] = append(inherited["startup"], name)

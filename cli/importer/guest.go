@@ -52,7 +52,12 @@ func (g *Guest) write(n *names) {
 		}
 	}
 	g.startup(hw.GetStartup())
-	if o := options(hw.GetOptions()); o != nil {
+	others := maps.Clone(hw.GetOptions())
+	if pool := others[spec.PoolOption]; pool != "" {
+		g.put("pool", text(pool))
+		delete(others, spec.PoolOption)
+	}
+	if o := options(others); o != nil {
 		g.put("options", o)
 	}
 	g.put("onboot", bare(hw.GetOnboot()))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -97,7 +98,7 @@ var changedKeys = map[string]string{
 	"firmware":            "firmware: ovmf", "machine": "machine: q35", "pci": `pci: ["0000:b3:00.0"]`, "usb": `usb: ["1d6b:0002"]`,
 	"hookscript": "hookscript: local:snippets/x.sh",
 	"startup":    "startup: {order: 3}", "startup.order": "startup: {order: 3}", "startup.up": "startup: {up: 30}", "startup.down": "startup: {down: 30}",
-	"tags": "tags: [gpu]", "options": "options: {balloon: 2048}", "onboot": "onboot: false", "backup": "backup: exclude", "state": "state: stopped",
+	"tags": "tags: [gpu]", "pool": "pool: nightly", "options": "options: {balloon: 2048}", "onboot": "onboot: false", "backup": "backup: exclude", "state": "state: stopped",
 	"k3s.role": "k3s: {role: server}", "k3s.name": "k3s: {role: agent, name: data}", "k3s.labels": "k3s: {role: agent, labels: {disk: fast}}",
 	"k3s.taints": `k3s: {role: agent, taints: ["gpu=yes:NoSchedule"]}`, "k3s.config": "k3s: {role: agent, config: {kubelet-arg: [max-pods=50]}}",
 	"k3s": "k3s: null",
@@ -127,7 +128,10 @@ func TestThePlanTellsOfEveryChangedKey(t *testing.T) {
 			}
 			rec.Applied = hardware
 			s.want.Guests[name] = rec
-			for _, vm := range s.seen.Hosts[g.Host].Observation.GetVms() {
+			host := s.seen.Hosts[g.Host].Observation
+			host.Pools = []string{"nightly"}
+			host.PoolsKnown = fact.Yes("")
+			for _, vm := range host.GetVms() {
 				vm.Hardware = hardware
 			}
 		}
@@ -139,6 +143,12 @@ func TestThePlanTellsOfEveryChangedKey(t *testing.T) {
 	same := make("")
 	if strings.Count(same, "healthy") != 2 || strings.Count(same, "\n") != 4 {
 		t.Fatalf("without a change:\n%s", same)
+	}
+	if got := make("pool: nightly"); strings.Contains(got, "restart") || strings.Contains(got, "refused") {
+		t.Errorf("a pool is no live change:\n%s", got)
+	}
+	if got := make("pool: typo"); !strings.Contains(got, "no resource pool typo") {
+		t.Errorf("a pool that does not exist:\n%s", got)
 	}
 	for _, k := range spec.Keys {
 		key, ok := strings.CutPrefix(k.Path, "guests.*.")

@@ -107,6 +107,6 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 // setting that later leaves the entry is removed from the VM, as from a VM that we created.
 func hasOwnSettings(have, want *homelabv1.Hardware, g *spec.Guest) bool {
 	return have != nil && !slices.ContainsFunc(change.Diff(change.Target(want, have, nil), have), func(c *homelabv1.Change) bool {
-		return g.Own[change.Key(c.GetSetting())]
+		return g.States(change.Key(c.GetSetting()))
 	})
 }

@@ -49,3 +49,22 @@ func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 	}
 	return pool, permissions
 }
+
+// Pools returns the resource pools in user.cfg, and the pool of each VMID that is in one.
+func Pools(text []byte) (names []string, byVMID map[int32]string) {
+	byVMID = map[int32]string{}
+	for line := range strings.Lines(string(text)) {
+		f := strings.Split(strings.TrimSpace(line), ":")
+		if len(f) < 4 || f[0] != "pool" {
+			continue
+		}
+		name := strings.TrimSpace(f[1])
+		names = append(names, name)
+		for _, member := range list(f[3]) {
+			if vmid, err := strconv.ParseInt(member, 10, 32); err == nil {
+				byVMID[int32(vmid)] = name
+			}
+		}
+	}
+	return names, byVMID
+}

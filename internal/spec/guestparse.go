@@ -209,9 +209,11 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	if m.has("tags") {
 		g.Tags = readTags(m)
 	}
-	if o := readOptions(m, vmOptions); o != nil {
-		g.Options = over(g.Options, o).stated()
+	options := readOptions(m, vmOptions)
+	if options != nil {
+		g.Options = over(g.Options, options).stated()
 	}
+	readPool(m, g, options)
 	if m.has("verify") {
 		g.Verify, _ = m.texts("verify")
 	}

@@ -104,7 +104,7 @@ var keyHints = []keyHint{
 	{"dataDisks", words("diskoptions"), anything, "disk: {size: SIZE, options: <value>}"},
 	{"dataDisks", words("diskcache"), anything, "disk: {size: SIZE, options: {cache: <value>}}"},
 	{"dataDisks", words("ssd|iothread|cache|discard"), anything, "disk: {size: SIZE, options: {<key>: <value>}}"},
-	{"options", words("balloon|numa|hugepages|vga|tpm|tpmstate0?|pool|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"), anything, "options: {<key>: <value>}, as qm set takes it"},
+	{"options", words("balloon|numa|hugepages|vga|tpm|tpmstate0?|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"), anything, "options: {<key>: <value>}, as qm set takes it"},
 	{"network", words("firewall|trunks|rate|model|queues"), anything, "options: {<key>: <value>}, as qm set takes it"},
 	{"network", words("vlan|vlantag|tag"), anything, "networks.NAME.vlan: <value>" + atTheTop},
 	{"network", words("mtu"), anything, "networks.NAME.mtu: <value>" + atTheTop},

@@ -121,6 +121,7 @@ var Keys = []Key{
 	{"guests.*.startup.up", orNothing(number(0, 86400)), "seconds until the next guest starts", Live, ""},
 	{"guests.*.startup.down", orNothing(number(0, 86400)), "seconds that a shutdown may take", Live, ""},
 	{"guests.*.tags", text("tag", "gpu", nil).list(), "Proxmox tags", Live, ""},
+	{"guests.*.pool", orNothing(text("name", "nightly", poolPattern)), "Proxmox resource pool, by which a backup job can select it; the pool must exist", Live, ""},
 	{"guests.*.options", orNothing(anyValue("balloon: 2048")).byName(), "other settings of `qm set`; one without a value removes that of `defaults`", Restart, "what Proxmox takes at once needs no restart. `hotplug` can make disks, interfaces and `usb` need one"},
 	{"guests.*.verify", text("command", "test -e /dev/dri", nil).list(), "commands that must succeed in the guest, before the next guest is interrupted", Live, ""},
 	{"guests.*.onboot", yesNo.withDefault("true"), "whether the host starts it; a standby is not started", Live, ""},

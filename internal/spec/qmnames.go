@@ -23,7 +23,7 @@ type optionSet struct {
 var (
 	vmOptions = optionSet{owned: ownVM, known: strings.Fields(`acpi affinity allow-ksm amd-sev arch args audio0 autostart balloon
 		cdrom cpu cpulimit cpuunits freeze hotplug hugepages intel-tdx ivshmem keephugepages keyboard kvm localtime
-		migrate_downtime migrate_speed numa numa0 ostype parallel0 protection reboot rng0 serial0 shares smp spice_enhancements
+		migrate_downtime migrate_speed numa numa0 ostype parallel0 pool protection reboot rng0 serial0 shares smp spice_enhancements
 		startdate tablet tdf tpmstate0 vga virtiofs0 vmstatestorage watchdog`)}
 	diskOptions = optionSet{owned: ownDisk, part: true, known: strings.Fields(`aio cache detect_zeroes discard iothread product queues
 		replicate rerror ro scsiblock serial shared snapshot ssd vendor werror wwn
@@ -50,7 +50,7 @@ func qmValue(r *reader, set optionSet, key, n *yaml.Node, at string) string {
 		if i := slices.IndexFunc(set.known, func(k string) bool { return strings.HasPrefix(k, name) }); i >= 0 {
 			near = set.known[i]
 		}
-		r.warn(key, at, "is no known setting of qm, so apply fails unless your Proxmox has it%s", cmp.Or(hint(name, set.known), hint(near, set.known)))
+		r.warn(key, at, "is no known setting of qm, so apply fails unless your Proxmox has it%s", cmp.Or(hint(near, set.known), hint(name, set.known)))
 	}
 	if words := set.words[name]; words != nil && !slices.Contains(words, value) {
 		r.warn(n, at, "qm refuses %s: write %s", show(n.Value), either(words))

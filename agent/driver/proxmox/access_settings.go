@@ -50,9 +50,9 @@ func (d *Driver) firewallPath(vmid int32) string {
 func (s *session) saveAccessSettings(c *pveparse.Config) error {
 	vmid := s.id.GetVmid()
 	keep := accessSettings{Fleet: s.id.GetFleet(), Guest: s.id.GetGuest()}
-	users, err := os.ReadFile(s.d.host.PVE("user.cfg"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/user.cfg: %w", err)
+	users, err := s.d.readUsers()
+	if err != nil {
+		return err
 	}
 	keep.Pool, keep.Permissions = pveparse.Access(users, vmid)
 	rules, err := os.ReadFile(s.d.firewallPath(vmid))
@@ -130,13 +130,13 @@ func (s *session) restore(ctx context.Context) error {
 		return err
 	}
 	vmid := s.id.GetVmid()
-	users, err := os.ReadFile(s.d.host.PVE("user.cfg"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/user.cfg: %w", err)
+	users, err := s.d.readUsers()
+	if err != nil {
+		return err
 	}
 	pool, permissions := pveparse.Access(users, vmid)
 	var calls []args.Call
-	if kept.Pool != "" && pool != kept.Pool {
+	if kept.Pool != "" && pool == "" {
 		calls = append(calls, args.AddToPool(vmid, kept.Pool))
 	}
 	for _, p := range kept.Permissions {

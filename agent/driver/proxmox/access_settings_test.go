@@ -116,3 +116,23 @@ func TestAnOpenConsoleIsNoWorkOnTheVM(t *testing.T) {
 		t.Errorf("start: %v", err)
 	}
 }
+
+func TestAVMJoinsChangesAndLeavesItsPool(t *testing.T) {
+	h := newHost(t)
+	h.write("etc/pve/user.cfg", "pool:nightly::::\npool:weekly::::\n")
+	d := h.driver()
+	req := request(h)
+	req.Hardware.Options = map[string]string{"pool": "nightly"}
+	vm, err := d.Create(t.Context(), req, quiet)
+	if got := vm.GetHardware().GetOptions()["pool"]; err != nil || got != "nightly" {
+		t.Fatalf("a new VM is in %q: %v", got, err)
+	}
+	for _, want := range []string{"weekly", "weekly", "", "nightly"} {
+		req.Hardware.Options["pool"] = want
+		update := &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware(), Settings: []string{"options.pool"}, AtOnce: true}
+		vm, err = d.Update(t.Context(), update, quiet)
+		if got := vm.GetHardware().GetOptions()["pool"]; err != nil || got != want {
+			t.Errorf("it is in %q, want %q: %v", got, want, err)
+		}
+	}
+}

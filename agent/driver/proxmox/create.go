@@ -123,6 +123,9 @@ func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*hom
 	if err := s.grow(ctx, hw.GetSystemDisk()); err != nil {
 		return nil, err
 	}
+	if err := s.joinPool(ctx, hw.GetOptions()[args.Pool]); err != nil {
+		return nil, err
+	}
 	if err := s.restore(ctx); err != nil {
 		return nil, err
 	}

@@ -144,6 +144,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 			there = append(there, vm)
 		}
 	}
+	d.addPools(there...)
 	d.host.LastStops(there)
 	sort.Slice(there, func(i, j int) bool { return there[i].Vmid < there[j].Vmid })
 	return there, fact.Yes("")

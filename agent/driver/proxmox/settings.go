@@ -72,6 +72,9 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 			}
 		}
 	}
+	if slices.Contains(req.GetSettings(), "options."+args.Pool) {
+		return s.setPool(ctx, hw.GetOptions()[args.Pool])
+	}
 	return nil
 }
 

@@ -147,6 +147,7 @@ func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachin
 	if vm.LinkedClones, err = d.host.LinkedClones(vmid, c, false); err != nil {
 		return nil, err
 	}
+	d.addPools(vm)
 	d.host.LastStops([]*homelabv1.VirtualMachine{vm})
 	return vm, nil
 }

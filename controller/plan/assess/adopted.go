@@ -19,7 +19,7 @@ import (
 func (dr Drift) carriesOut(c *homelabv1.Change) bool {
 	key := change.Key(c.GetSetting())
 	ofSystemDisk := key == "disk" || key == "backup"
-	return dr.g.Want.Own[key] && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
+	return dr.g.Want.States(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
 }
 
 // LeftOut describes what apply does not change in an adopted VM, each with the way to change it.
@@ -97,7 +97,7 @@ func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) 
 	then, now := dr.g.Record.AtAdoption, change.Digests(dr.st.Spec, want)
 	changed := func(setting string) bool { return then[setting] != "" && then[setting] != now[setting] }
 	for _, c := range dr.differences() {
-		if key := change.Key(c.GetSetting()); !want.Own[key] && (changed(key) || c.GetTo() == "") {
+		if key := change.Key(c.GetSetting()); !want.States(key) && (changed(key) || c.GetTo() == "") {
 			inVM = append(inVM, key)
 		}
 	}

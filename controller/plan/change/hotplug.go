@@ -22,7 +22,7 @@ func rule(settings string, live func(plugs, *homelabv1.Change) bool) hotplugRule
 // hotplugRules follow vmconfig_hotplug_pending, vmconfig_update_net and vmconfig_update_disk in PVE::QemuServer. A
 // setting without a rule costs what the Spec's reference says.
 var hotplugRules = []hotplugRule{
-	rule(`options\.(cpulimit|cpuunits|migrate_downtime|migrate_speed|protection|shares|vmstatestorage)`, always),
+	rule(`options\.(cpulimit|cpuunits|migrate_downtime|migrate_speed|pool|protection|shares|vmstatestorage)`, always),
 	rule(`net\d+\.(firewall|link_down|rate|trunks)`, always),
 	rule(`scsi\d+\.((iops|m?bps)(_\w+)?|backup|replicate|shared)`, always),
 	// With 0, the VM has no balloon device.

@@ -15,6 +15,8 @@ import (
 func Key(setting string) string {
 	name, _, _ := strings.Cut(setting, ".")
 	switch bare := strings.TrimRight(name, "0123456789"); {
+	case setting == "options."+spec.PoolOption:
+		return "pool"
 	case name == "scsi0":
 		return "disk"
 	case bare == "scsi":

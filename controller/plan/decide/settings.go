@@ -217,6 +217,8 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
 		}
 	case "pci", "usb", "hookscript":
 		assess.CheckDevices(p.State, g, &all)
+	case "pool":
+		assess.CheckPool(p.State, g, &all)
 	case "disk":
 		if c.GetSetting() == diskslot.System {
 			p.capacity.CheckSystemDisk(g, &all)

@@ -6,6 +6,7 @@
 package args
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -208,6 +209,21 @@ func AddToPool(vmid int32, pool string) Call {
 		argv = []string{"set", "/pools", "--poolid", pool}
 	}
 	return Call{Program: "pvesh", Args: append(argv, "--vms", strconv.Itoa(int(vmid))), VMID: vmid}
+}
+
+// Pool is the option for a VM's resource pool. No call of qm has it.
+const Pool = "pool"
+
+// ChangePool moves a VM between two pools, of which one may be empty. It is one call, so no backup job finds the VM in neither.
+func ChangePool(vmid int32, from, to string) Call {
+	call := AddToPool(vmid, cmp.Or(to, from))
+	switch {
+	case to == "":
+		call.Args = append(call.Args, "--delete", "1")
+	case from != "":
+		call.Args = append(call.Args, "--allow-move", "1")
+	}
+	return call
 }
 
 // Permit grants roles on one VM to users, groups and API tokens.

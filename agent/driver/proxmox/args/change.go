@@ -259,7 +259,7 @@ const maxDevices = 16
 
 func (c *change) option(name string) error {
 	value := c.hw.GetOptions()[name]
-	if err := checkOption(name, value); err != nil {
+	if err := checkOption(name, value); err != nil || name == Pool {
 		return err
 	}
 	if value != "" && allocates.MatchString(value) && c.have[name] != "" {
@@ -340,6 +340,9 @@ func (p *properties) String() string {
 // withOptions adds options to the arguments of qm create, overriding those already set.
 func withOptions(argv []string, options map[string]string) []string {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
+		if name == Pool {
+			continue
+		}
 		if i := slices.Index(argv, "--"+name); i >= 0 {
 			argv[i+1] = options[name]
 		} else {
