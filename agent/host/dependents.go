@@ -1,9 +1,7 @@
 package host
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,21 +26,25 @@ func (h *Host) HasCorosync() bool {
 
 // Dependents returns what a reboot of the host would affect, apart from its VMs: HA, Ceph and containers.
 func (h *Host) Dependents() (*homelabv1.HostInspection, error) {
-	list, err := os.ReadFile(h.Path("etc/pve/.vmlist"))
-	if err != nil {
-		return nil, fmt.Errorf("%s; does pve-cluster run? (systemctl status pve-cluster)", h.cause(err))
-	}
-	guests, err := pveparse.VMList(list)
+	guests, err := h.vmList()
 	if err != nil {
 		return nil, err
 	}
-	resources, err := os.ReadFile(h.Path("etc/pve/ha/resources.cfg"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New(h.cause(err))
+	resources, err := h.optional("etc/pve/ha/resources.cfg")
+	if err != nil {
+		return nil, err
 	}
 	return &homelabv1.HostInspection{
 		HaResources: pveparse.HAResources(resources, guests), CephServices: h.cephServices(), Containers: h.runningContainers(guests),
 	}, nil
+}
+
+func (h *Host) vmList() ([]pveparse.ClusterGuest, error) {
+	list, err := os.ReadFile(h.Path("etc/pve/.vmlist"))
+	if err != nil {
+		return nil, fmt.Errorf("%s; does pve-cluster run? (systemctl status pve-cluster)", h.cause(err))
+	}
+	return pveparse.VMList(list)
 }
 
 // cephServices finds OSDs and monitors by their data: /var/lib/ceph/osd/ceph-1 is osd.1. A destroyed one can leave an
@@ -64,7 +66,7 @@ func (h *Host) runningContainers(guests []pveparse.ClusterGuest) (all []*homelab
 	figures, _ := os.ReadFile(h.Path("etc/pve/.rrd")) // without pvestatd, none is known to run
 	running := pveparse.RunningGuests(figures)
 	for _, g := range guests {
-		if _, runs := running[g.VMID]; !runs || g.Type != "lxc" {
+		if _, runs := running[g.VMID]; g.Type != "lxc" || (!runs && !h.hasCgroup(g.VMID)) {
 			continue
 		}
 		// This folder has only the containers of this node.

@@ -53,6 +53,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	if n, ok := stat.nodes[o.NodeName]; ok && now.Sub(n.at) < statStale {
 		o.CpuLoad, o.MemoryUsedBytes = n.cpu, n.memoryUsed
 	}
+	o.Uptimes = stat.uptimes(now.Add(-time.Duration(o.UptimeSeconds+1) * time.Second)) // the uptime is rounded down
 	o.Mappings = h.mappings(o.NodeName)
 	o.Pools, o.PoolsKnown = h.resourcePools()
 	o.Bridges, o.BridgesKnown = h.bridges()

@@ -201,7 +201,7 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 	want := &homelabv1.Observation{
 		NodeName: "pve1", PveVersion: "9.2.11", PveCluster: fact(yes, ""), Quorate: fact(yes, ""), PveClusterName: "home",
 		PveNodes:      []*homelabv1.PveNode{{Name: "pve1", Online: true, Address: "10.0.0.1"}, {Name: "pve2", Address: "10.0.0.2"}},
-		UptimeSeconds: 7932, ShuttingDown: fact(no, "no shutdown is scheduled"),
+		UptimeSeconds: 7932, Uptimes: &homelabv1.Uptimes{}, ShuttingDown: fact(no, "no shutdown is scheduled"),
 		MemoryBytes: 25276502016, Cpus: 2, CpuLoad: 0.229458917835671, MemoryUsedBytes: 834637824, MemoryUse: &homelabv1.MemoryUse{},
 		Bridges: []*homelabv1.Bridge{
 			{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Routed: fact(yes, ""), Up: fact(yes, ""), Carrier: fact(yes, "eno1"), VlanAware: fact(yes, ""), Mtu: 9000},

@@ -133,6 +133,9 @@ func (ms *Machines) inspectHost(ctx context.Context) (*homelabv1.HostInspection,
 		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
 	}
 	in, err := ms.host.Dependents()
+	if err == nil {
+		err = ms.host.AddNeighbours(ctx, in)
+	}
 	if err != nil {
 		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
 	}

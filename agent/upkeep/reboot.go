@@ -2,12 +2,14 @@ package upkeep
 
 import (
 	"context"
+	"slices"
 
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/fencing"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/packages"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -54,8 +56,9 @@ func (ms *Machines) reboot(ctx context.Context, req *agentv1.RunRequest, e step.
 func mayReboot(name string, in *homelabv1.HostInspection) *homelabv1.Fact {
 	votes := in.GetVotes()
 	alone := fact.IsYes(votes.GetKnown()) && votes.GetTotal() == votes.GetOwn() // no other host runs that could reset itself
-	needsQuorum := votes != nil && !alone && len(in.GetHaResources()) > 0
-	switch left := votes.GetTotal() - votes.GetOwn(); {
+	needsQuorum := votes != nil && !alone && fencing.Threatens(in)
+	hasQDevice := slices.ContainsFunc(in.GetProviders(), func(p *homelabv1.Provider) bool { return p.GetStorage() == "" && fact.IsYes(p.GetHere()) })
+	switch left := fencing.VotesLeft(votes, hasQDevice); {
 	case len(in.GetCephServices()) > 0:
 		return fact.Nof("it runs %s of Ceph, which needs its own checks; %v", human.Abbreviate(in.GetCephServices(), 3), wayout.Drain.To("reboot it by hand after", name))
 	case needsQuorum && !fact.IsYes(votes.GetKnown()):

@@ -50,9 +50,14 @@ func TestAQuorumMattersOnlyWithHA(t *testing.T) {
 		in      *homelabv1.HostInspection
 		refusal string
 	}{
-		"two hosts":           {&homelabv1.HostInspection{Votes: votes(2, 2)}, ""},
-		"two hosts with HA":   {&homelabv1.HostInspection{Votes: votes(2, 2), HaResources: ha}, "the other hosts have 1 of the 2 votes"},
-		"and with a QDevice":  {&homelabv1.HostInspection{Votes: votes(3, 2), HaResources: ha}, ""},
+		"two hosts":          {&homelabv1.HostInspection{Votes: votes(2, 2)}, ""},
+		"two hosts with HA":  {&homelabv1.HostInspection{Votes: votes(2, 2), HaResources: ha}, "the other hosts have 1 of the 2 votes"},
+		"and with a QDevice": {&homelabv1.HostInspection{Votes: votes(3, 2), HaResources: ha}, ""},
+		"idle watchdogs":     {&homelabv1.HostInspection{Votes: votes(2, 2), HaResources: ha, Watchdogs: &homelabv1.Watchdogs{}}, ""},
+		"an armed watchdog":  {&homelabv1.HostInspection{Votes: votes(2, 2), Watchdogs: &homelabv1.Watchdogs{Armed: []string{"pve2"}}}, "the other hosts have 1"},
+		"its own QDevice": {&homelabv1.HostInspection{
+			Votes: &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Qdevice: 1, Total: 3, Needed: 2}, HaResources: ha, Providers: []*homelabv1.Provider{{Here: fact.Yes("")}},
+		}, "the other hosts have 1"},
 		"HA, no corosync":     {&homelabv1.HostInspection{Votes: &homelabv1.Votes{}, HaResources: ha}, "HA is in use"},
 		"HA on the only host": {&homelabv1.HostInspection{HaResources: ha}, ""},
 	} {

@@ -38,3 +38,14 @@ func addressesIn(list string) (all []string) {
 	}
 	return all
 }
+
+// withoutPort returns the name or the address in nas:3260, [fd00::1]:3260 or fd00::1.
+func withoutPort(server string) string {
+	if inside, _, bracketed := strings.Cut(server, "]"); bracketed {
+		return strings.TrimPrefix(inside, "[")
+	}
+	if name, port, _ := strings.Cut(server, ":"); !strings.Contains(port, ":") {
+		return name
+	}
+	return server
+}

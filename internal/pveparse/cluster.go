@@ -99,17 +99,6 @@ func ReadMembers(text []byte) (Members, error) {
 
 var haHead = regexp.MustCompile(`^(vm|ct):\s*(\d+)\s*$`)
 
-// HAManaged parses /etc/pve/ha/resources.cfg, and returns the VMIDs under HA management.
-func HAManaged(text []byte) map[int32]bool {
-	managed := map[int32]bool{}
-	for line := range strings.Lines(string(text)) {
-		if m := haHead.FindStringSubmatch(strings.TrimRight(line, "\r\n")); m != nil {
-			managed[number(m[2], 0)] = true
-		}
-	}
-	return managed
-}
-
 // RunningGuests reads /etc/pve/.rrd. It returns the VMs and containers that pvestatd last saw running, with the bytes of
 // memory that each used, or 0 if that is unknown.
 func RunningGuests(text []byte) map[int32]int64 {

@@ -210,7 +210,7 @@ cephfs: ceph
 		{Name: "local", Type: "dir", Thin: true, Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
 		{Name: "local-zfs", Type: "zfspool", Thin: true, Pool: "rpool/data", Content: []string{"images", "rootdir"}},
 		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", ThinPool: "data", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
-		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Servers: []string{"10.0.0.9"}, Shared: true},
+		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Server: "10.0.0.9", Servers: []string{"10.0.0.9"}, Shared: true},
 		{Name: "usb", Type: "dir", Thin: true, Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
 			Folders: map[string]string{"images": "disks", "iso": "isos"}},
 		{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}},
@@ -328,8 +328,8 @@ func TestClusterFiles(t *testing.T) {
 	if diff := cmp.Diff(want, m); diff != "" {
 		t.Error(diff)
 	}
-	ha := pveparse.HAManaged([]byte("vm: 201\n\tgroup all\n\tstate started\n\nct: 300\n"))
-	if !ha[201] || !ha[300] || ha[202] {
+	ha := pveparse.HAManaged([]byte("vm: 201\n\tgroup all\n\tstate started\n\nct: 300\n\tstate ignored\n"))
+	if ha[201] != pveparse.ManagedByHA || ha[300] != pveparse.IgnoredByHA || ha[202] != pveparse.NotInHA {
 		t.Errorf("%v", ha)
 	}
 	if running := pveparse.RunningGuests([]byte(recorded(t, "727").Stdout + "pve2-vm/9:50:x:running:0:1\n")); !maps.Equal(running, map[int32]int64{9: 0}) {

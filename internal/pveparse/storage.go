@@ -29,6 +29,8 @@ type StorageConfig struct {
 	Disabled bool
 	// Servers are the IP addresses of the machines that serve it.
 	Servers []string
+	// Server is the name or the address of its main server, without a port. Base is the storage that holds its volume group.
+	Server, Base string
 	// Shared is true if all nodes see the same volumes.
 	Shared bool
 	// MountPoint, if set, must be mounted for the storage to be active (is_mountpoint). It is Path
@@ -107,6 +109,9 @@ func Storages(text []byte) []StorageConfig {
 	}
 	for i := range all {
 		all[i].complete()
+		if base := slices.IndexFunc(all, func(s StorageConfig) bool { return s.Name == all[i].Base }); base >= 0 {
+			all[i].Server, all[i].Servers = all[base].Server, all[base].Servers
+		}
 	}
 	return withLocal(all)
 }
@@ -131,7 +136,12 @@ func (s *StorageConfig) set(key, value string) {
 				s.Folders[content] = folder
 			}
 		}
-	case "server", "server2", "portal", "monhost":
+	case "base":
+		s.Base = Storage(value)
+	case "server", "portal":
+		s.Server = withoutPort(value)
+		s.Servers = append(s.Servers, addressesIn(value)...)
+	case "server2", "monhost":
 		s.Servers = append(s.Servers, addressesIn(value)...)
 	case "nodes":
 		s.Nodes = list(value)

@@ -150,7 +150,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 		return err
 	}
 	switch {
-	case ha[vmid]:
+	case ha[vmid] != pveparse.NotInHA:
 		return refuse("Proxmox HA manages it")
 	case c.Protection():
 		return refuse("its protection is on (qm set %d --protection 0)", vmid)

@@ -263,7 +263,7 @@ func (s *session) checkUnprotected(c *pveparse.Config) error {
 	switch {
 	case err != nil:
 		return err
-	case ha[vmid]:
+	case ha[vmid] == pveparse.ManagedByHA:
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because Proxmox HA manages it (to remove it from HA: ha-manager remove vm:%d)", vmid, vmid)
 	case c.Protection():
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because it is protected (to change that: qm set %d --protection 0)", vmid, vmid)

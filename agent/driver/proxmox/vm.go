@@ -23,11 +23,11 @@ func absent(vmid int32) *homelabv1.VirtualMachine {
 }
 
 // describe builds a VirtualMachine from a VM's configuration and probe.
-func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []string) *homelabv1.VirtualMachine {
+func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha pveparse.HAState, tasks []string) *homelabv1.VirtualMachine {
 	vm := &homelabv1.VirtualMachine{
 		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Mark: c.Mark(), Digest: c.Digest,
 		Power: p.State.Power, PowerReason: p.State.Reason, Lock: c.Lock(), Template: c.Template(),
-		Protection: c.Protection(), HaManaged: ha, MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(),
+		Protection: c.Protection(), HaManaged: ha != pveparse.NotInHA, HaIgnored: ha == pveparse.IgnoredByHA, MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(),
 		HalfBuilt: c.HalfBuilt() || c.CloneBegun(), PendingChanges: len(c.Pending.Keys) > 0, Snapshots: c.SnapshotNames(),
 		GuestAgent: p.Agent, Addresses: p.Addresses, Onboot: c.OnBoot(), Tags: c.Tags(), Tasks: tasks, Readable: fact.Yes(""),
 		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware.Of(vmid, c), Pending: waiting(c),

@@ -59,7 +59,7 @@ func (h *Host) VMList() ([]pveparse.ClusterGuest, error) {
 
 // HAManaged returns the VMIDs that Proxmox HA manages. A host without HA has no resources.cfg,
 // which is not an error.
-func (h *Host) HAManaged() (map[int32]bool, error) {
+func (h *Host) HAManaged() (map[int32]pveparse.HAState, error) {
 	text, err := os.ReadFile(h.PVE("ha/resources.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
