@@ -1,20 +1,26 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/lab/pve"
+	pvecluster "github.com/homeiac/homelab/lab/pve/cluster"
 )
 
 const (
@@ -31,6 +37,7 @@ type Machine struct {
 	name string
 	host *pve.Host
 	log  *slog.Logger
+	lrm  pvecluster.LRM
 }
 
 // NewMachine opens a host of the lab.
@@ -67,7 +74,10 @@ func (m *Machine) stat() error {
 	if err != nil {
 		return err
 	}
-	return h.WriteStat(h.Now())
+	if err := h.WriteStat(h.Now()); err != nil || !m.lab.LivedIn {
+		return err
+	}
+	return m.lrm.Round(h.Node, h.Now())
 }
 
 func (m *Machine) every(ctx context.Context, interval time.Duration, do func() error) error {
@@ -113,8 +123,13 @@ func (m *Machine) boot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	slices.SortStableFunc(guests, func(a, b guestConf) int { return cmp.Compare(a.order, b.order) })
 	for _, g := range guests {
-		if !g.onboot {
+		starts, err := pvecluster.StartsAtBoot(m.host.Node, strconv.Itoa(g.vmid), g.onboot)
+		if err != nil {
+			return err
+		}
+		if !starts {
 			continue
 		}
 		cmd := exec.CommandContext(ctx, filepath.Join(m.lab.hostRoot(m.name), "usr/sbin/qm"), "start", fmt.Sprint(g.vmid))
@@ -122,6 +137,8 @@ func (m *Machine) boot(ctx context.Context) error {
 		cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "HL_LAB_HAND=pve-guests"}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			m.log.Warn("start at boot", "vmid", g.vmid, "error", err, "output", string(out))
+		} else if !sleep.For(ctx, g.up) {
+			return ctx.Err()
 		}
 	}
 	return writeFile(m.lab.bootedFile(m.name), nil, 0o644)
@@ -133,6 +150,19 @@ type guestConf struct {
 	vmid   int
 	name   string
 	onboot bool
+	order  int
+	up     time.Duration
+}
+
+// readStartup takes a value such as order=1,up=30.
+func (g *guestConf) readStartup(value string) {
+	for option := range strings.SplitSeq(value, ",") {
+		if order, err := strconv.Atoi(strings.TrimPrefix(option, "order=")); err == nil {
+			g.order = order
+		} else if seconds, err := strconv.Atoi(strings.TrimPrefix(option, "up=")); err == nil {
+			g.up = time.Duration(seconds) * time.Second
+		}
+	}
 }
 
 // guestsOn lists a host's VMs by VMID.
@@ -159,7 +189,7 @@ func guestsIn(dir string) ([]guestConf, error) {
 	}
 	var list []guestConf
 	for _, e := range entries {
-		var g guestConf
+		g := guestConf{order: math.MaxInt}
 		if n, _ := fmt.Sscanf(e.Name(), "%d.conf", &g.vmid); n != 1 || e.Name() != fmt.Sprintf("%d.conf", g.vmid) {
 			continue
 		}
@@ -174,6 +204,9 @@ func guestsIn(dir string) ([]guestConf, error) {
 			}
 			if v, ok := strings.CutPrefix(line, "name: "); ok {
 				g.name = v
+			}
+			if v, ok := strings.CutPrefix(line, "startup: "); ok {
+				g.readStartup(v)
 			}
 			g.onboot = g.onboot || line == "onboot: 1"
 		}

@@ -29,7 +29,7 @@ type Config struct {
 	Cluster bool `json:"cluster"`
 	// Layout is that of all hosts; empty if the layouts take turns.
 	Layout Layout `json:"layout,omitempty"`
-	// LivedIn gives the hosts containers, unequal memory, a NAS, a VLAN and a local resolver.
+	// LivedIn gives the hosts containers, unequal memory, two routers, a NAS, a VLAN and a local resolver.
 	LivedIn bool `json:"livedIn,omitempty"`
 	// QMCost is real or none: whether simulated programs take the real ones' time.
 	QMCost  string `json:"qmCost"`

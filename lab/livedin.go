@@ -15,6 +15,7 @@ const (
 	containerUse      = 128 << 20
 	stoppedAddress    = 20
 	nasAddress        = 21
+	nasVMID           = 10000
 )
 
 // liveIn makes host i one that has been in use for years: its memory differs from the others', its address is in a VLAN, it
@@ -30,7 +31,8 @@ func (l *Lab) liveIn(i int, cfg *node.Config) {
 	}
 }
 
-// writeLivedIn writes the configurations of a host's containers. The first host also has a stopped one, and its own resolver.
+// writeLivedIn writes the configurations of a host's containers. The first host also has a stopped one, its own resolver,
+// and the NAS. The first two have a router each. These VMs are appliances: no configuration has their addresses.
 func (l *Lab) writeLivedIn(i int, cfg node.Config) error {
 	var errs []error
 	write := func(file, format string, args ...any) {
@@ -40,7 +42,16 @@ func (l *Lab) writeLivedIn(i int, cfg node.Config) error {
 	for _, ct := range cfg.Containers {
 		write(fmt.Sprintf("etc/pve/lxc/%d.conf", ct.VMID), "hostname: app%d\nmemory: %d\n"+nic+"onboot: 1\n", ct.VMID, ct.LimitBytes>>20, "dhcp", livedInVLAN)
 	}
+	const (
+		mac       = "BC:24:11:AA:00:%02X"
+		appliance = "memory: 64\nname: %s\nnet0: virtio=" + mac + ",bridge=vmbr0,tag=%d\nonboot: 1\nstartup: order=%d\n"
+	)
+	write("proc/net/arp", "IP address HW type Flags HW address Mask Device\n%s 0x1 0x2 "+mac+" * vmbr0.%d\n", l.address(nasAddress), 0, livedInVLAN)
+	if i <= 2 {
+		write(fmt.Sprintf("etc/pve/qemu-server/%d.conf", nasVMID+i), appliance, fmt.Sprint("router", i), i, livedInVLAN, 1)
+	}
 	if i == 1 {
+		write(fmt.Sprintf("etc/pve/qemu-server/%d.conf", nasVMID), appliance, "truenas", 0, livedInVLAN, 2)
 		write("etc/pve/lxc/100.conf", "hostname: spare-dns\nmemory: 512\n"+nic, l.address(stoppedAddress)+"/24", livedInVLAN)
 		write("etc/resolv.conf", "search home.example\nnameserver 127.0.0.1\n")
 	}

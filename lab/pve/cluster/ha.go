@@ -70,3 +70,12 @@ func SetHA(h *node.Node, vmid, state string) error {
 	}
 	return h.WritePVE(haResources, []byte(strings.Join(out, "")))
 }
+
+// StartsAtBoot says whether a VM starts with its host. Under HA, onboot does not matter.
+func StartsAtBoot(h *node.Node, vmid string, onboot bool) (bool, error) {
+	states, err := haStates(h)
+	if state := states["vm:"+vmid]; state != "" && state != "ignored" {
+		return state == "started", err
+	}
+	return onboot, err
+}

@@ -5,6 +5,7 @@ package qm
 
 import (
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/homeiac/homelab/lab/pve/cluster"
@@ -52,7 +53,8 @@ func (r *VMs) quietly(work func(*VMs) error) error {
 // that it was one. The lab has no HA manager: what a request asks for is done at once.
 func (r *VMs) haRequest(what, vmid string, do func(*VMs) error) (done bool, err error) {
 	managed, _, err := cluster.HAManaged(r.Node, vmid)
-	if err != nil || !managed || r.InTask {
+	withHost := os.Getenv("HL_LAB_HAND") == "pve-guests" // a reboot freezes the resource, and keeps its state
+	if err != nil || !managed || r.InTask || withHost {
 		return false, err
 	}
 	return true, r.task("ha"+what, vmid, func(t *VMs) error {
