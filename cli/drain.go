@@ -43,6 +43,7 @@ if Proxmox would lose its own under HA. If it is interrupted, run it again.` + o
 	}
 	runFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.Migrate, "migrate", false, "migrate guests to other hosts of the Proxmox cluster where possible")
+	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "stop the guest that serves `STORAGE`, although VMs on other hosts have disks there")
 	cmd.Flags().BoolVar(&op.WithoutQuorum, "without-quorum", false, "drain it even if Kubernetes then stops answering until the host is back")
 	return cmd
 }

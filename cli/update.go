@@ -15,6 +15,8 @@ connection, and after a restart of the controller. Ctrl-C stops it.
 
 Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`
 
+const despiteUsage = "go on despite `NAME`: a guest or host whose update failed, a VMID that is not back, or a storage in use"
+
 func updateCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	var noRestart bool
@@ -41,30 +43,33 @@ Ceph.` + upkeepExits,
 	}
 	runFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.All, "hosts", false, "update all hosts too")
-	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "allow the versions with which the guest or host `NAME` has failed")
+	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, despiteUsage)
 	cmd.Flags().BoolVar(&noRestart, "no-restart", false, "only install, and reboot nothing")
 	return cmd
 }
 
 func rebootCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
+	var despite []string
 	cmd := &cobra.Command{
 		Use: "reboot HOST...", Short: "Reboot hosts, one at a time, and bring their guests back", Args: cobra.MinimumNArgs(1),
 		Long: `reboot drains a host and stops its guests, reboots it, and waits until the guests are
 back, stay healthy and pass verify. Then the next host follows, the controller's last.
-A host that is not back after 20 minutes ends the command.
+A host that is not back after 20 minutes ends the command. So does any VM or container
+that ran before, starts at boot, and is not back.
 
 The plan says what else goes down: Kubernetes, if it cannot do without the host;
 Proxmox's quorum; and VMs and containers that are in no Spec. It is refused if Proxmox
-would lose its quorum under HA, if the host runs Ceph, or if its next kernel lacks a
-DKMS module.` + upkeepExits,
+would lose its quorum under HA, if the host serves the disks of VMs on other hosts, if it
+runs Ceph, or if its next kernel lacks a DKMS module.` + upkeepExits,
 		Example: "  hlctl hosts reboot pve2\n  hlctl hosts reboot pve1 pve2 pve3 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args}, o)
+			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)
 			q.goal, q.outlastsController = true, true
 			return execute(cmd.Context(), env, q, o)
 		},
 	}
 	runFlags(cmd, &o)
+	cmd.Flags().StringSliceVar(&despite, "despite", nil, despiteUsage)
 	return cmd
 }

@@ -174,7 +174,7 @@ func (a *fakeAgent) switchOn() {
 	a.staysOff = false
 	a.system.boot()
 	for _, vm := range a.vms {
-		if !vm.hw.GetOnboot() {
+		if !vm.hw.GetOnboot() || vm.broken {
 			continue
 		}
 		vm.power = homelabv1.Power_POWER_RUNNING

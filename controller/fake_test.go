@@ -173,6 +173,7 @@ type fakeVM struct {
 	disks    map[string]string // what lies on its data disks, by slot
 	shut     bool              // SSH does not let in the agent of the host that it is on
 	system   fakeSystem
+	broken   bool // its host cannot start it
 }
 
 // fakeAgent is the agent of one host, and the host. What it does it remembers

@@ -73,7 +73,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	out := &assess.Operation{
 		Kind: kind, Guest: op.GetGuest(), Guests: once(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
-		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(),
+		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(), Despite: op.GetDespite(),
 		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL,
 	}
 	out.DataDisks = op.GetDataDisks() || out.All
@@ -131,6 +131,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		err = s.findSnapshot(ctx, req.Spec, op)
 	case op.Kind == assess.OpSnapshot && op.Snapshot != nil:
 		err = s.checkSnapshotName(ctx, req.Spec, op.Snapshot.GetName())
+	}
+	if err == nil && op != nil && len(op.Despite) > 0 {
+		err = s.checkDespite(ctx, op.Despite)
 	}
 	if err == nil && op.Is(assess.OpDrain) && req.Spec.Hosts[op.Host] != nil {
 		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host)

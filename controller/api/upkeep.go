@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
@@ -62,18 +64,40 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	return s.Planner.WithStages(ctx, req, ask, all)
 }
 
-// checkDespite refuses the name of a machine that was never updated. The machine may have left its Spec since.
+// checkDespite refuses a name that is no updated machine, no storage, and no VM or container. The machine may have left its Spec since.
 func (s *Service) checkDespite(ctx context.Context, names []string) error {
 	all, err := s.Fleet.Store.Maintenance.All(ctx)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if all[records.GuestMachine(name)].Run == 0 && all[records.HostMachine(name)].Run == 0 {
-			return errdefs.Errorf(errdefs.ErrNotFound, "--despite: no update of %s has failed; %v", cutName(name), wayout.Status.See())
+		host := all[records.HostMachine(name)]
+		hasRecord := all[records.GuestMachine(name)].Run != 0 || host.Run != 0 || len(host.Awaited) > 0
+		if !hasRecord && !isAwaited(all, name) && !s.isStorageOrVMID(name) {
+			return errdefs.Errorf(errdefs.ErrNotFound, "--despite: no update of %s has failed, and it is no storage or VMID; %v", cutName(name), wayout.Status.See())
 		}
 	}
 	return nil
+}
+
+func isAwaited(all map[records.Machine]records.Maintenance, name string) bool {
+	for _, m := range all {
+		if slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return a.IsAmong([]string{name}) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *Service) isStorageOrVMID(name string) bool {
+	for _, seen := range s.Fleet.Observer.All() {
+		isStorage := slices.ContainsFunc(seen.Observation.GetStorages(), func(st *homelabv1.Storage) bool { return st.GetName() == name })
+		isVMID := slices.ContainsFunc(seen.Observation.GetClusterVmids(), func(v *homelabv1.ClusterVmid) bool { return fmt.Sprint(v.GetVmid()) == name })
+		if isStorage || isVMID {
+			return true
+		}
+	}
+	return false
 }
 
 // upkeepOf sorts the names of an operation into guests and hosts. A name that both have means both.

@@ -7,6 +7,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/fencing"
 )
 
 // UnknownError says why a check has answered neither yes nor no. Nothing was sent or stored, so the caller may ask again.
@@ -54,7 +55,7 @@ func (d *Dispatcher) serverAnswers(ctx context.Context, server string) error {
 func (d *Dispatcher) votesAreKnown(ctx context.Context, host string) error {
 	found, err := d.run.fleet.Inspect(ctx, fleet.Machines{Hosts: []string{host}})
 	votes := found.Hosts[host].GetVotes()
-	underHA := len(found.Hosts[host].GetHaResources()) > 0
+	underHA := fencing.Threatens(found.Hosts[host])
 	if underHA && votes != nil && !fact.IsYes(votes.GetKnown()) {
 		return UnknownError("HA is in use, and it is unknown whether the other hosts keep their quorum: " + votes.GetKnown().GetReason())
 	}

@@ -44,6 +44,9 @@ func (r *run) beginMaintenance(w fleet.State, p *homelabv1.Plan) error {
 			return err
 		}
 	}
+	if err := r.storeAwaited(w, p); err != nil {
+		return err
+	}
 	if err := r.expectHost(w, p); err != nil {
 		return err
 	}

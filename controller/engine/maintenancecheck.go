@@ -20,7 +20,8 @@ func (r *run) endMaintenance(w fleet.State, p *homelabv1.Plan, complete bool) bo
 	if complete && r.bringsBack() && len(goal.Blockers(p)) == 0 {
 		complete = r.checkReturned(w)
 	}
-	if len(p.GetSteps()) == 0 || r.req.Options.Op.Reboot() != nil {
+	sawNothingNew := len(p.GetSteps()) == 0 && !r.req.Is(assess.OpGate)
+	if sawNothingNew || r.req.Options.Op.Reboot() != nil {
 		return complete
 	}
 	w.Request.Inspection = assess.Inspection{} // it is from before the steps

@@ -15,7 +15,7 @@ import (
 func (f *Fleet) StoreOutcomes(ctx context.Context, sp *spec.Spec, w State) error {
 	var st *assess.State
 	for machine, old := range w.Maintenance {
-		if !old.Watched() {
+		if !old.Watched() && len(old.Awaited) == 0 {
 			continue
 		}
 		if st == nil {

@@ -141,7 +141,7 @@ func (a *agenda) hostParts(host string) []Part {
 		title := downTitle(host, installs != nil, last)
 		down = append(down, a.part(st, assess.OpHostTurn, host, guests, assess.Upkeep{Title: title, Hosts: installs, Reboot: new(reboot)}))
 		up = append(up, a.part(st, assess.OpUndrain, host, nil, assess.Upkeep{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
-		if running := runningOn(st, host); len(running) > 0 {
+		if running := runningOn(st, host); len(running) > 0 || last {
 			checks = append(checks, a.part(st, assess.OpGate, host, running, assess.Upkeep{Title: "Check the guests of " + host}))
 		}
 		installs = nil

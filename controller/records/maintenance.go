@@ -71,6 +71,8 @@ type Maintenance struct {
 	BootID string    `json:"bootId,omitempty"`
 	// Turn names the last turn of a host that got as far as its reboot, by the boot in which it was planned.
 	Turn string `json:"turn,omitempty"`
+	// Awaited must run again before another host reboots.
+	Awaited []Awaited `json:"awaited,omitempty"`
 
 	// LeftOut says why the last update has left the guest out. MissedWindows counts the windows that did since it was up to date.
 	LeftOut       string `json:"leftOut,omitempty"`

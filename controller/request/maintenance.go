@@ -75,6 +75,7 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 			continue
 		}
 		theirs := pl.previewPart(ctx, req, part, states)
+		dropRepeatedWarnings(theirs, append([]*homelabv1.Plan{p}, next.GetParts()...))
 		next.Parts = append(next.Parts, theirs)
 		bySpec[part.Spec] = append(bySpec[part.Spec], theirs)
 	}
@@ -104,6 +105,17 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	case len(goal.Blockers(p)) == 0:
 		p.Next = next
 		p.Digest = goal.Digest(p)
+	}
+}
+
+// dropRepeatedWarnings removes the warnings from a part that an earlier part has.
+func dropRepeatedWarnings(p *homelabv1.Plan, earlier []*homelabv1.Plan) {
+	for _, before := range earlier {
+		for _, said := range before.GetNotes() {
+			if said.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING {
+				p.Notes = slices.DeleteFunc(p.Notes, func(n *homelabv1.Note) bool { return proto.Equal(n, said) })
+			}
+		}
 	}
 }
 

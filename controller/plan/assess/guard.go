@@ -20,10 +20,20 @@ func (st *State) Guard(host string, vm *homelabv1.VirtualMachine) block.Reason {
 
 // Protection refuses a VM that a person has put out of our reach. vm is nil if only its VMID is taken.
 func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachine) block.Reason {
+	keepsVM := st.Want.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostTurn, OpGate)
+	if vm.GetHaIgnored() && !keepsVM {
+		return block.Refused(fmt.Sprintf("VM %d is a resource of Proxmox HA, although an ignored one", vmid)).With(
+			wayout.OnHost(host, "to allow changes", "ha-manager remove vm:%d", vmid))
+	}
+	return st.PowerProtection(host, vmid, vm)
+}
+
+// PowerProtection is Protection for a start or a stop. For those, Proxmox treats a VM that HA ignores like any other.
+func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) block.Reason {
 	switch {
 	case st.Protected(vmid):
 		return block.Refused(fmt.Sprintf("VM %d is in %s", vmid, st.ProtectList(vmid))).With(wayout.Edit("protect", "", "to allow changes, take it out of that list"))
-	case vm.GetHaManaged():
+	case UnderHA(vm):
 		return block.Refused(fmt.Sprintf("VM %d is managed by Proxmox HA", vmid)).With(wayout.OnHost(host, "leave it to HA; or, to remove it from HA", "ha-manager remove vm:%d", vmid))
 	case vm.GetProtection():
 		return block.Refused(fmt.Sprintf("VM %d has Proxmox's protection flag set", vmid)).With(wayout.OnHost(host, "to allow changes", "qm set %d --protection 0", vmid))
@@ -60,3 +70,6 @@ func (st *State) GuardRollBack(open *Intent) block.Reason {
 	}
 	return runningTask(vm, vm.GetTasks())
 }
+
+// UnderHA reports whether HA starts and stops a VM.
+func UnderHA(vm *homelabv1.VirtualMachine) bool { return vm.GetHaManaged() && !vm.GetHaIgnored() }

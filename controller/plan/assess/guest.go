@@ -243,8 +243,11 @@ func (g *Guest) Addresses() []string {
 }
 
 // StartOrder returns the guest's place in its host's start order. Proxmox starts guests without a place last.
-func (g *Guest) StartOrder() int32 {
-	if s := g.VM.GetHardware().GetStartup(); s.GetOrdered() || s.GetOrder() > 0 {
+func (g *Guest) StartOrder() int32 { return StartOrderOf(g.VM) }
+
+// StartOrderOf is StartOrder for any VM.
+func StartOrderOf(vm *homelabv1.VirtualMachine) int32 {
+	if s := vm.GetHardware().GetStartup(); s.GetOrdered() || s.GetOrder() > 0 {
 		return s.GetOrder()
 	}
 	return math.MaxInt32

@@ -13,6 +13,9 @@ import (
 // that is the stored record.
 func (st *State) Maintenance(of records.Machine) records.Maintenance {
 	m := st.Want.Maintenance[of]
+	if len(m.Awaited) > 0 {
+		m = withoutReturned(st, of.Name(), m)
+	}
 	if !m.Watched() {
 		return m
 	}

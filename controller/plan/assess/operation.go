@@ -86,6 +86,8 @@ type Operation struct {
 	// even if the cluster stops until the host is back.
 	Migrate       bool `json:"migrate,omitempty"`
 	WithoutQuorum bool `json:"withoutQuorum,omitempty"`
+	// Despite names the storages whose server a drain may stop under running VMs.
+	Despite []string `json:"despite,omitempty"`
 	// DataDisks makes OpDestroy destroy data disks too.
 	DataDisks bool `json:"dataDisks,omitempty"`
 	// Finishes makes OpRecreate bring up the guest's new VM, and not replace it again. Only a resumed goal sets it.

@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"fmt"
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -15,7 +16,7 @@ type Upkeep struct {
 	Hosts []string `json:"hosts,omitempty"`
 	// Downloaded is true if an earlier part has downloaded the updates.
 	Downloaded bool `json:"downloaded,omitempty"`
-	// Despite names the machines whose failed updates a person has overridden.
+	// Despite names what a person has overridden: machines whose updates failed, VMs that are not back, and storages in use.
 	Despite []string `json:"despite,omitempty"`
 	// WindowCloses is set if the controller updates by itself. No turn begins after it.
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
@@ -43,12 +44,28 @@ type Bystander struct {
 	Container bool   `json:"container,omitempty"`
 }
 
+func (b Bystander) String() string {
+	kind := "VM"
+	if b.Container {
+		kind = "container"
+	}
+	return fmt.Sprintf("%s %d%s", kind, b.VMID, InBrackets(b.Name))
+}
+
 // Reboot returns the reboot that the operation is a part of, or nil. op may be nil.
 func (op *Operation) Reboot() *Reboot {
 	if op == nil || op.Upkeep == nil {
 		return nil
 	}
 	return op.Upkeep.Reboot
+}
+
+// Overrides returns the names that a person has given with --despite.
+func (op *Operation) Overrides() []string {
+	if op.Upkeep != nil {
+		return op.Upkeep.Despite
+	}
+	return op.Despite
 }
 
 // InWindow reports whether the controller updates by itself. op may be nil.

@@ -22,7 +22,7 @@ func mayChange(p *planner, g *assess.Guest) block.Reason {
 // mayStart is mayChange, except that a running start task is no reason: a host that has just booted may be
 // starting the VM itself.
 func mayStart(p *planner, g *assess.Guest) block.Reason {
-	return cmp.Or(g.Host.Blocked, p.Protection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.Occupied(g.VM, assess.TasksBesidesStart(g.VM)))
+	return cmp.Or(g.Host.Blocked, p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.Occupied(g.VM, assess.TasksBesidesStart(g.VM)))
 }
 
 // mayUseDisks returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is

@@ -1,6 +1,9 @@
 package decide
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -17,10 +20,10 @@ func switchAll(p *planner, op assess.Operation) {
 	}
 }
 
-// stopAll drains no Node, because its pods would have nowhere to go. It stops all guests that run, or none: a worker must not
-// lose its storage or its servers while it is left on.
+// stopAll drains no Node, because its pods would have nowhere to go. A worker must not lose its storage or its servers while it is
+// left on. So no guest stops if one cannot now, and what a protected guest needs keeps running with it.
 func stopAll(p *planner) {
-	var stop []*assess.Guest
+	var stop, protected []*assess.Guest
 	for _, g := range p.guests {
 		v := g.Blocked
 		switch {
@@ -31,6 +34,10 @@ func stopAll(p *planner) {
 		case g.Host.Seen.State == homelabv1.HostState_HOST_STATE_SILENT, g.Situation == assess.Foreign && g.VM == nil:
 			p.block(g, Stop, v) // it probably is off with its host, or has no VM of ours
 			continue
+		case movedByHA(p, g) != "", !v.Blocks() && protectionOf(p, g).Blocks():
+			p.block(g, Stop, cmp.Or(v, protectionOf(p, g)).After("it keeps running: "))
+			protected = append(protected, g)
+			continue
 		case !v.Blocks():
 			v = mayChange(p, g)
 		}
@@ -40,6 +47,7 @@ func stopAll(p *planner) {
 		}
 		stop = append(stop, g)
 	}
+	stop = keepNeeded(p, stop, protected)
 	if len(stop) == 0 {
 		if len(p.result.Notes) == 0 {
 			p.noteFleet(block.Unchanged("no guest runs"))
@@ -51,6 +59,30 @@ func stopAll(p *planner) {
 		p.add(Decision{Guest: g, Kind: Stop, Cause: AllGuests, Disrupts: StopsVM, Reason: requested, Details: Details{PausesCluster: true}})
 	}
 	p.noteFleet(block.Info("they stay off until an apply, or a boot of their host").With(wayout.Start.To("to start them in order", "--all")))
+}
+
+// keepNeeded leaves those guests running that a protected one needs, or that serve the disks of any VM that keeps running.
+func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
+	keep := func(g *assess.Guest, why string) {
+		p.block(g, Stop, block.Refused("it keeps running, because "+why).With(wayout.Stop.To("to stop it all the same", g.Name)))
+		stop = slices.DeleteFunc(slices.Clone(stop), func(other *assess.Guest) bool { return other == g })
+	}
+	if i := slices.IndexFunc(protected, func(g *assess.Guest) bool { return g.Want.IsMember() }); i >= 0 {
+		for _, g := range stop {
+			if g.Want.IsServer() {
+				keep(g, protected[i].Name+" needs its cluster")
+			}
+		}
+	}
+	for _, h := range p.Fleet.Order {
+		for _, s := range p.ServicesOf(h) {
+			users := usersOf(s, func(r *assess.Resident) bool { return !slices.Contains(stop, r.Guest) })
+			if users != "" && s.By != nil && slices.Contains(stop, s.By.Guest) {
+				keep(s.By.Guest, "it serves the disks of "+users)
+			}
+		}
+	}
+	return stop
 }
 
 // snapshotBeforePause takes an etcd snapshot before the cluster stops, if it works.
@@ -68,7 +100,7 @@ func snapshotBeforePause(p *planner) {
 
 // startAll starts the guests that the Spec wants running.
 func startAll(p *planner, op assess.Operation) {
-	for _, g := range p.guests {
+	for _, g := range nasFirst(p, p.guests) {
 		if !g.Want.Standby() && g.HostInService() {
 			op.Guests = append(op.Guests, g.Name)
 		}

@@ -32,7 +32,10 @@ func drainHost(p *planner, op assess.Operation) {
 	if op.Migrate {
 		stop, move = findOtherHosts(p, stop)
 	}
-	if v := refusePendingAddresses(p, stop); v.Blocks() {
+	stopsServer := func(s assess.Service) bool {
+		return s.By != nil && slices.Contains(stop, s.By.Guest) && whyLeftToProxmox(p, s.By.Guest, p.ServicesOf(h)) == ""
+	}
+	if v := cmp.Or(mayLoseStorages(p, h, stopsServer), refusePendingAddresses(p, stop)); v.Blocks() {
 		p.noteHost(h.Name, v)
 		return
 	}
@@ -45,12 +48,15 @@ func drainHost(p *planner, op assess.Operation) {
 		p.noteHost(h.Name, pause.With(wayout.Drain.To("to drain it anyway", h.Name, "--without-quorum")))
 		return
 	}
+	if v := awaitOtherHosts(p, h); v.Blocks() {
+		p.noteHost(h.Name, v.As(block.Warning))
+	}
 	warnOfOtherVMs(p, h, "keep running until the host shuts down")
 	for _, g := range move {
 		migrate(p, g, HostDrained, h.Name+" is drained", restartNeed{})
 	}
 	stopWithHost(p, h, stop, h.Name+" is drained", pause.Blocks())
-	if p.idle() {
+	if p.idle() && len(stop) == 0 {
 		p.noteHost(h.Name, block.Unchanged("no guest runs on it"))
 	}
 }
@@ -58,12 +64,17 @@ func drainHost(p *planner, op assess.Operation) {
 // stopWithHost drains and stops guests of a host, and has the host recorded as drained.
 func stopWithHost(p *planner, h *inventory.Host, stop []*assess.Guest, reason string, pauses bool) {
 	stopped := slices.Clone(p.Want.Drained[h.Name].Guests)
+	services := p.ServicesOf(h)
 	for _, g := range stop {
 		if server := drainVia(p, g); server != nil {
 			p.add(Decision{Guest: g, Kind: Drain, Cause: HostDrained, Details: Details{Via: server, PausesCluster: pauses}})
 		}
-		p.add(Decision{Guest: g, Kind: Stop, Cause: HostDrained, Disrupts: StopsVM, Reason: reason, Details: Details{PausesCluster: pauses}})
 		stopped = append(stopped, g.Name)
+		if why := whyLeftToProxmox(p, g, services); why != "" {
+			noteLeftToProxmox(p, g, why)
+			continue
+		}
+		p.add(Decision{Guest: g, Kind: Stop, Cause: HostDrained, Disrupts: StopsVM, Reason: reason, Details: Details{PausesCluster: pauses}})
 	}
 	slices.Sort(stopped)
 	p.result.Drain = &homelabv1.HostDrain{Host: h.Name, Guests: slices.Compact(stopped)}
@@ -82,12 +93,12 @@ func mayDrainHost(p *planner, h *inventory.Host) block.Reason {
 	return h.Blocked
 }
 
-// runningOn returns the Spec's guests that run on a host and may be stopped. Those that Proxmox starts last come first,
+// runningOn returns the Spec's guests that run on a host and may go down with it. Those that Proxmox starts last come first,
 // and so get the first choice of another host.
 func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 	var run []*assess.Guest
 	for _, g := range p.guests {
-		if g.Host != h {
+		if g.Host != h || movedByHA(p, g) != "" {
 			continue
 		}
 		v := g.Blocked
@@ -95,7 +106,7 @@ func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 		case assess.Stopped, assess.Absent, assess.HalfBuilt:
 			continue
 		case assess.Booting, assess.Booted, assess.Paused, assess.Unfinished:
-			v = mayChange(p, g)
+			v = mayGoWithHost(g)
 		default:
 		}
 		if v.Blocks() {
@@ -111,6 +122,15 @@ func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 // findOtherHosts gives each guest another host. Guests without one stay.
 func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Guest) {
 	for _, g := range guests {
+		if protectionOf(p, g).Blocks() {
+			stay = append(stay, g)
+			continue
+		}
+		if s := storageFrom(p, g); s != "" {
+			p.note(g, block.Info("it is stopped, because its storage "+s+" goes down with "+g.Host.Name))
+			stay = append(stay, g)
+			continue
+		}
 		route, moving, why := bestRoute(p, g)
 		if route == nil {
 			p.note(g, block.Info("it is stopped, because no other host can take it"+why))
@@ -163,6 +183,11 @@ func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.R
 	servers := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !p.InCluster(g) || !g.HoldsCluster() })
 	for _, s := range p.Quorum.Dropped() {
 		if s.Host == h && s.VM != nil && s.NotStopped() {
+			servers = append(servers, s)
+		}
+	}
+	for _, s := range p.servers {
+		if movedByHA(p, s) == h.Name {
 			servers = append(servers, s)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -91,7 +90,7 @@ func isStarting(g *assess.Guest) bool {
 }
 
 func hostWillStart(g *assess.Guest) bool {
-	return g.Situation == assess.Stopped && g.VM.GetOnboot() && g.Host.Obs.GetUptimeSeconds() < int64(startGrace.Seconds())
+	return g.Situation == assess.Stopped && assess.StartsAtBoot(g.VM) && g.Host.Obs.GetUptimeSeconds() < int64(assess.StartGrace.Seconds())
 }
 
 // mayHostGet is mayGet for all that a host's turn installs and boots.
@@ -147,7 +146,7 @@ func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses 
 	if v := awaitUndrain(p, h); v.Blocks() {
 		return false, v
 	}
-	if v := mayLoseVotes(p, h, true); v.Blocks() {
+	if v := mayGoDown(p, h); v.Blocks() {
 		return false, v
 	}
 	if v := refusePendingAddresses(p, stop); v.Blocks() {
@@ -213,34 +212,26 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) block.Reason {
 	return v
 }
 
-// startGrace is how long after its boot a host gets to start VMs by itself, in its order and with its delays.
-const startGrace = 5 * time.Minute
-
-// whyStillBooting says what a host that answers has yet to do for the guests that ran before, or returns "".
-func whyStillBooting(p *planner, h *inventory.Host) string {
-	for _, g := range p.guests {
-		if g.Host != h || g.Situation != assess.Stopped || !slices.Contains(p.Want.Drained[h.Name].Guests, g.Name) {
-			continue
-		}
-		if v := mayUseDisks(g); v.Blocks() {
-			return g.Name + ": " + v.Headline()
-		}
-		if hostWillStart(g) {
-			return "Proxmox has not started its VMs yet"
-		}
-	}
-	return ""
-}
-
-// checkReturned waits until the guests of a host that has rebooted stay healthy, and pass their verify commands.
+// checkReturned waits until all is back on a host that has rebooted, and its guests stay healthy, and pass their verify commands.
 func checkReturned(p *planner, op assess.Operation) {
+	guests := inUpdateOrder(p, op)
+	if v := awaitResidents(p, op.Host, guests); v.Blocks() {
+		p.noteHost(op.Host, v)
+		return
+	}
+	if len(guests) == 0 {
+		p.noteHost(op.Host, block.Unchanged("all that starts with it is back"))
+	}
 	var member *assess.Guest
-	for _, g := range inUpdateOrder(p, op) {
+	for _, g := range guests {
+		if movedByHA(p, g) != "" || (g.Off() && staysOff(p, g)) {
+			continue // the part before has said so
+		}
 		if g.VM == nil || g.Off() {
 			p.noteHost(op.Host, block.Refused(g.Name+" is not back from the reboot, so no other host is changed").With(toSeeWhy(g)))
 			continue
 		}
-		if v := cmp.Or(g.Blocked, mayStart(p, g)); v.Blocks() {
+		if v := cmp.Or(g.Blocked, g.Host.Blocked, assess.Occupied(g.VM, assess.TasksBesidesStart(g.VM))); v.Blocks() {
 			p.noteHost(op.Host, v.After(g.Name+" cannot be checked after the reboot, so no other host is changed: "))
 			continue
 		}

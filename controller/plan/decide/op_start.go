@@ -8,7 +8,7 @@ import (
 // startGuest starts or resumes a guest.
 func startGuest(p *planner, g *assess.Guest) block.Reason {
 	switch v := mayUseDisks(g); {
-	case v.Blocks() && g.Situation != assess.Booted:
+	case v.Blocks() && g.Situation != assess.Booted && !followsNAS(p, g):
 		return v
 	case g.Situation == assess.Paused:
 		wake(p, g, Resume, Requested, requested)

@@ -31,7 +31,7 @@ func undrainHost(p *planner, op assess.Operation) {
 	}
 	needs := needs{}
 	var returning []*assess.Guest
-	for _, g := range p.guests {
+	for _, g := range nasFirst(p, p.guests) {
 		switch {
 		case g.Target == h && reboot == nil:
 			if needs[g.Name] = move(p, g); needs[g.Name].recreate {
@@ -62,8 +62,14 @@ func bringBack(p *planner, g *assess.Guest) bool {
 	switch {
 	case g.Want.Standby():
 		p.block(g, Start, block.Info("the Spec says state: stopped, so it is not started").With(wayout.Start.To("to start it", g.Name)))
+	case movedByHA(p, g) != "":
+		p.note(g, g.Blocked.As(block.Warning).After("HA has moved it: "))
 	case g.Blocked.Blocks():
 		p.block(g, Start, g.Blocked)
+	case g.Situation == assess.Stopped && protectionOf(p, g).Blocks():
+		p.note(g, block.Warning("it is not started, because "+protectionOf(p, g).Headline()).With(toStart(g.Host.Name, assess.Bystander{VMID: g.VMID})))
+	case g.Situation == assess.Booting && protectionOf(p, g).Blocks():
+		p.note(g, block.Info("Proxmox has started it, and it has not booted yet"))
 	case g.Situation == assess.Booting:
 		if d := awaitBoot(p, g); d != nil {
 			d.Starts = true // its host has started it, so it counts for the quorum even before it answers
@@ -73,6 +79,9 @@ func bringBack(p *planner, g *assess.Guest) bool {
 		mayBeOld := p.Want.Operation.Reboot() != nil // a Node is still Ready after a quick reboot
 		return g.Want.IsMember() && (mayBeOld || !fact.IsYes(p.Node(g).GetReady()))
 	case g.Situation != assess.Stopped:
+	case len(absentNAS(p, g).missing) > 0:
+		nas := absentNAS(p, g).missing[0]
+		p.block(g, Start, block.Refused("it is not started, because "+nas.String()+" serves its disks, and does not run").With(toStart(g.Host.Name, nas)))
 	case p.LeftWithData(g):
 		p.block(g, Start, removedFromCluster(p, g))
 	default:

@@ -76,9 +76,15 @@ func RecheckQuorum(st *assess.State, guest string) block.Reason {
 // recheckWithHost returns why a guest must not go down with its host now. The servers of a host stop together, so they are
 // counted together.
 func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
-	stopsVoter := s.GetAction() == homelabv1.Action_ACTION_STOP && !s.GetRestarts() && g.HoldsCluster()
+	v := mayChange(p, g)
+	isLast := s.GetAction() == homelabv1.Action_ACTION_STOP
+	if s.GetAction() == homelabv1.Action_ACTION_DRAIN && protectionOf(p, g).Blocks() {
+		v = mayGoWithHost(g)
+		isLast = true
+	}
+	stopsVoter := isLast && !s.GetRestarts() && g.HoldsCluster()
 	lossAccepted := s.GetPausesCluster() || p.Want.Operation.WithoutQuorum
-	if v := mayChange(p, g); v.Blocks() || !stopsVoter || lossAccepted {
+	if v.Blocks() || !stopsVoter || lossAccepted {
 		return v
 	}
 	together := slices.DeleteFunc(slices.Clone(p.servers), func(o *assess.Guest) bool { return o.Host != g.Host || o.VM == nil })

@@ -13,7 +13,9 @@ import (
 func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 	var f block.Reasons
 	f.Add(mayStart(p, g))
-	f.Add(mayUseDisks(g))
+	if !followsNAS(p, g) {
+		f.Add(mayUseDisks(g))
+	}
 	f.Add(g.Lacks)
 	if v := f.Reason(); v.Blocks() {
 		p.block(g, Start, v.After("it is not started: "))

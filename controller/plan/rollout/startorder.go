@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
 )
 
@@ -12,29 +13,46 @@ func stopsInOrder(d *decide.Decision) bool {
 	return d.Kind == decide.Stop && (d.Cause == decide.HostDrained || d.Cause == decide.AllGuests)
 }
 
+// startPlace is a start order of Proxmox, and a rank among the guests that have it.
+type startPlace struct {
+	order int32
+	rank  int
+}
+
+func (a startPlace) compare(b startPlace) int {
+	return cmp.Or(cmp.Compare(a.order, b.order), cmp.Compare(a.rank, b.rank))
+}
+
 // inStartOrder divides tasks into groups, in Proxmox's start order. If the whole cluster goes or comes, its servers are in one group,
 // before all agents: their pods need the API to give back their volumes, and a server exits when it loses its quorum.
-func inStartOrder(tasks []*Task) (groups [][]*Task) {
+// A NAS comes before the first guest that has a disk on it.
+func inStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
 	firstMember := int32(math.MaxInt32)
 	for _, t := range tasks {
 		if t.Guest.Want.K3s != nil {
 			firstMember = min(firstMember, t.Guest.StartOrder())
 		}
 	}
-	place := func(t *Task) (order int32, rank int) {
+	places := map[string]startPlace{}
+	for _, t := range tasks {
+		place := startPlace{order: t.Guest.StartOrder()}
 		switch wholeCluster := t.PausesCluster || t.Cause == decide.AllGuests; {
 		case wholeCluster && t.Guest.Want.IsServer():
-			return firstMember, 0
+			place.order = firstMember
 		case wholeCluster && t.Guest.Want.IsAgent():
-			return t.Guest.StartOrder(), 1
+			place.rank = 1
 		}
-		return t.Guest.StartOrder(), 0
+		places[t.Guest.Name] = place
 	}
-	compare := func(a, b *Task) int {
-		orderA, rankA := place(a)
-		orderB, rankB := place(b)
-		return cmp.Or(cmp.Compare(orderA, orderB), cmp.Compare(rankA, rankB))
+	for _, t := range tasks {
+		user := places[t.Guest.Name]
+		for _, nas := range st.NASOf(t.Guest) {
+			if places[nas.Name].compare(user) >= 0 {
+				places[nas.Name] = startPlace{user.order, user.rank - 1}
+			}
+		}
 	}
+	compare := func(a, b *Task) int { return places[a.Guest.Name].compare(places[b.Guest.Name]) }
 	slices.SortStableFunc(tasks, compare)
 	for i, t := range tasks {
 		if i == 0 || compare(t, tasks[i-1]) != 0 {
@@ -62,7 +80,7 @@ func stopInOrder(q *queue) {
 			}
 		}
 	}
-	for _, group := range slices.Backward(inStartOrder(stops)) {
+	for _, group := range slices.Backward(inStartOrder(q.st, stops)) {
 		for _, t := range group {
 			for _, other := range before {
 				t.await(other, Done)
@@ -83,7 +101,7 @@ func startAllInOrder(q *queue) {
 			starts = append(starts, t)
 		}
 	}
-	for _, group := range inStartOrder(starts) {
+	for _, group := range inStartOrder(q.st, starts) {
 		for _, t := range group {
 			for _, other := range before {
 				t.await(other, Booted)
@@ -94,11 +112,8 @@ func startAllInOrder(q *queue) {
 }
 
 // startInOrder starts the guests of a host that is back from a drain in its start order: each waits until the earlier
-// ones have booted. A cluster without quorum needs all its servers at once, so then nobody waits.
+// ones have booted. A cluster without quorum needs all its servers at once, so then a guest waits only for its NAS.
 func startInOrder(q *queue) {
-	if q.st.Quorum.TooFewRun {
-		return
-	}
 	var starts []*Task
 	for _, t := range q.tasks {
 		if t.Kind != decide.Start || t.Cause == decide.Requested || t.Cause == decide.AllGuests {
@@ -108,11 +123,17 @@ func startInOrder(q *queue) {
 			starts = append(starts, t)
 		}
 	}
-	for _, t := range starts {
-		for _, other := range starts {
-			if other.Boots && other.Guest.Host == t.Guest.Host && other.Guest.StartOrder() < t.Guest.StartOrder() {
-				t.await(other, Booted)
+	var earlier []*Task
+	for _, group := range inStartOrder(q.st, starts) {
+		for _, t := range group {
+			nas := q.st.NASOf(t.Guest)
+			for _, other := range earlier {
+				inLine := other.Guest.Host == t.Guest.Host && !q.st.Quorum.TooFewRun
+				if other.Boots && (inLine || slices.Contains(nas, other.Guest)) {
+					t.await(other, Booted)
+				}
 			}
 		}
+		earlier = append(earlier, group...)
 	}
 }

@@ -1,0 +1,68 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// withRouter returns a fleet whose first two hosts need a reboot, and somebody's VM on pve1.
+func withRouter(t *testing.T) (*fakeFleet, *running, *fakeVM) {
+	f, c := maintainable(t, webSpec())
+	router := &fakeVM{name: "router", id: &homelabv1.Identity{Vmid: 151}, power: homelabv1.Power_POWER_RUNNING, hw: &homelabv1.Hardware{Onboot: true}}
+	f.locked(func() { f.agents["pve1"].vms[151] = router })
+	f.offerKernel("pve1", "pve2")
+	return f, c, router
+}
+
+func TestNoHostRebootsWhileTheRouterOfAnotherIsNotBack(t *testing.T) {
+	t.Parallel()
+	for name, wayOut := range map[string]func(*fakeVM, *controllerv1.Operation){
+		"it is started":    func(vm *fakeVM, _ *controllerv1.Operation) { vm.power = homelabv1.Power_POWER_RUNNING },
+		"a person insists": func(_ *fakeVM, op *controllerv1.Operation) { op.Despite = []string{"151"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, c, router := withRouter(t)
+			f.locked(func() { router.broken = true })
+			for _, says := range []string{"Proxmox has not started VM 151 (router)", "not back since pve1 went down: VM 151 (router)"} {
+				c.ask(t.Context(), updateOfAll())
+				if said := c.lastRunSaid(t); !strings.Contains(said, says) || len(f.rebooted()) != 1 {
+					t.Fatalf("rebooted %v\n%s", f.rebooted(), said)
+				}
+				c.kill()
+				c = f.up()
+			}
+			req := updateOfAll()
+			f.locked(func() { wayOut(router, req.GetOperation()) })
+			c.ask(t.Context(), req)
+			f.mustBeBehind()
+
+			f.locked(func() { f.powerOff(router) }) // that is its owner's business now
+			f.offerKernel("pve3")
+			c.ask(t.Context(), updateOfAll())
+			f.mustBeBehind()
+		})
+	}
+}
+
+func TestTheNextHostWaitsForAStartDelay(t *testing.T) {
+	t.Parallel()
+	f, c, router := withRouter(t)
+	f.locked(func() {
+		f.describes = true
+		router.hw.Startup = &homelabv1.Startup{UpSeconds: 600}
+	})
+	f.at = func(_, _ string, s *homelabv1.Step) {
+		f.locked(func() {
+			if ran := f.clock.now().Sub(router.started); s.GetId() == "reboot/pve2" && ran < 10*time.Minute {
+				t.Errorf("the router has run for only %v", ran)
+			}
+		})
+	}
+	c.ask(t.Context(), updateOfAll())
+	f.mustBeBehind()
+}

@@ -1,0 +1,96 @@
+package assess
+
+import (
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+const (
+	// StartGrace is how long after its boot a host gets to start VMs by itself, apart from their delays.
+	StartGrace = 5 * time.Minute
+	// timePerStart is added for each, because Proxmox starts them one after the other.
+	timePerStart = 10 * time.Second
+)
+
+// ToAwait returns what runs on a host, and what only Proxmox brings back after a reboot. Its drain has the other guests.
+func (st *State) ToAwait(host string) (all []records.Awaited) {
+	h := st.Fleet.Hosts[host]
+	if h == nil || h.Obs.GetBootId() == "" {
+		return nil
+	}
+	within := StartGrace + time.Duration(st.Want.Inspection.Hosts[host].GetOnbootDelaySeconds())*time.Second
+	for _, r := range st.Residents(h) {
+		if r.Host != host || !r.StartsAtBoot {
+			continue
+		}
+		within += r.Up + timePerStart
+		weStartIt := st.InAnySpec(r) && !st.PowerProtection(host, r.VMID, r.VM).Blocks()
+		canBeSeen := !r.Container || h.Obs.GetUptimes() != nil
+		if r.Runs && canBeSeen && !weStartIt {
+			all = append(all, records.Awaited{VMID: r.VMID, Name: r.Name, Container: r.Container, BootID: h.Obs.GetBootId(), Up: r.Up})
+		}
+	}
+	services := st.ServicesOf(h)
+	for i := range all {
+		all[i].Within = within
+		for _, s := range services {
+			if s.Storage != "" && s.By != nil && s.By.VMID == all[i].VMID {
+				all[i].Serves = append(all[i].Serves, s.Storage)
+			}
+		}
+	}
+	return all
+}
+
+// Return says how far something that is awaited has come. The zero value says that nothing is left to wait for.
+type Return struct {
+	// Missing is true if it is not seen to run. Otherwise Delay is the rest of its start delay.
+	Missing bool
+	Delay   time.Duration
+}
+
+// ReturnOf looks for something that ran on a host in all of that PVE cluster, because HA may have moved it.
+func (st *State) ReturnOf(host string, a records.Awaited) Return {
+	h := st.Fleet.Hosts[host]
+	if h == nil || h.Obs == nil {
+		return Return{Missing: true}
+	}
+	for _, on := range st.Fleet.Order {
+		if vm := on.VMs[a.VMID]; vm != nil && (on == h || st.Fleet.SamePVE(on, h)) {
+			return returnOfVM(vm, a.Up, st.Now)
+		}
+	}
+	if seconds, runs := h.Obs.GetUptimes().GetSeconds()[a.VMID]; runs {
+		return Return{Delay: max(0, a.Up-time.Duration(seconds)*time.Second)}
+	}
+	exists := slices.ContainsFunc(h.Obs.GetClusterVmids(), func(v *homelabv1.ClusterVmid) bool { return v.GetVmid() == a.VMID })
+	return Return{Missing: exists || !fact.IsYes(h.Obs.GetClusterVmidsKnown())}
+}
+
+func returnOfVM(vm *homelabv1.VirtualMachine, up time.Duration, now time.Time) Return {
+	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
+		return Return{Missing: StartsAtBoot(vm) || !fact.IsYes(vm.GetReadable())}
+	}
+	left := vm.GetProcessStarted().AsTime().Add(up).Sub(now)
+	return Return{Delay: min(up, max(0, left))}
+}
+
+// withoutReturned forgets what a host's record awaits, once all of it runs at the same time, or if its drain has ended without a boot.
+func withoutReturned(st *State, host string, m records.Maintenance) records.Maintenance {
+	h := st.Fleet.Hosts[host]
+	_, drained := st.Want.Drained[host]
+	if h == nil || h.Obs == nil || drained {
+		return m
+	}
+	sameBoot := func(a records.Awaited) bool { return a.BootID == h.Obs.GetBootId() }
+	if m.State != records.Rebooting && !fact.IsYes(h.Obs.GetShuttingDown()) {
+		m.StopAwaiting(sameBoot)
+	}
+	allBack := !slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return sameBoot(a) || st.ReturnOf(host, a) != Return{} })
+	m.StopAwaiting(func(records.Awaited) bool { return allBack })
+	return m
+}
