@@ -60,7 +60,7 @@ func parseOffer(value string) (m apt.Mirror, err error) {
 		case name == "install":
 			m.Install, err = time.ParseDuration(duration)
 		default:
-			err = fmt.Errorf("%q is none of plain, kernel, removal, release, fails, download=DURATION and install=DURATION", word)
+			err = fmt.Errorf("%q is none of plain, kernel, older-kernel, dbus, removal, conflict, release, fails, download=DURATION and install=DURATION", word)
 		}
 		if err != nil {
 			return m, err
@@ -88,8 +88,16 @@ func (l *Lab) faultRepoDown(target string, values []string) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.Down = !off })
 }
 
+func (l *Lab) faultRepoMissing(target string, values []string) error {
+	off, err := offValue(values)
+	if err != nil {
+		return err
+	}
+	return l.changeMirror(target, func(m *apt.Mirror) { m.Missing = !off })
+}
+
 func (l *Lab) faultDKMSFails(target string, values []string) error {
-	_, off, err := l.onHost(target, values)
+	off, err := offValue(values)
 	if err != nil {
 		return err
 	}

@@ -98,16 +98,7 @@ func (h hostShell) uname(_ context.Context, c *shell.Call) int {
 }
 
 func (h hostShell) dkms(_ context.Context, c *shell.Call) int {
-	m, err := apt.ReadMirror(h.apt.LabDir, h.apt.Name)
-	switch {
-	case arguments(c) != "status":
-		return c.Refuse("anything but status")
-	case err != nil:
-		return c.Fail("%v", err)
-	case m.DKMSFails:
-		c.Printf("r8125/9.016.01, %s, x86_64: installed\n", h.node.Kernel())
-	}
-	return 0
+	return h.apt.DKMS(c, h.node.Kernel())
 }
 
 func (h hostShell) quorumtool(_ context.Context, c *shell.Call) int {

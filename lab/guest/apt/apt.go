@@ -2,6 +2,7 @@ package apt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -93,6 +94,10 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 		c.Printf("Need to get %d kB of archives.\nAfter this operation, %d kB of additional disk space will be used.\n", 500*len(toFetch), 20*len(changes))
 		return 0
 	}
+	if _, err := s.FS.Stat(journalFile); err == nil {
+		fmt.Fprintln(c.Stderr, "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the problem.")
+		return aptFails
+	}
 	if code := s.download(ctx, c, m, toFetch); code != 0 || option("-d", "--download-only") {
 		return code
 	}
@@ -148,7 +153,7 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 		}
 	}
 	if len(changes) > 0 {
-		if err := s.write(st); err != nil {
+		if err := errors.Join(s.write(st), s.FS.Put(journalFile, nil, 0o644)); err != nil {
 			return c.Fail("%v", err)
 		}
 		if s.Wait(ctx, "install", m.Install); ctx.Err() != nil {
@@ -162,7 +167,24 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 	return 0
 }
 
-// Tools are apt-get, dpkg and dpkg-query for a machine that installs nothing else.
+// Policy is apt-cache policy. It knows only the package that marks the release.
+func (s System) Policy(_ context.Context, c *shell.Call) int {
+	m, err := ReadMirror(s.LabDir, s.Name)
+	switch {
+	case !slices.Contains(c.Argv, "policy") || !slices.Contains(c.Argv, s.Release):
+		return c.Refuse("anything but policy " + s.Release)
+	case err != nil:
+		return c.Fail("%v", err)
+	}
+	c.Printf("%s:\n  Installed: %s\n  Candidate: %[2]s\n  Version table:\n *** %[2]s 500\n", s.Release, s.ReleaseVersion)
+	if !m.Missing {
+		c.Printf("        500 http://archive.lab.example stable/main amd64 Packages\n")
+	}
+	c.Printf("        100 /var/lib/dpkg/status\n")
+	return 0
+}
+
+// Tools are apt-get, apt-cache, dpkg and dpkg-query for a machine that installs nothing else.
 func (s System) Tools() map[string]shell.Tool {
 	only := func(tools map[string]shell.Tool) shell.Tool {
 		return func(ctx context.Context, c *shell.Call) int {
@@ -175,7 +197,8 @@ func (s System) Tools() map[string]shell.Tool {
 		}
 	}
 	return map[string]shell.Tool{
-		"apt-get":    only(map[string]shell.Tool{"update": s.Update, "dist-upgrade": s.DistUpgrade}),
+		"apt-get":    only(map[string]shell.Tool{"update": s.Update, "dist-upgrade": s.DistUpgrade, "autoremove": s.Autoremove, "purge": s.Purge}),
+		"apt-cache":  s.Policy,
 		"dpkg":       only(map[string]shell.Tool{"--configure": s.Configure}),
 		"dpkg-query": only(map[string]shell.Tool{"-f": s.ListStates}),
 	}

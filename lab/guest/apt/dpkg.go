@@ -8,12 +8,14 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
 const statusFile = "/var/lib/dpkg/status"
+
+// journalFile exists while dpkg works, and after it was interrupted.
+const journalFile = "/var/lib/dpkg/updates/0000"
 
 // The states of a package.
 const (
@@ -53,7 +55,7 @@ func (s System) write(st status) error {
 func (s System) Configure(_ context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	st, statusErr := s.status()
-	if err = errors.Join(err, statusErr); err != nil {
+	if err = errors.Join(err, statusErr, s.remove(journalFile)); err != nil {
 		return c.Fail("%v", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(st)) {
@@ -76,20 +78,25 @@ func (s System) Configure(_ context.Context, c *shell.Call) int {
 
 // makeBootable writes the initrd of a kernel's package. One that is only unpacked does not boot.
 func (s System) makeBootable(name string) error {
-	prefix, suffix, _ := strings.Cut(s.KernelPackage, "%s")
-	version, isKernel := strings.CutPrefix(name, prefix)
+	version, isKernel := s.kernelOf(name)
 	if !isKernel {
 		return nil
 	}
-	return s.FS.Put("/boot/initrd.img-"+strings.TrimSuffix(version, suffix), nil, 0o644)
+	return s.FS.Put("/boot/initrd.img-"+version, nil, 0o644)
 }
 
 func (s System) askForReboot(name string) error {
-	if prefix, _, _ := strings.Cut(s.KernelPackage, "%"); !s.AsksForReboot || !strings.HasPrefix(name, prefix) {
+	askers, _ := s.FS.ReadFile("/run/reboot-required.pkgs") // it need not exist
+	switch _, isKernel := s.kernelOf(name); {
+	case name == "dbus":
+		askers = append(askers, "dbus\n"...)
+	case isKernel && s.AsksForReboot:
+		askers = append(askers, name+"\nlinux-base\n"...)
+	default:
 		return nil
 	}
 	return errors.Join(s.FS.Put("/run/reboot-required", []byte("*** System restart required ***\n"), 0o644),
-		s.FS.Put("/run/reboot-required.pkgs", []byte(name+"\nlinux-base\n"), 0o644))
+		s.FS.Put("/run/reboot-required.pkgs", askers, 0o644))
 }
 
 // ListStates is dpkg-query -W -f '${db:Status-Abbrev} ${Package}\n'.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -22,10 +23,14 @@ const (
 	Kernel  Kind = "kernel"
 	Removal Kind = "removal"
 	Release Kind = "release"
+	// Dbus asks for a reboot. OlderKernel is of an earlier series. Conflict removes the package that marks the release.
+	Dbus        Kind = "dbus"
+	OlderKernel Kind = "older-kernel"
+	Conflict    Kind = "conflict"
 )
 
 // Kinds lists them.
-var Kinds = []Kind{Plain, Kernel, Removal, Release}
+var Kinds = []Kind{Plain, Kernel, Removal, Release, Dbus, OlderKernel, Conflict}
 
 // Mirror is what the repositories of one machine offer, and what goes wrong with that.
 type Mirror struct {
@@ -39,6 +44,8 @@ type Mirror struct {
 	// Unauthorized and Down each add a repository that fails.
 	Unauthorized bool `json:"unauthorized,omitempty"`
 	Down         bool `json:"down,omitempty"`
+	// Missing takes away the repository of the package that marks the release.
+	Missing bool `json:"missing,omitempty"`
 	// DKMSFails gives the running kernel a module that is built for no other.
 	DKMSFails bool `json:"dkmsFails,omitempty"`
 }
@@ -120,6 +127,16 @@ func (m Mirror) offer(d Distribution) (all []change) {
 	if slices.Contains(m.Kinds, Kernel) {
 		kernel := fmt.Sprintf(d.Kernel, d.FirstKernel+m.Round)
 		all = append(all, change{name: fmt.Sprintf(d.KernelPackage, kernel), to: version, kernel: kernel})
+	}
+	if slices.Contains(m.Kinds, OlderKernel) {
+		kernel := fmt.Sprintf("5.15.0"+d.Kernel[strings.Index(d.Kernel, "-"):], m.Round)
+		all = append(all, change{name: fmt.Sprintf(d.KernelPackage, kernel), to: version, kernel: kernel})
+	}
+	if slices.Contains(m.Kinds, Dbus) {
+		all = append(all, change{name: "dbus", from: "1.0", to: version})
+	}
+	if slices.Contains(m.Kinds, Conflict) {
+		all = append(all, change{name: d.Release, from: d.ReleaseVersion})
 	}
 	if slices.Contains(m.Kinds, Release) {
 		all = append(all, change{name: d.Release, from: d.ReleaseVersion, to: d.NextRelease})

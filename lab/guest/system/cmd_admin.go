@@ -38,7 +38,11 @@ func (o *OS) apt(ctx context.Context, c *shell.Call) int {
 		return o.updates().Update(ctx, c)
 	case "dist-upgrade":
 		return o.updates().DistUpgrade(ctx, c)
-	case "upgrade", "autoremove", "clean":
+	case "autoremove":
+		return o.updates().Autoremove(ctx, c)
+	case "purge":
+		return o.updates().Purge(ctx, c)
+	case "upgrade", "clean":
 		c.Printf("Reading package lists...\n")
 	case "install":
 		for _, p := range args[1:] {

@@ -22,7 +22,7 @@ func (o *OS) addCommands() {
 		"ip": o.ip, "ss": o.ss, "curl": o.curl, "sudo": o.sudo, "apt-get": o.apt, "apt": o.apt, "dpkg": o.dpkg,
 		"dpkg-query": o.dpkg, "modprobe": o.modprobe, "lsmod": o.lsmod, "sysctl": o.sysctl, "swapoff": swapoff,
 		"cloud-init": o.cloudInitCommand, "sshd": o.sshd, "qemu-ga": o.qemuGA, "useradd": o.useradd,
-		"getent": o.getent, "pgrep": o.pgrep, "pkill": o.pkill, "systemd-run": o.systemdRun,
+		"getent": o.getent, "pgrep": o.pgrep, "pkill": o.pkill, "systemd-run": o.systemdRun, "apt-cache": o.aptCache, "dkms": o.dkms,
 	})
 	o.Shell.Add(o.diskTools())
 	o.Shell.Add(o.netfilterTools())

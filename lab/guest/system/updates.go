@@ -18,6 +18,10 @@ func (o *OS) updates() apt.System {
 	return apt.System{Distribution: apt.Ubuntu, FS: o.FS(), LabDir: o.m.LabDir, Name: o.m.Name, Wait: o.Wait}
 }
 
+func (o *OS) aptCache(ctx context.Context, c *shell.Call) int { return o.updates().Policy(ctx, c) }
+
+func (o *OS) dkms(_ context.Context, c *shell.Call) int { return o.updates().DKMS(c, runningKernel(c)) }
+
 // bootKernel is the kernel that a boot takes.
 func (o *OS) bootKernel() string {
 	files, _ := o.FS().ReadDir("/boot") // without it, the image's
