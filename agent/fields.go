@@ -72,6 +72,10 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Packages.reboot_needed":  line,
 	"homelab.v1.Packages.old_kernel":     line,
 
+	"homelab.v1.Packages.boot_obstacle":    line,
+	"homelab.v1.Packages.not_offered":      line,
+	"homelab.v1.Packages.unneeded_kernels": line,
+
 	// qm options by name. The driver rejects the forbidden ones.
 	"homelab.v1.Hardware.options": line,
 	"homelab.v1.Disk.options":     device,

@@ -28,8 +28,8 @@ const (
 var mutatingCalls = map[Program][]string{
 	CallImage:   {"fetch", "remove"},
 	CallSnippet: {"write", "remove"},
-	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect", "download"},
-	CallHost:    {"download", "install", "reboot"},
+	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect", "download", "remove"},
+	CallHost:    {"download", "install", "remove", "reboot"},
 	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member", "compact", "defrag", "disarm"}, // a snapshot does not change etcd
 	CallNode:    {"cordon", "evict", "drain", "delete", "delete-password"},
 }

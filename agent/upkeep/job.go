@@ -21,7 +21,9 @@ const (
 	silencePatience = 3 * time.Minute
 )
 
-var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing"}
+var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Remove: "removing"}
+
+var errInterrupted = errors.New("interrupted")
 
 // runJob starts a job, and waits for its end. p is the machine's latest reading. An error without a kind means that the
 // package manager has failed.
@@ -29,9 +31,13 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 	if err := m.ready(); err != nil {
 		return err
 	}
-	e.Progress(phases[task], updates(int(p.GetUpdates())))
+	what := "kernels"
+	if task != packages.Remove {
+		what = "updates"
+		e.Progress(phases[task], updates(int(p.GetUpdates())))
+	}
 	var job packages.Job
-	err := e.Call(m.program, []string{string(task), "updates"}, func() (int, error) {
+	err := e.Call(m.program, []string{string(task), what}, func() (int, error) {
 		_, err := m.run(ctx, scriptLimit, packages.StartScript(task, p, m.proxy))
 		if err == nil {
 			job, err = m.follow(ctx, packages.Job{State: packages.Running, Task: task}, e)
@@ -46,7 +52,7 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
 	}
 	// Somebody may have stopped it on purpose, so this is not tried again.
-	return fmt.Errorf("%s was interrupted on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", p.GetManager(), m.name)
+	return fmt.Errorf("%s was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", p.GetManager(), errInterrupted, m.name)
 }
 
 // await waits for the job that the machine may have, and returns it.
@@ -67,7 +73,9 @@ func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (pa
 				return job, err
 			}
 			answered = time.Now()
-			e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
+			if job.Task != packages.Remove {
+				e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
+			}
 		case ctx.Err() != nil:
 		case mayAnswerAgain:
 			e.Progress(phases[job.Task], "waiting until it answers again")

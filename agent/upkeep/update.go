@@ -1,7 +1,9 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/packages"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -39,6 +42,9 @@ func (ms *Machines) download(ctx context.Context, m *machine, confirmed *homelab
 	if r.Downloaded() {
 		return step.Done(false, "nothing is left to download"), nil
 	}
+	if r.DpkgInterrupted { // the repair restarts services, so it waits for the machine's turn
+		return step.Done(false, "dpkg was interrupted, so the installation repairs that first, and then downloads"), nil
+	}
 	if err := m.runJob(ctx, packages.Download, r.Packages, e); err != nil {
 		ms.cache.setRefresh(m.key, "", time.Now()) // the lists may name files that are gone
 		return nil, err
@@ -60,10 +66,13 @@ func (ms *Machines) install(ctx context.Context, m *machine, confirmed *homelabv
 		err := m.runJob(ctx, packages.Install, before, e)
 		ms.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile
 		if err != nil {
-			return nil, err
+			return nil, ms.explain(ctx, m, err)
 		}
 		if r, err = ms.read(ctx, m, false); err != nil {
 			return nil, err
+		}
+		if r.Packages.GetUnfinished() && fact.IsNo(r.Packages.GetKnown()) {
+			return nil, errors.New(r.Packages.GetKnown().GetReason())
 		}
 		if r.Packages.GetUnfinished() {
 			return nil, fmt.Errorf("some packages are still not set up; to see them, run on %s: dpkg --audit", m.name)
@@ -73,34 +82,38 @@ func (ms *Machines) install(ctx context.Context, m *machine, confirmed *homelabv
 		}
 		result = step.Done(true, "%s", installed(before))
 	}
-	after := r.Packages
+	return m.decideReboot(result, r.Packages)
+}
+
+// decideReboot completes the result of an installation by the reading after it. Without headers for a new kernel, DKMS skips its
+// modules and reports success.
+func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Packages) (*agentv1.StepResult, error) {
+	if why := after.GetBootObstacle(); why != "" {
+		return nil, wayout.Errorf("its updates are installed, but %s; %v", why, wayout.Update.To("then", m.name))
+	}
 	if after.GetUpdates() > 0 {
 		result.Text += "; still pending: " + updates(int(after.GetUpdates()))
 	}
-	if result.Learned.RebootNeeded = after.GetRebootNeeded(); after.GetRebootNeeded() != "" {
+	if after.GetRebootNeeded() != "" {
 		result.Text += "; it needs a reboot: " + after.GetRebootNeeded()
+	}
+	if m.program == step.CallGuest || packages.KernelWaits(after) { // an update reboots a host only for a kernel
+		result.Learned.RebootNeeded = after.GetRebootNeeded()
 	}
 	return result, nil
 }
 
-// installOnHost also checks the DKMS modules. Without headers for a new kernel, DKMS skips them and reports success.
-func (ms *Machines) installOnHost(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
-	result, failure := ms.install(ctx, m, confirmed, e)
-	if errdefs.KindOf(failure) != "" || (failure != nil && ctx.Err() != nil) {
-		return nil, failure // nothing has changed, or the job may still run
+// explain adds to the failure of an installation what modules have to do with it.
+func (ms *Machines) explain(ctx context.Context, m *machine, failure error) error {
+	if errdefs.KindOf(failure) != "" || errors.Is(failure, errInterrupted) || ctx.Err() != nil {
+		return failure
 	}
-	h, err := ms.readHost(ctx)
-	switch advice := h.ModuleAdvice(); {
-	case advice != "" && failure != nil:
-		return nil, fmt.Errorf("%s; also, %w", advice, failure)
-	case advice != "":
-		return nil, wayout.Errorf("its updates are installed, but %s; %v", advice, wayout.Update.To("then", m.name))
-	case failure != nil:
-		return nil, failure
-	case err != nil:
-		return nil, err
+	r, err := ms.read(ctx, m, false)
+	advice := cmp.Or(r.FailedBuild, r.Packages.GetBootObstacle())
+	if err != nil || advice == "" {
+		return failure
 	}
-	return result, nil
+	return fmt.Errorf("%s\n%w", advice, failure)
 }
 
 // installed describes an installation by the reading before it.

@@ -95,3 +95,18 @@ func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
 		t.Errorf("%v; started: %t", err, apt.started)
 	}
 }
+
+func TestAnInstallationFailsIfTheNextKernelLacksAModule(t *testing.T) {
+	lacks := section("running", "6.8.0-1") + section("files", "1 1 /boot/vmlinuz-6.8.0-2") + section("dkms", "nvidia/550, 6.8.0-1, x86_64: installed")
+	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + lacks}
+	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "has not built nvidia") {
+		t.Errorf("%v, %v", result, err)
+	}
+}
+
+func TestNoDownloadStartsAfterAnInterruptedDpkg(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate + section("unfinished", "/var/lib/dpkg/updates/0000"), job: endedJob("100")}
+	if _, err := New("pve1", nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
+		t.Error(err)
+	}
+}

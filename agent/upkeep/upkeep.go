@@ -45,7 +45,10 @@ func (ms *Machines) Handlers() map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_DOWNLOAD:      on(ms.guest, ms.download),
 		homelabv1.Action_ACTION_INSTALL:       on(ms.guest, ms.install),
 		homelabv1.Action_ACTION_HOST_DOWNLOAD: on(thisHost, ms.download),
-		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, ms.installOnHost),
+		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, ms.install),
 		homelabv1.Action_ACTION_REBOOT:        ms.reboot,
+
+		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(ms.guest, ms.removeKernels),
+		homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: on(thisHost, ms.removeKernels),
 	}
 }

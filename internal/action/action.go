@@ -296,6 +296,14 @@ var table = []struct {
 		Sum: "cluster to verify for %s", Limit: verifyLimit,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetThrough().GetVerifyTimeout().AsDuration() },
 	}},
+	{homelabv1.Action_ACTION_REMOVE_KERNELS, Info{
+		Mark: "~", Minor: true, Sentence: "remove the old kernels of %s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
+		Sum: "old kernels to remove in %s", Limit: lockLimit,
+	}},
+	{homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, Info{
+		Subject: Host, Mark: "~", Minor: true, Sentence: "remove old kernels%s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
+		Sum: "old kernels to remove on %s", Limit: lockLimit,
+	}},
 	{homelabv1.Action_ACTION_FREE, Info{
 		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OldDiskSentence: "free the old system disk of %s",
 		Phase: "freeing", Done: "disks freed", Sum: "kept disks of %s to destroy", AlwaysDestroys: true, NeedsHolder: true, Limit: lockLimit,
@@ -323,6 +331,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
 	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
+	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS,
 }
 
 // EndPodsLimit is how long all pods of a member may take to end without a drain.

@@ -2,6 +2,7 @@ package packages
 
 import (
 	"regexp"
+	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -28,8 +29,39 @@ func readApt(o output) (t transaction, known *homelabv1.Fact) {
 		}
 		t.installs = append(t.installs, u)
 	}
-	for _, m := range aptRemoval.FindAllStringSubmatch(text, -1) {
-		t.removals = append(t.removals, m[1])
-	}
+	t.removals = removalsIn(text)
 	return t, fact.Yes("")
+}
+
+func removalsIn(simulation string) (names []string) {
+	for _, m := range aptRemoval.FindAllStringSubmatch(simulation, -1) {
+		names = append(names, m[1])
+	}
+	return names
+}
+
+var (
+	// An installed package in the output of apt-cache policy, and its versions.
+	aptPolicy = regexp.MustCompile(`(?m)^(\S+):\n +Installed: \d.*((?:\n .*)*)`)
+	aptSource = regexp.MustCompile(`(?m)^ +-?\d+ [a-z][a-z0-9+]*:`)
+)
+
+// notOffered returns the installed packages that only dpkg knows.
+func notOffered(o output) (names []string) {
+	for _, m := range aptPolicy.FindAllStringSubmatch(o.value("offers"), -1) {
+		if !aptSource.MatchString(m[2]) {
+			names = append(names, oneLine(m[1]))
+		}
+	}
+	return names
+}
+
+// RemovesProxmox says that an update would remove Proxmox, or returns "".
+func RemovesProxmox(p *homelabv1.Packages) string {
+	for _, removal := range p.GetRemovals() {
+		if name, _, _ := strings.Cut(removal, ":"); name == "proxmox-ve" || name == "pve-manager" {
+			return "its update would remove Proxmox itself (" + name + ")"
+		}
+	}
+	return ""
 }

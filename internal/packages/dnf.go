@@ -48,3 +48,15 @@ func readDnf(o output) (t transaction, known *homelabv1.Fact) {
 	}
 	return t, fact.Yes("")
 }
+
+// dnf 4 prints "A is a duplicate with B", and dnf 5 has a line for each.
+var dnfDuplicate = regexp.MustCompile(`(\S+)\s+(?:is a )?duplicate with`)
+
+// interruptedDnf describes the packages that are installed in two versions, or returns "". The next run of dnf would leave them.
+func interruptedDnf(o output) string {
+	m := dnfDuplicate.FindStringSubmatch(o.text("duplicates"))
+	if m == nil || o.unitRuns("unit") {
+		return ""
+	}
+	return "dnf was interrupted, and has left duplicates such as " + oneLine(m[1]) + "; to list them, run there: dnf check --duplicates; to repair that: dnf remove --duplicates"
+}

@@ -17,6 +17,7 @@ type Task string
 const (
 	Download Task = "download"
 	Install  Task = "install"
+	Remove   Task = "remove" // only the removals
 )
 
 // Log is the file on the machine that has the output of its last job.
@@ -25,11 +26,14 @@ const Log = "/var/log/hl-update.log"
 // StartScript starts a job in the systemd unit hl-update. A machine runs one at a time. p is its latest reading: if
 // that has no removals, apt refuses any.
 func StartScript(task Task, p *homelabv1.Packages, proxy k3s.Proxy) string {
-	removals := "keep"
-	if len(p.GetRemovals()) > 0 {
-		removals = "remove"
+	args := []string{string(task)}
+	switch {
+	case task == Remove:
+		args = append(args, p.GetRemovals()...)
+	case len(p.GetRemovals()) == 0:
+		args = append(args, "--no-remove")
 	}
-	return script([]string{"start"}, fmt.Sprint(task, " ", p.GetUpdates()), proxy.Export()+script([]string{"job"}, string(task), removals))
+	return script([]string{"start"}, fmt.Sprint(task, " ", p.GetUpdates()), proxy.Export()+script([]string{"job"}, args...))
 }
 
 // AwaitScript waits a few seconds for the machine's job, and prints its state. It forgets a job that has ended.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 )
 
@@ -15,6 +16,8 @@ import (
 type kernels struct {
 	running, next string
 	pinned        bool
+	// installed is sorted, the oldest first. The first of pins counts at the next boot.
+	installed, pins []string
 	// chosenSinceBoot is true if the next kernel was installed since the boot, or a pin has changed.
 	chosenSinceBoot bool
 	files           map[string]file
@@ -40,20 +43,76 @@ func readKernels(o output) kernels {
 	for _, m := range statLine.FindAllStringSubmatch(o.text("files"), -1) {
 		k.files[m[3]] = file{changed: number(m[1]), bytes: number(m[2])}
 		version, isKernel := strings.CutPrefix(m[3], kernelFile)
-		if isKernel && !noKernel.MatchString(version) && CompareKernels(version, k.next) > 0 {
+		if !isKernel || noKernel.MatchString(version) {
+			continue
+		}
+		k.installed = append(k.installed, version)
+		if CompareKernels(version, k.next) > 0 {
 			k.next = version
 		}
 	}
-	if pins := strings.Fields(o.text("pins")); len(pins) > 0 {
-		k.next, k.pinned = oneLine(pins[0]), true
+	slices.SortFunc(k.installed, CompareKernels)
+	k.pins = append(strings.Fields(o.text("pins")), grubPins(o, k)...)
+	if len(k.pins) > 0 {
+		k.next, k.pinned = oneLine(k.pins[0]), true
 	}
 	booted := number(strings.TrimPrefix(o.value("booted"), "btime "))
 	for name, f := range k.files {
 		// The folder changes when a pin is removed.
-		chooses := name == kernelFile+k.next || name == setUpFile || strings.HasPrefix(name, "/etc/kernel")
+		chooses := name == kernelFile+k.next || name == setUpFile || name == "/etc/default/grub" || strings.HasPrefix(name, "/etc/kernel")
 		k.chosenSinceBoot = k.chosenSinceBoot || (chooses && f.changed >= booted)
 	}
 	return k
+}
+
+// grubPins returns the kernels that GRUB's default entry names. An entry by position names none.
+func grubPins(o output, k kernels) []string {
+	settings := map[string]string{}
+	for line := range strings.Lines(o.text("grub")) {
+		name, value, _ := strings.Cut(line, "=")
+		value, _, _ = strings.Cut(value, "#")
+		settings[name] = strings.Trim(value, "\"' \n")
+	}
+	entry := settings["GRUB_DEFAULT"]
+	if entry == "saved" {
+		entry = settings["saved_entry"]
+	}
+	return slices.DeleteFunc(append([]string{k.running}, k.installed...), func(kernel string) bool {
+		return !strings.HasSuffix(entry, " "+kernel) && !strings.Contains(entry, "gnulinux-"+kernel+"-advanced")
+	})
+}
+
+// NewKernel returns the kernel among a machine's updates that will boot next, or "". One of an older series does not.
+func NewKernel(p *homelabv1.Packages) string {
+	isNewest := CompareKernels(p.GetKernel(), p.GetRunningKernel()) > 0 && CompareKernels(p.GetKernel(), p.GetNextKernel()) >= 0
+	if p.GetKernelPinned() || !isNewest {
+		return ""
+	}
+	return p.GetKernel()
+}
+
+// KernelWaits reports whether a machine needs a reboot for a kernel that is installed. An older agent does not say what for.
+func KernelWaits(p *homelabv1.Packages) bool {
+	forKernel := p.GetNextKernel() != "" && p.GetOldKernel() == ""
+	return p.GetRebootNeeded() != "" && (forKernel || p.GetRunningKernel() == "")
+}
+
+var seriesPart = regexp.MustCompile(`^\d+\.\d+`)
+
+// series returns 6.8 for 6.8.12-9-pve.
+func series(kernel string) string { return seriesPart.FindString(kernel) }
+
+func (k kernels) ofProxmox() bool { return strings.HasSuffix(k.running, "-pve") }
+
+// onlyOlder reports whether there are kernels among the packages, and all are older than the running one.
+func (k kernels) onlyOlder(names []string) bool {
+	var newest string
+	for _, name := range names {
+		if m := aptKernel.FindStringSubmatch(name); m != nil && CompareKernels(m[1], newest) > 0 {
+			newest = m[1]
+		}
+	}
+	return newest != "" && CompareKernels(newest, k.running) < 0
 }
 
 // number returns 0 for a text that is no number.
@@ -97,7 +156,7 @@ func rebootNeeded(o output, k kernels) string {
 	for _, m := range dnfAsker.FindAllStringSubmatch(o.text("restart"), -1) {
 		askers = append(askers, m[1])
 	}
-	if k.pinned {
+	if k.pinned || k.onlyOlder(askers) {
 		askers = slices.DeleteFunc(askers, kernelAsker.MatchString)
 	}
 	if len(askers) == 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -11,12 +12,12 @@ import (
 )
 
 // ReadScript prints what an update would do, and what shows that a reboot is needed. It downloads nothing. withSpace
-// adds what Reading.Refusal and Reading.Downloaded need.
+// adds what Reading.Refusal and Reading.Downloaded need, and leaves out what only a plan needs.
 func ReadScript(withSpace bool) string {
 	if withSpace {
-		return script([]string{"system", "simulate"}, "space")
+		return script([]string{"system", "modules", "simulate"}, "space")
 	}
-	return script([]string{"system", "simulate"}, "")
+	return script([]string{"system", "modules", "simulate"}, "")
 }
 
 // Reading is the result of ReadScript.
@@ -24,7 +25,11 @@ type Reading struct {
 	// Packages has no time.
 	Packages *homelabv1.Packages
 	BootID   string
-	space    space
+	// FailedBuild explains a failed installation by a DKMS module, with the ways out, or is empty.
+	FailedBuild string
+	// DpkgInterrupted is true while dpkg's journal has entries. apt then refuses even a download.
+	DpkgInterrupted bool
+	space           space
 }
 
 // transaction is what a simulation would do.
@@ -66,7 +71,20 @@ func ParseReading(out []byte) (Reading, error) {
 		p.Known = fact.No("it has neither apt nor dnf")
 	}
 	t.describe(p)
-	return Reading{Packages: p, BootID: o.value("boot"), space: readSpace(o, k)}, nil
+	p.NotOffered = notOffered(o)
+	p.UnneededKernels = unneededKernels(o, k, NewKernel(p) != "" || (KernelWaits(p) && !k.pinned))
+	p.BootObstacle = readModules(o, k).advice()
+	if why := interruptedDnf(o); why != "" {
+		p.Known = fact.No(why)
+		p.Unfinished = true
+		if k.differ() { // dnf makes the initramfs last
+			p.BootObstacle = why
+		}
+	}
+	return Reading{
+		Packages: p, BootID: o.value("boot"), space: readSpace(o, k),
+		FailedBuild: failedBuild(o, k), DpkgInterrupted: strings.Contains(o.text("unfinished"), "/var/lib/dpkg/updates/"),
+	}, nil
 }
 
 func unfinished(o output) bool { return o.unitRuns("unit") || o.text("unfinished") != "" }
@@ -126,6 +144,8 @@ func (r Reading) Refusal(confirmed *homelabv1.Packages) string {
 		return p.GetKnown().GetReason()
 	case p.GetNewRelease() != "":
 		return fmt.Sprintf("the update leads to a new major release (%s); that needs a backup and a person, so do it by hand", p.GetNewRelease())
+	case RemovesProxmox(p) != "":
+		return RemovesProxmox(p) + "; check its repositories"
 	case len(unnamed) > 0:
 		return fmt.Sprintf("the update would remove %s, which the plan did not name; for a new plan, run the command again", human.Abbreviate(unnamed, 10))
 	case !r.Pending():

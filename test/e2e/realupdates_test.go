@@ -97,6 +97,11 @@ func TestAHostIsUpdatedWithRealApt(t *testing.T) {
 		{"dpkg outlives a killed agent", realAgent.attachesAfterAKill},
 		{"an interrupted dpkg and a failed one are finished", realAgent.finishesDpkg},
 		{"it reboots only into a kernel with its modules", realAgent.rebootsWithModules},
+		{"an older series, a pin and dbus reboot nothing", realAgent.staysOn},
+		{"old kernels go", realAgent.removesKernels},
+		{"a module that does not build has ways out", realAgent.getsPastAFailedBuild},
+		{"Proxmox needs its repository, and stays", realAgent.keepsProxmox},
+		{"a killed dpkg is followed by new updates", realAgent.updatesAfterAKill},
 	} {
 		if !t.Run(part.name, func(t *testing.T) { part.test(a.in(t)) }) {
 			t.FailNow() // each needs what those before have left
@@ -302,6 +307,15 @@ func TestAGuestIsUpdatedWithRealDnf(t *testing.T) {
 	m.root("sh -eus third "+repositories+" rocky-release=10.0", publishRPMs)
 	install.Packages = inspect(true)
 	a.run(install, want, nil).mustBeRefused(t, "new major release (rocky-release 9.6 -> 10.0-1)")
+
+	// An interruption leaves the new version beside the old one.
+	m.root("sh -eus fourth "+repositories+" linux-firmware=3", publishRPMs)
+	m.root("rpm -i --force " + labOnMachine + "/repositories/fourth/noarch/*.rpm")
+	mustNeedAPerson(t, inspect(true), "dnf was interrupted, and has left duplicates such as linux-firmware-2")
+	m.root("dnf -y remove --duplicates")
+	if p := inspect(false); !fact.IsYes(p.GetKnown()) || p.GetUnfinished() {
+		t.Errorf("after the advised repair: %v", p)
+	}
 }
 
 const corosyncConf = `totem {

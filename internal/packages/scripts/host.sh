@@ -1,5 +1,4 @@
 # Prints what decides whether a host may reboot. It follows system.sh.
-if has dkms; then section dkms dkms status; fi
 if has corosync-quorumtool; then section votes corosync-quorumtool -s; fi
 section inhibitors systemd-inhibit --list --no-legend --no-pager
 section system systemctl is-system-running

@@ -1,11 +1,13 @@
-# What the unit hl-update runs. $1 is download or install. With $2 "keep", apt refuses to remove a package.
+# What the unit hl-update runs. $1 is download, install or remove. apt gets the other arguments.
 job=$1
-if [ "$2" = keep ]; then set -- --no-remove; else set --; fi
+shift
 # needrestart would restart the agent or k3s out of turn.
 export HOME=/root DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none UCF_FORCE_CONFFOLD=1
 
 work() {
-	if has apt-get && [ "$job" = download ]; then
+	if [ "$job" = remove ]; then
+		apt-get --assume-yes -o DPkg::Lock::Timeout=30 -o Dpkg::Use-Pty=0 purge "$@"
+	elif has apt-get && [ "$job" = download ]; then
 		apt_upgrade --assume-yes --download-only "$@"
 	elif has apt-get; then
 		# The boot loader does not know a kernel that is not set up, so that has not had its reboot yet.

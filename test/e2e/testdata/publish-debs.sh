@@ -21,7 +21,9 @@ for package; do
 	slow=*) postinst='echo began >>/run/slow; until [ -e /run/go-on ]; do sleep 0.1; done' ;;
 	broken=2) postinst='[ -e /run/mended ]' ;;
 	dependent=*) echo 'Depends: dependency' >>"$root/DEBIAN/control" ;;
-	proxmox-kernel=*) echo "Depends: proxmox-kernel-$version-pve" >>"$root/DEBIAN/control" ;;
+	rival=2) echo 'Conflicts: pve-manager' >>"$root/DEBIAN/control" ;;
+	bus=2) postinst='touch /run/reboot-required; echo dbus >>/run/reboot-required.pkgs' ;; # as dbus.postinst does
+	proxmox-kernel=* | proxmox-default-kernel=*) echo "Depends: proxmox-kernel-$version-pve" >>"$root/DEBIAN/control" ;;
 	proxmox-kernel-*)
 		kernel=${name#proxmox-kernel-}
 		echo "$kernel" >"$root/boot/vmlinuz-$kernel"
