@@ -42,6 +42,10 @@ type fakeSystem struct {
 	unreadable bool   // its package manager does not answer
 	running    string // empty: firstKernel
 	boots      int
+	pinned     bool
+	asks       bool // for a reboot, as dbus does
+	unneeded   []string
+	obstacle   string
 }
 
 func (s *fakeSystem) bootID() string { return fmt.Sprint("boot-", s.boots) }
@@ -53,7 +57,7 @@ func (s *fakeSystem) boot() {
 }
 
 func (s *fakeSystem) install() {
-	if s.offered != "" {
+	if s.offered != "" && !s.pinned {
 		s.installed = s.offered
 	}
 	s.offered = ""
@@ -70,6 +74,12 @@ func (s *fakeSystem) observed(now time.Time) *homelabv1.Packages {
 	p := &homelabv1.Packages{Known: yesFact(), Manager: "apt", Kernel: s.offered, Removals: s.removals, Unfinished: s.unfinished, At: timestamppb.New(now)}
 	p.RunningKernel = cmp.Or(s.running, firstKernel)
 	p.NextKernel = s.installed
+	p.KernelPinned = s.pinned
+	p.UnneededKernels = s.unneeded
+	p.BootObstacle = s.obstacle
+	if s.asks {
+		p.RebootNeeded = "an update of dbus takes effect at the next boot"
+	}
 	if s.offered != "" {
 		p.Updates = 1
 	}
@@ -136,6 +146,7 @@ func (a *fakeAgent) carryMaintenance(req *agentv1.RunRequest, result *agentv1.St
 	}
 	switch s := req.GetStep(); s.GetAction() {
 	case homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD:
+	case homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS:
 	case homelabv1.Action_ACTION_HOST_INSTALL:
 		install(&a.system)
 	case homelabv1.Action_ACTION_INSTALL:

@@ -71,6 +71,9 @@ type run struct {
 	deferred   map[string]string // by guest: why a window leaves its restart for the next one
 	leftUndone string            // why the first step that failed did, or else why the first was skipped
 	abandoned  []string          // for people: what continues on the hosts after an interruption
+
+	mayStayOn   bool            // the host's installation may call its reboot off
+	calledOffBy *homelabv1.Step // that step, if it has
 }
 
 // execute plans, and runs the plan if it is confirmed. It returns the stage that follows, or nil.
@@ -178,12 +181,17 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	r.fleet.SetBusy(guests)
 	defer r.fleet.SetBusy(nil)
 	r.recordGuests(guests)
+	r.mayStayOn = mayStayOn(w, p)
 	if len(p.GetSteps()) > 0 {
 		limits := func(host string) creationLimits { return creationLimitsOf(r.req.Spec.Hosts[host], w.Hosts[host]) }
 		q := &scheduler{do: r.runStep, skip: r.reportSkipped, pauseReason: r.pauseReason, limiter: newCreationLimiter(p.GetSteps(), limits)}
 		r.withStepTimes(func() { q.run(ctx, p.GetSteps()) })
 	}
 	r.dispatch.Release.Close()
+	if r.calledOffBy != nil && ctx.Err() == nil {
+		r.dropReboot(w)
+		return
+	}
 	if ctx.Err() == nil && !r.flawless() {
 		r.rollbackDrain(w, p)
 	}

@@ -46,7 +46,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		stayed, v.err = r.dispatch.Cordons.RecordDrain(r.life, s, result)
 		r.noteOverride(s, stayed)
 	}
-	if r.deferRestart(s, v.err) {
+	if r.deferRestart(s, v.err) || r.keepKernels(s, v.err) {
 		return outcome{}
 	}
 	v.err = refuseIfKept(s, v.err)
@@ -75,9 +75,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		r.count(func(sum *homelabv1.Summary) {
 			sum.Done++
 			r.succeeded = append(r.succeeded, s)
-			if result.GetLearned().GetRebootNeeded() != "" {
-				r.reboots[s.GetGuest()] = true
-			}
+			r.learnOfReboot(s, result)
 		})
 		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: phase, Text: text, Took: took})
 		return v
@@ -108,12 +106,14 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	return v
 }
 
-// leaveOutIfNeedless reports whether a step belongs to a restart that the guest's updates have not made necessary, or that is
+// leaveOutIfNeedless reports whether a step belongs to a restart or a reboot that the updates have not made necessary, or that is
 // deferred. The Node of a deferred restart may have been cordoned.
 func (r *run) leaveOutIfNeedless(s *homelabv1.Step) bool {
 	why := ""
 	r.count(func(*homelabv1.Summary) {
 		switch {
+		case r.calledOffBy != nil:
+			why = "the host needs no reboot"
 		case !s.GetIfRebootNeeded():
 		case !r.reboots[s.GetGuest()]:
 			why = "no reboot is needed"

@@ -133,6 +133,9 @@ func Digest(p *homelabv1.Plan) string {
 		lines = append(lines, "repair "+guest)
 	}
 	for _, s := range p.GetNext().GetPreview().GetSteps() {
+		for _, kernel := range s.GetPackages().GetUnneededKernels() {
+			lines = append(lines, effect(s)+" "+kernel)
+		}
 		if NeedsApproval(s) {
 			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), slices.Concat(s.GetDeletes(), s.GetPackages().GetRemovals())))
 		}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -47,20 +49,22 @@ func Agenda(ask Upkeep, specs []*assess.State) []Part {
 		}
 	}
 	parts := a.guestParts(len(hosts) > 0)
-	if len(parts)+len(hosts) == 0 {
-		parts = []Part{a.part(specs[0], assess.OpUpdate, "", nil, assess.Upkeep{})}
+	if len(parts) == 0 && (len(hosts) == 0 || slices.ContainsFunc(idle, a.hasRemark)) {
+		parts = []Part{a.part(specs[0], assess.OpUpdate, "", nil, assess.Upkeep{Title: "Hosts without updates"})}
 	}
 	if len(parts) > 0 {
 		parts[0].Op.Upkeep.Hosts = idle
 	}
-	if parts = append(parts, hosts...); len(parts) == 1 {
+	parts = append(parts, hosts...)
+	removals := a.kernelRemovals()
+	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single part for guests removes their kernels itself
 		parts[0].Op.Upkeep.Title = ""
 		return parts
 	}
 	for _, part := range parts {
 		part.Op.Upkeep.Downloaded = true
 	}
-	return append(a.downloads(), parts...)
+	return slices.Concat(a.downloads(), parts, removals)
 }
 
 type agenda struct {
@@ -120,7 +124,7 @@ func (a *agenda) hostParts(host string) []Part {
 	if !a.Reboots && (assess.HasUpdates(pk) || !fact.IsYes(pk.GetKnown())) {
 		installs = []string{host}
 	}
-	why := assess.WhyReboot(pk)
+	why := assess.WhyAnotherKernel(pk)
 	switch {
 	case a.Reboots:
 		why = "you asked for it"
@@ -193,6 +197,41 @@ func (a *agenda) downloads() (parts []Part) {
 		})
 		if len(guests)+len(hosts) > 0 {
 			parts = append(parts, a.part(st, assess.OpDownload, "", guests, assess.Upkeep{Title: "Download the updates", Hosts: hosts}))
+		}
+	}
+	return parts
+}
+
+// hasRemark reports whether a host without updates is not up to date either.
+func (a *agenda) hasRemark(host string) bool {
+	pk := a.inspected.Hosts[host].GetPackages()
+	return len(pk.GetNotOffered()) > 0 || pk.GetOldKernel() != ""
+}
+
+// kernelRemovals returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
+// second update does nothing.
+func (a *agenda) kernelRemovals() (parts []Part) {
+	if a.NoRestart {
+		return nil
+	}
+	for _, st := range a.specs {
+		kernels := map[records.Machine][]string{}
+		add := func(machine records.Machine, pk *homelabv1.Packages) {
+			updated := fact.IsYes(pk.GetKnown()) && (assess.HasUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
+			if updated && len(pk.GetUnneededKernels()) > 0 {
+				kernels[machine] = pk.GetUnneededKernels()
+			}
+		}
+		for _, name := range a.asked(st, func(g *assess.Guest) bool { return !a.isDone(g) }) {
+			add(records.GuestMachine(name), a.inspected.Guests[name])
+		}
+		for _, host := range a.Hosts {
+			if a.specsOn(host)[0] == st {
+				add(records.HostMachine(host), a.inspected.Hosts[host].GetPackages())
+			}
+		}
+		if len(kernels) > 0 {
+			parts = append(parts, a.part(st, assess.OpRemoveKernels, "", nil, assess.Upkeep{Title: "Remove old kernels", Kernels: kernels}))
 		}
 	}
 	return parts

@@ -24,9 +24,7 @@ func Pending(pk *homelabv1.Packages) PackageSet {
 	if len(u.Versions) == 0 {
 		u.Versions = pk.GetNames()
 	}
-	if !pk.GetKernelPinned() {
-		u.Kernel = pk.GetKernel()
-	}
+	u.Kernel = packages.NewKernel(pk)
 	return u
 }
 

@@ -43,7 +43,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	}
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
-		homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_AWAIT:
+		homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_REMOVE_KERNELS:
 		return nil
 	case homelabv1.Action_ACTION_VERIFY_CLUSTER:
 		return managed(func(rec *Guest) { rec.ClusterUnverified, rec.ClusterVerifyFailure = false, "" })

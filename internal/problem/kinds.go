@@ -74,6 +74,7 @@ const (
 
 	UpdateFailed      Kind = "update-failed"
 	UpdateLeftOut     Kind = "update-left-out"
+	NoRepository      Kind = "no-repository"
 	InstallUnfinished Kind = "install-unfinished"
 
 	ClusterDown       Kind = "cluster-down"
@@ -217,6 +218,7 @@ var Kinds = []KindInfo{
 	{RebootNeeded, CheckGuests, "", Info, 0, "A guest or a host has updates that count only after a reboot", "`hlctl update NAME`"},
 	{UpdateFailed, CheckGuests, "", Warning, shortly, "The update of a guest or a host did not finish, or the machine did not work afterwards. In that case [no other gets those versions](upkeep.md#a-failed-update)", "repair the machine, then `hlctl update NAME`"},
 	{UpdateLeftOut, CheckGuests, "", Warning, 0, "Three [windows](upkeep.md#a-window) have passed without the guest's update", "correct the cause, then `hlctl update GUEST`"},
+	{NoRepository, CheckGuests, "", Warning, later, "No repository offers Proxmox's packages to a host", "add one in Proxmox, under Updates, Repositories"},
 	{InstallUnfinished, CheckGuests, "", Warning, later, "A guest or a host has packages that are unpacked, but not set up", "`hlctl update NAME`"},
 
 	{ClusterDown, CheckCluster, TopicQuorum, Critical, 0, "etcd has no quorum. Running pods continue, but nothing can change", "`hlctl guests start` with all stopped servers, or switch on their hosts"},

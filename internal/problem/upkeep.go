@@ -2,6 +2,7 @@ package problem
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -15,13 +16,21 @@ func (j *judge) guestUpkeep(g *controllerv1.GuestStatus) {
 	if why := g.GetVerifyFailure(); why != "" {
 		j.addAdvised(VerifyFailed, guestSubject(g), "%s has failed its verify commands", g.GetName()).Detail = evidence(why)
 	}
-	if why := g.GetLook().GetPackages().GetRebootNeeded(); why != "" && !g.GetBusy() {
-		j.addAdvised(RebootNeeded, guestSubject(g), "%s needs a reboot", g.GetName()).Detail = evidence(why)
+	switch pk := g.GetLook().GetPackages(); {
+	case pk.GetRebootNeeded() == "", g.GetBusy():
+	case pk.GetBootObstacle() != "": // a plain restart would not check that
+		j.add(RebootNeeded, guestSubject(g), hlctl("to see how to go on", wayout.Update, g.GetName()), "%s needs a reboot", g.GetName()).Detail = evidence(pk.GetBootObstacle())
+	default:
+		j.addAdvised(RebootNeeded, guestSubject(g), "%s needs a reboot", g.GetName()).Detail = evidence(pk.GetRebootNeeded())
 	}
 }
 
-// hostUpkeep adds a host's need of a reboot. A host that no Spec uses is not ours to reboot.
+// hostUpkeep adds a host's need of a repository, and of a reboot. A host that no Spec uses is not ours to reboot.
 func (j *judge) hostUpkeep(h *homelabv1.HostStatus) {
+	if slices.Contains(h.GetObservation().GetPackages().GetNotOffered(), "pve-manager") && !h.GetSpare() {
+		fix := hlctl("add one in Proxmox, under Updates, Repositories; then", wayout.Update, h.GetName())
+		j.add(NoRepository, hostSubject(h), fix, "%s gets no updates of Proxmox", h.GetName()).Detail = "no repository offers pve-manager"
+	}
 	if why := h.GetObservation().GetPackages().GetRebootNeeded(); why != "" && !h.GetSpare() && h.GetDrained() == nil {
 		j.add(RebootNeeded, hostSubject(h), hlctl("to see what that takes", wayout.RebootHost, h.GetName()), "%s needs a reboot", h.GetName()).Detail = evidence(why)
 	}

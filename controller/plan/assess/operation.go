@@ -51,6 +51,8 @@ const (
 	OpDownload OperationKind = "download"
 	OpHostTurn OperationKind = "host-turn"
 	OpGate     OperationKind = "gate"
+	// OpRemoveKernels is the last part of an update.
+	OpRemoveKernels OperationKind = "remove-kernels"
 )
 
 // Operation is a request other than apply. Its plan holds only its own steps. The store keeps it as JSON, in a goal.

@@ -1,11 +1,14 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/packages"
 )
 
 // Upkeep holds what a part of an update or a reboot needs beyond its host and its guests. The store keeps it as JSON.
@@ -20,6 +23,8 @@ type Upkeep struct {
 	Despite []string `json:"despite,omitempty"`
 	// WindowCloses is set if the controller updates by itself. No turn begins after it.
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
+	// Kernels are those that the part may remove. The confirmed plan has named them.
+	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
 	// Reboot is nil unless the part's host reboots.
 	Reboot *Reboot `json:"reboot,omitempty"`
 }
@@ -99,11 +104,20 @@ func HasAllUpdates(pk *homelabv1.Packages) bool { return fact.IsYes(pk.GetKnown(
 
 // WhyReboot says why a machine is known to need a reboot after its updates, or returns "".
 func WhyReboot(pk *homelabv1.Packages) string {
-	if pk.GetKernel() != "" && !pk.GetKernelPinned() {
+	return cmp.Or(WhyAnotherKernel(pk), pk.GetRebootNeeded())
+}
+
+// WhyAnotherKernel is WhyReboot for kernels alone. An update reboots a host for nothing else: other packages ask only when they are
+// installed, so no plan could announce that.
+func WhyAnotherKernel(pk *homelabv1.Packages) string {
+	if packages.NewKernel(pk) != "" {
 		return "for kernel " + pk.GetKernel()
 	}
 	if pk.GetUnfinished() && pk.GetNextKernel() != "" {
 		return "for kernel " + pk.GetNextKernel()
 	}
-	return pk.GetRebootNeeded()
+	if packages.KernelWaits(pk) {
+		return pk.GetRebootNeeded()
+	}
+	return ""
 }

@@ -55,6 +55,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpDownload:         downloadUpdates,
 	assess.OpHostTurn:         takeHostTurn,
 	assess.OpGate:             checkReturned,
+	assess.OpRemoveKernels:    removeKernels,
 }
 
 // All makes the decisions for the request in st.Want.

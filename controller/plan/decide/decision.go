@@ -100,6 +100,8 @@ const (
 	HostDownload
 	HostInstall
 	Reboot
+	RemoveKernels
+	HostRemoveKernels
 
 	// These are about storages, images and old disks.
 	AllowSnippets // let a storage hold snippets

@@ -36,6 +36,9 @@ func takeHostTurn(p *planner, op assess.Operation) {
 		p.noteHost(h.Name, v)
 		return
 	}
+	if v := lacksRepository(h.Name, pk); v.Blocks() {
+		p.noteHost(h.Name, v)
+	}
 	if installs && assess.HasUpdates(pk) {
 		p.add(Decision{Kind: HostInstall, Cause: Requested, Reason: packagesText(pk), Details: Details{Host: h, Packages: pk}})
 	}
@@ -66,7 +69,7 @@ func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
 // turn must be repeated. A turn that has sent its reboot never is.
 func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
 	pk := p.Want.Inspection.Hosts[h.Name].GetPackages()
-	hostLacks := slices.Contains(op.Upkeep.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || pk.GetRebootNeeded() != "")
+	hostLacks := slices.Contains(op.Upkeep.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
 	guests := slices.DeleteFunc(inUpdateOrder(p, op), func(g *assess.Guest) bool { return assess.HasAllUpdates(p.Packages(g)) })
 	sent := p.Want.Maintenance[records.HostMachine(h.Name)].Turn == op.Reboot().BootID
 	starting := slices.IndexFunc(p.guests, isStarting)
@@ -126,14 +129,12 @@ func mayMaintain(p *planner, h *inventory.Host) block.Reason {
 	return block.Reason{}
 }
 
-// mayRebootHost returns why a host must not reboot, and whether Kubernetes pauses meanwhile. A new kernel gets its modules when it
-// is installed, and that step checks them. The inspection has the host's packages only if this part, or an earlier one, installs them.
+// mayRebootHost returns why a host must not reboot, and whether Kubernetes pauses meanwhile.
+// The inspection has the host's packages only if this part, or an earlier one, installs them.
 func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses bool, v block.Reason) {
 	found := p.Want.Inspection.Hosts[h.Name]
-	newKernel := found.GetPackages().GetKernel() != ""
-	if missing := found.GetMissingModules(); len(missing) > 0 && !newKernel {
-		return false, block.Refused("the kernel that boots next lacks the DKMS module " + strings.Join(missing, ", ")).With(
-			wayout.OnHost(h.Name, "install that kernel's headers, or pin the one that runs; to see the modules", "dkms status"))
+	if v := mayBootWithGuests(p, h, stop); v.Blocks() {
+		return false, v
 	}
 	for _, g := range p.guests {
 		if v := p.blockedAt(g, Stop); v.Blocks() {

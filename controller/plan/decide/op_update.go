@@ -16,7 +16,7 @@ import (
 // updateGuests installs the updates of guests, and restarts those that need it.
 func updateGuests(p *planner, op assess.Operation) {
 	for _, host := range op.Upkeep.Hosts {
-		p.noteHost(host, upToDate(p.Want.Inspection.Hosts[host].GetPackages(), wayout.RebootHost.To("to reboot it", host)))
+		p.noteHost(host, upToDate(host, p.Want.Inspection.Hosts[host].GetPackages(), wayout.RebootHost.To("to reboot it", host)))
 	}
 	if v := CordonedByOthers(p.State); v.Blocks() && op.InWindow() {
 		p.noteFleet(v)
@@ -109,7 +109,11 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 			continue
 		}
 		pk := p.Packages(g)
-		if installs = true; assess.HasUpdates(pk) && !op.Upkeep.Downloaded {
+		if v := lacksRepository(g.Name, pk); v.Blocks() {
+			p.note(g, v)
+		}
+		installs = true
+		if assess.HasUpdates(pk) && !op.Upkeep.Downloaded {
 			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: "before anything is installed", Details: Details{Packages: pk}})
 		}
 		d := Decision{Guest: g, Kind: Install, Cause: Requested, Reason: packagesText(pk), Details: Details{Packages: pk}}
@@ -120,6 +124,9 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 		d.PausesCluster = pausesCluster(p, g)
 		why := cmp.Or(assess.WhyReboot(pk), "only if the updates need it")
 		restart(p, d, restartNeed{reason: why}, k3sUpdate{})
+		if onlyPart := !op.Upkeep.Downloaded; onlyPart && len(pk.GetUnneededKernels()) > 0 {
+			removeKernelsOf(p, g, pk.GetUnneededKernels())
+		}
 	}
 	return installs
 }
@@ -156,10 +163,12 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 		return unfit("it is not updated" + block.Because(pk.GetKnown()))
 	case mayInstallPackages(pk).Blocks():
 		return mayInstallPackages(pk)
+	case !assess.HasUpdates(pk) && needsRestart && mayBoot(g.Name, pk).Blocks():
+		return mayBoot(g.Name, pk)
 	case !assess.HasUpdates(pk) && pk.GetRebootNeeded() != "" && op.Reboot() != nil:
 		return block.Info("it has no updates, and gets the reboot that it needs with its host")
 	case !assess.HasUpdates(pk) && !needsRestart:
-		return upToDate(pk, wayout.Update.To("to restart it", g.Name))
+		return upToDate(g.Name, pk, wayout.Update.To("to restart it", g.Name))
 	case unconfirmed:
 		return block.Info("its updates were not in the confirmed plan").With(wayout.Update.To("to install them", g.Name))
 	case g.Condition.Health != assess.Healthy:

@@ -2,11 +2,13 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/packages"
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
@@ -22,13 +24,30 @@ func mayInstallPackages(pk *homelabv1.Packages) block.Reason {
 	case pk.GetNewRelease() != "":
 		return block.Refused("its update is a new major release (" + pk.GetNewRelease() + ")").With(
 			wayout.Manual("back it up and upgrade it by hand, or take the new release out of its repositories"))
+	case packages.RemovesProxmox(pk) != "":
+		return block.Refused(packages.RemovesProxmox(pk)).With(wayout.Manual("check that it has the repositories of Debian and Proxmox, for the same release (in Proxmox: Updates, Repositories)"))
+	}
+	return block.Reason{}
+}
+
+// lacksRepository warns of a machine that cannot know its updates. apt reports no error for that.
+func lacksRepository(name string, pk *homelabv1.Packages) block.Reason {
+	switch names := pk.GetNotOffered(); {
+	case slices.Contains(names, "pve-manager"):
+		return block.Warning(name + " gets no updates of Proxmox, because no repository offers pve-manager").With(
+			wayout.Manual("add one, such as No-Subscription (in Proxmox: Updates, Repositories)"))
+	case len(names) > 0:
+		return block.Warning(name + " gets no updates of its system, because no repository offers " + names[0]).With(
+			wayout.Manual("add those of its distribution in /etc/apt/sources.list.d"))
 	}
 	return block.Reason{}
 }
 
 // upToDate describes a machine that has no updates. toReboot is the way out if it needs a reboot.
-func upToDate(pk *homelabv1.Packages, toReboot wayout.Way) block.Reason {
+func upToDate(name string, pk *homelabv1.Packages, toReboot wayout.Way) block.Reason {
 	switch {
+	case lacksRepository(name, pk).Blocks():
+		return lacksRepository(name, pk)
 	case pk.GetRebootNeeded() != "":
 		return block.Info("it has no updates, but needs a reboot: " + pk.GetRebootNeeded()).With(toReboot)
 	case pk.GetOldKernel() != "":
@@ -49,6 +68,8 @@ func packagesText(pk *homelabv1.Packages) string {
 	if kernel := "kernel " + pk.GetKernel(); pk.GetKernel() != "" {
 		if pk.GetKernelPinned() {
 			kernel += ", which does not boot while another is pinned"
+		} else if packages.NewKernel(pk) == "" {
+			kernel += ", which does not change the one that boots"
 		}
 		parts = append(parts, kernel)
 	}

@@ -67,6 +67,7 @@ var phases = map[decide.Kind]phase{
 	decide.Protect: protection,
 
 	decide.AwaitWorkloads: workloads,
+	decide.RemoveKernels:  protection, // no step waits for it
 }
 
 func phaseOf(d *decide.Decision) phase {

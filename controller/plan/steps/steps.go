@@ -56,11 +56,13 @@ var recipes = map[decide.Kind]func(*chain){
 
 	decide.AwaitWorkloads: awaitWorkloads,
 
-	decide.Download:     func(c *chain) { c.step(homelabv1.Action_ACTION_DOWNLOAD, c.Reason).Packages = c.Packages },
-	decide.Install:      install,
-	decide.HostDownload: onHost(homelabv1.Action_ACTION_HOST_DOWNLOAD),
-	decide.HostInstall:  onHost(homelabv1.Action_ACTION_HOST_INSTALL),
-	decide.Reboot:       onHost(homelabv1.Action_ACTION_REBOOT),
+	decide.Download:          func(c *chain) { c.step(homelabv1.Action_ACTION_DOWNLOAD, c.Reason).Packages = c.Packages },
+	decide.Install:           install,
+	decide.HostDownload:      onHost(homelabv1.Action_ACTION_HOST_DOWNLOAD),
+	decide.RemoveKernels:     func(c *chain) { c.step(homelabv1.Action_ACTION_REMOVE_KERNELS, c.Reason).Packages = c.Packages },
+	decide.HostRemoveKernels: onHost(homelabv1.Action_ACTION_HOST_REMOVE_KERNELS),
+	decide.HostInstall:       onHost(homelabv1.Action_ACTION_HOST_INSTALL),
+	decide.Reboot:            onHost(homelabv1.Action_ACTION_REBOOT),
 
 	decide.Fetch:      fetch,
 	decide.Template:   template,

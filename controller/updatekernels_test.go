@@ -1,0 +1,84 @@
+package controller
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+func (f *fakeFleet) changeSystem(machine string, change func(*fakeSystem)) {
+	f.eachSystem(func(name string, s *fakeSystem) {
+		if name == machine {
+			change(s)
+		}
+	})
+}
+
+func TestAnInstallationCallsOffTheRebootOfItsHost(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, fleettest.Spec(3))
+	f.offerKernel("pve1", "k3s-1", "pve2")
+	f.before(homelabv1.Action_ACTION_HOST_INSTALL, func() { f.changeSystem("pve1", func(s *fakeSystem) { s.pinned = true }) })
+	c.ask(t.Context(), updateOfAll()).did(t)
+	f.mustBeBehind()
+	f.clock.advance(time.Hour)
+	if problems := c.problems(t); len(problems) > 0 || !slices.Equal(f.rebooted(), []string{"pve2"}) {
+		t.Errorf("rebooted %v; problems: %v", f.rebooted(), problems)
+	}
+}
+
+func TestOnlyAnotherKernelRebootsAHost(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.changeSystem("pve1", func(s *fakeSystem) { s.asks = true })
+	f.changeSystem("pve2", func(s *fakeSystem) { s.offered = "6.8.12-9-pve" })
+	c.ask(t.Context(), updateOfAll()).did(t)
+	if len(f.rebooted()) > 0 {
+		t.Errorf("rebooted %v", f.rebooted())
+	}
+}
+
+func TestAGuestWithoutItsModulesBootsNeitherAloneNorWithItsHost(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1")
+	f.changeSystem("web-1", func(s *fakeSystem) {
+		s.installed = newKernel
+		s.obstacle = "it lacks nvidia"
+	})
+	c.ask(t.Context(), updateOf())
+	c.ask(t.Context(), updateOfAll())
+	f.mustBeBehind("pve1", "web-1")
+}
+
+func TestNoUpdateRemovesProxmox(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.changeSystem("pve2", func(s *fakeSystem) { s.removals = []string{"proxmox-ve"} })
+	c.ask(t.Context(), updateOfAll())
+	f.mustBeBehind("pve1", "pve2")
+}
+
+func TestAFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.eachSystem(func(_ string, s *fakeSystem) { s.unneeded = []string{"6.8.12-9-pve"} })
+	f.failAt(homelabv1.Action_ACTION_REMOVE_KERNELS)
+	for _, names := range [][]string{{"web-1", "web-2"}, {"web-3", "pve3"}} {
+		f.offerKernel(names...)
+		o := c.ask(t.Context(), updateOfAll())
+		said := c.lastRunSaid(t)
+		if o.err != nil || o.summary.GetFailed()+o.summary.GetSkipped() > 0 || !strings.Contains(said, "old kernels of "+names[0]+" are not removed") {
+			t.Errorf("%v, %v\n%s", o.err, o.summary, said)
+		}
+		f.mustBeBehind()
+	}
+	if o := c.ask(t.Context(), updateOfAll()); len(o.plan.GetSteps()) > 0 {
+		t.Errorf("a second update does %v", o.plan.GetSteps())
+	}
+}
