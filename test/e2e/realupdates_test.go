@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -167,11 +168,12 @@ func (a realAgent) attachesAfterAKill() {
 	t := a.s.t
 	a.publishDebs("slow", "slow=2")
 	p := a.hostPackages()
-	r := a.installOnHost(p, func(string) {
+	kill := sync.OnceFunc(func() {
 		a.awaitTrue("test -e /run/slow")
 		a.root("systemctl kill --signal=KILL hl-agent")
 		a.awaitUnit("hl-agent", time.Minute, "ActiveState=active", "NRestarts=1")
 	})
+	r := a.installOnHost(p, func(string) { kill() })
 	if r.err == nil {
 		t.Fatal("the step has ended before the agent was killed")
 	}
