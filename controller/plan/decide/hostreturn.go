@@ -81,7 +81,7 @@ func awaitResidents(p *planner, host string, guests []*assess.Guest) block.Reaso
 	case found.String() == "":
 		return block.Reason{}
 	case found.overdue:
-		return block.Refused("not all is back from the reboot, so no other host is changed: " + found.String()).With(toStart(host, found.missing[0]))
+		return block.Refused("not all is back from the reboot, so no other host is changed: " + found.String()).With(toBringBack(p, host, found.missing[0]))
 	}
 	v := block.Waiting(found.String() + " yet")
 	v.Until = p.Now.Add(found.left)
@@ -98,7 +98,7 @@ func awaitOtherHosts(p *planner, h *inventory.Host) block.Reason {
 		}
 		found := findAbsence(p, host, awaitedOn(p, host))
 		if len(found.missing) > 0 {
-			way := toStart(host, found.missing[0])
+			way := toBringBack(p, host, found.missing[0])
 			if other == nil || other.Obs == nil {
 				way = wayout.Status.To("to see what " + host + " needs")
 			}
@@ -118,6 +118,18 @@ func awaitOtherHosts(p *planner, h *inventory.Host) block.Reason {
 		}
 	}
 	return block.Reason{}
+}
+
+// toBringBack says how to start something that ran on a host, on the node that has it now.
+func toBringBack(p *planner, host string, b assess.Bystander) wayout.Way {
+	if h := p.Fleet.Hosts[host]; h != nil {
+		for _, v := range h.Obs.GetClusterVmids() {
+			if v.GetVmid() == b.VMID && v.GetNode() != h.Obs.GetNodeName() {
+				return toStart(v.GetNode(), b)
+			}
+		}
+	}
+	return toStart(host, b)
 }
 
 // isInService reports whether any Spec still uses a host.
