@@ -199,7 +199,7 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 	const thin = homelabv1.Provisioning_PROVISIONING_THIN
 	const all, none = homelabv1.Assignment_ASSIGNMENT_ALL_NODES, homelabv1.Assignment_ASSIGNMENT_NONE
 	want := &homelabv1.Observation{
-		NodeName: "pve1", PveVersion: "9.2.11", PveCluster: fact(yes, ""), Quorate: fact(yes, ""), PveClusterName: "home",
+		NodeName: "pve1", PveVersion: "9.2.11", PveCluster: fact(yes, ""), Quorate: fact(yes, ""), PveClusterName: "home", PoolsKnown: fact(yes, ""),
 		PveNodes:      []*homelabv1.PveNode{{Name: "pve1", Online: true, Address: "10.0.0.1"}, {Name: "pve2", Address: "10.0.0.2"}},
 		UptimeSeconds: 7932, Uptimes: &homelabv1.Uptimes{}, ShuttingDown: fact(no, "no shutdown is scheduled"),
 		MemoryBytes: 25276502016, Cpus: 2, CpuLoad: 0.229458917835671, MemoryUsedBytes: 834637824, MemoryUse: &homelabv1.MemoryUse{},
