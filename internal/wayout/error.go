@@ -4,8 +4,8 @@ import "fmt"
 
 // Error is an error that words ways out.
 type Error interface {
-error
-WaysOut() []Way
+	error
+	WaysOut() []Way
 }
 
 // advisedError is an error with ways out. They include those of its cause.
@@ -14,8 +14,8 @@ type advisedError struct {
 	cause error
 }
 
-func (e *advisedError) Error() string { return e.text.Words }
-func (e *advisedError) Unwrap() error { return e.cause }
+func (e *advisedError) Error() string  { return e.text.Words }
+func (e *advisedError) Unwrap() error  { return e.cause }
 func (e *advisedError) WaysOut() []Way { return e.text.Ways }
 
 // Errorf is like fmt.Errorf, and keeps the ways out among its arguments as Textf does:
@@ -37,7 +37,7 @@ func Worded(err error, ways []Way) error {
 func In(err error) (ways []Way) {
 	switch err := err.(type) { //nolint:errorlint // errors.As would find only the first of joined errors
 	case Error:
-return err.WaysOut()
+		return err.WaysOut()
 	case interface{ Unwrap() error }:
 		return In(err.Unwrap())
 	case interface{ Unwrap() []error }:
