@@ -60,8 +60,8 @@ that ran before, starts at boot, and is not back.
 
 The plan says what else goes down: Kubernetes, if it cannot do without the host;
 Proxmox's quorum; and VMs and containers that are in no Spec. It is refused if Proxmox
-would lose its quorum under HA, if the host serves the disks of VMs on other hosts, if it
-runs Ceph, or if its next kernel lacks a DKMS module.` + upkeepExits,
+would lose its quorum under HA, if the host serves the disks of VMs on other hosts,
+if it runs Ceph, or if its next kernel lacks a DKMS module.` + upkeepExits,
 		Example: "  hlctl hosts reboot pve2\n  hlctl hosts reboot pve1 pve2 pve3 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)
