@@ -129,7 +129,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
 		err = d.joiner.fill(ctx, s, req)
 	case homelabv1.Action_ACTION_STOP:
-		d.run.fillStop(s, req)
+		d.run.fillStop(s, w, req)
 	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK:
 		req.ListsDeletes = true
 		err = d.updater.fillUpdate(ctx, s, req)

@@ -1,19 +1,23 @@
 package dispatch
 
 import (
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// fillStop says whether a VM gets a shutdown, and how long that may take.
-func (r *run) fillStop(s *homelabv1.Step, req *agentv1.RunRequest) {
-	vm := r.VM(s)
+// fillStop says whether a VM gets a shutdown, and how long that may take. w is the state of the step's last check.
+func (r *run) fillStop(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) {
+	host := w.Hosts[s.GetHost()]
+	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
 	if hw := req.GetWant().GetHardware(); hw != nil {
 		hw.Startup = vm.GetHardware().GetStartup() // somebody may have set it in Proxmox
 	}
-	if !isMute(vm, r.state.Hosts[s.GetHost()].Looks[s.GetGuest()]) {
+	wasMute := isMute(r.VM(s), r.state.Hosts[s.GetHost()].Looks[s.GetGuest()])
+	if !wasMute || !isMute(vm, host.Looks[s.GetGuest()]) {
 		return
 	}
 	var condition assess.Condition
