@@ -153,7 +153,10 @@ func (b *browser) says(text string, limit time.Duration) {
 	b.t.Helper()
 	deadline := time.Now().Add(limit)
 	for {
-		page := evaluate[string](b, `document.body?.innerText ?? ""`) // none while the next page loads
+		page, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](`document.body.innerText`))
+		if err != nil { // the next page may be loading
+			page = err.Error()
+		}
 		if strings.Contains(page, text) {
 			return
 		}
