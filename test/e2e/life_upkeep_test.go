@@ -59,6 +59,7 @@ var upkeepWishes = []lifeEvent{
 var upkeepEpisodes = []lifeEvent{
 	{"an update is refused for a repository with a login", func(l *life) { l.refuseUpdate(until("repo-401 HOST"), "401") }},
 	{"an update is refused for a repository that is down", func(l *life) { l.refuseUpdate(until("repo-down HOST"), "mirror.lab.example") }},
+	{"a host has no repository for Proxmox", (*life).missRepository},
 	{"an update is refused for Ceph", func(l *life) { l.refuseUpdate(until("ceph HOST"), "Ceph") }},
 	{"an update is refused for a new release", func(l *life) {
 		l.refuseUpdate(mishap{"updates HOST release", "updates HOST kernel"}, "new major release")
@@ -222,6 +223,17 @@ func (l *life) refuseUpdate(obstacle mishap, reason string) {
 	l.mustRefuse(reason, "update --hosts")
 	l.cause("%s", strings.ReplaceAll(obstacle.end, "HOST", hosts[0]))
 	l.finishUpdate(all, "update --hosts")
+}
+
+// missRepository wants an update to say that a host gets no packages.
+func (l *life) missRepository() {
+	host := l.some(pves(4), 1)[0]
+	l.cause("repo-missing %s", host)
+	if a := l.do("update %s", host); !strings.Contains(a.told(), "no repository offers") {
+		l.t.Errorf("nothing names the repository\n%s", a)
+	}
+	l.cause("repo-missing %s off", host)
+	l.mustSucceed(l.do("update %s", host))
 }
 
 // mustRefuse wants a command to give a reason, and to begin no step.

@@ -58,12 +58,17 @@ func (l *lab) roots() []problemDoc {
 	return slices.DeleteFunc(doc.Problems, func(p problemDoc) bool { return p.Cause != "" })
 }
 
-// awaitRoot waits until status names one problem and no other. With an empty id, it waits until it names none.
+// awaitRoot waits until status names exactly the problems in id, which are sorted and separated by spaces.
 func (l *lab) awaitRoot(id string) {
 	l.t.Helper()
 	l.eventually(90*time.Second, "status names only "+id, func() (bool, string) {
 		roots := l.roots()
-		return id == "" && len(roots) == 0 || len(roots) == 1 && roots[0].ID == id, fmt.Sprintf("%+v", roots)
+		var ids []string
+		for _, p := range roots {
+			ids = append(ids, p.ID)
+		}
+		slices.Sort(ids)
+		return strings.Join(ids, " ") == id, fmt.Sprintf("%+v", roots)
 	})
 }
 
@@ -195,8 +200,9 @@ var upkeepCases = []upkeepCase{
 	{faultCase{[]string{"updates pve3 kernel", "controller-on pve3"}, "reboot-needed:pve3", nil}, "update pve3 --no-restart", 0, "pve3"},
 	{faultCase{[]string{"repo-401 pve1"}, "", []string{"repo-401 pve1 off"}}, "update --hosts", 3, "enterprise.proxmox.com"},
 	{faultCase{[]string{"repo-down k3s-1"}, "", []string{"repo-down k3s-1 off"}}, "update", 3, "mirror.lab.example"},
+	{faultCase{[]string{"repo-missing pve1"}, "no-repository:pve1", []string{"repo-missing pve1 off"}}, "update pve1", 0, "no repository offers"},
 	{faultCase{[]string{"ceph pve2"}, "", []string{"ceph pve2 off"}}, "hosts reboot pve2", 3, "it runs Ceph"},
-	{faultCase{[]string{"dkms-fails pve2", "updates pve2 kernel"}, "reboot-needed:pve2", []string{"dkms-fails pve2 off"}}, "update pve2", 3, "DKMS"},
+	{faultCase{[]string{"dkms-fails pve2", "updates pve2 kernel"}, "goal-failed reboot-needed:pve2 update-failed:pve2", []string{"dkms-fails pve2 off"}}, "update pve2", 3, "DKMS"},
 }
 
 func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
