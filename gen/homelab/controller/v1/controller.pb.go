@@ -2584,7 +2584,9 @@ type SpecState struct {
 	// Why the pending updates of its guests would not be installed now; empty if no reason is known.
 	UpdateObstacle string `protobuf:"bytes,300,opt,name=update_obstacle,json=updateObstacle,proto3" json:"update_obstacle,omitempty"`
 	// The goal that has failed, and that nobody has continued or dismissed; unset for none.
-	FailedGoal    *GoalStatus `protobuf:"bytes,330,opt,name=failed_goal,json=failedGoal,proto3" json:"failed_goal,omitempty"`
+	FailedGoal *GoalStatus `protobuf:"bytes,330,opt,name=failed_goal,json=failedGoal,proto3" json:"failed_goal,omitempty"`
+	// Its updates.window, as it was written; empty for none, and from older controllers.
+	Window        string `protobuf:"bytes,440,opt,name=window,proto3" json:"window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2701,6 +2703,13 @@ func (x *SpecState) GetFailedGoal() *GoalStatus {
 		return x.FailedGoal
 	}
 	return nil
+}
+
+func (x *SpecState) GetWindow() string {
+	if x != nil {
+		return x.Window
+	}
+	return ""
 }
 
 // GoalStatus is a confirmed request that has not succeeded.
@@ -7438,7 +7447,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xf2\x03\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x8b\x04\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7454,7 +7463,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x11missing_workloads\x18\x84\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x10missingWorkloads\x12(\n" +
 	"\x0fupdate_obstacle\x18\xac\x02 \x01(\tR\x0eupdateObstacle\x12C\n" +
 	"\vfailed_goal\x18\xca\x02 \x01(\v2!.homelab.controller.v1.GoalStatusR\n" +
-	"failedGoal\"\xd2\x01\n" +
+	"failedGoal\x12\x17\n" +
+	"\x06window\x18\xb8\x03 \x01(\tR\x06window\"\xd2\x01\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
