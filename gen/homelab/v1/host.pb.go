@@ -2296,6 +2296,8 @@ type HostStatus struct {
 	Spare bool `protobuf:"varint,14,opt,name=spare,proto3" json:"spare,omitempty"`
 	// Whether its agent answers, but it and the controller do not trust the same root. Older controllers leave it unset.
 	OtherRoot bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
+	// When the certificate that the agent shows has expired, by the controller's clock; unset if it has not.
+	CertificateExpired *timestamppb.Timestamp `protobuf:"bytes,450,opt,name=certificate_expired,json=certificateExpired,proto3" json:"certificate_expired,omitempty"`
 	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
 	Maintenance   *Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2435,6 +2437,13 @@ func (x *HostStatus) GetOtherRoot() bool {
 		return x.OtherRoot
 	}
 	return false
+}
+
+func (x *HostStatus) GetCertificateExpired() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CertificateExpired
+	}
+	return nil
 }
 
 func (x *HostStatus) GetMaintenance() *Maintenance {
@@ -2835,7 +2844,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\xde\x05\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\"\xac\x06\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -2855,7 +2864,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\aremoved\x18\r \x01(\bR\aremoved\x12\x14\n" +
 	"\x05spare\x18\x0e \x01(\bR\x05spare\x12\x1d\n" +
 	"\n" +
-	"other_root\x18\x0f \x01(\bR\totherRoot\x12:\n" +
+	"other_root\x18\x0f \x01(\bR\totherRoot\x12L\n" +
+	"\x13certificate_expired\x18\xc2\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpired\x12:\n" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x1a@\n" +
 	"\x12StorageGrowthEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3007,14 +3017,15 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	26, // 53: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
 	20, // 54: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
 	23, // 55: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	33, // 56: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	26, // 57: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	24, // 58: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	26, // 56: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	33, // 57: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	26, // 58: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	24, // 59: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }

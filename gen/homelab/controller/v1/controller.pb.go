@@ -4804,9 +4804,17 @@ type RevokeCertificateResponse struct {
 	// The serial numbers of the certificates that this call revoked, in hex; empty when they were revoked before.
 	Serials []string `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
 	// The number of the current list of revoked certificates.
-	Number        int64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Number int64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The admin whose access has ended, as ROLE@NAME; empty for other roles, and from older controllers.
+	Admin string `protobuf:"bytes,450,opt,name=admin,proto3" json:"admin,omitempty"`
+	// The sessions and links that this admin had created. They have ended.
+	Sessions []*SessionStatus `protobuf:"bytes,451,rep,name=sessions,proto3" json:"sessions,omitempty"`
+	// The tokens that this admin had created. The unused ones have ended. A host that has used one keeps its certificate.
+	Tokens []*TokenStatus `protobuf:"bytes,452,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// The admin who has another valid certificate, and so keeps its sessions and tokens; else empty.
+	RemainingAdmin string `protobuf:"bytes,453,opt,name=remaining_admin,json=remainingAdmin,proto3" json:"remaining_admin,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RevokeCertificateResponse) Reset() {
@@ -4851,6 +4859,34 @@ func (x *RevokeCertificateResponse) GetNumber() int64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *RevokeCertificateResponse) GetAdmin() string {
+	if x != nil {
+		return x.Admin
+	}
+	return ""
+}
+
+func (x *RevokeCertificateResponse) GetSessions() []*SessionStatus {
+	if x != nil {
+		return x.Sessions
+	}
+	return nil
+}
+
+func (x *RevokeCertificateResponse) GetTokens() []*TokenStatus {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *RevokeCertificateResponse) GetRemainingAdmin() string {
+	if x != nil {
+		return x.RemainingAdmin
+	}
+	return ""
 }
 
 // CreateTokenRequest says who the token is for.
@@ -7610,10 +7646,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"controller\"J\n" +
 	"\x18RevokeCertificateRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\tR\x06holder\"M\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\"\x8e\x02\n" +
 	"\x19RevokeCertificateResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x03R\x06number\"\xa1\x01\n" +
+	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x15\n" +
+	"\x05admin\x18\xc2\x03 \x01(\tR\x05admin\x12A\n" +
+	"\bsessions\x18\xc3\x03 \x03(\v2$.homelab.controller.v1.SessionStatusR\bsessions\x12;\n" +
+	"\x06tokens\x18\xc4\x03 \x03(\v2\".homelab.controller.v1.TokenStatusR\x06tokens\x12(\n" +
+	"\x0fremaining_admin\x18\xc5\x03 \x01(\tR\x0eremainingAdmin\"\xa1\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1c\n" +
@@ -8072,116 +8112,118 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	53,  // 81: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
 	108, // 82: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
 	108, // 83: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	126, // 84: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 85: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	108, // 86: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 87: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	108, // 88: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 89: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 90: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	108, // 91: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 92: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	108, // 93: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 94: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 95: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 96: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	108, // 97: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	108, // 98: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	108, // 99: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 100: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 101: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 102: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 103: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	108, // 104: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 105: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 106: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	108, // 107: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 108: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	108, // 109: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	127, // 110: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 111: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	125, // 112: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	127, // 113: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 114: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 115: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	123, // 116: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	112, // 117: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 118: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	108, // 119: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 120: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 121: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 122: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 123: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 124: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 125: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 126: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 127: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 128: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 129: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 130: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 131: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 132: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 133: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 134: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 135: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 136: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 137: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 138: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 139: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 140: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 141: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 142: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 143: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 144: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 145: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 146: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 147: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 148: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 149: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 150: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 151: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 152: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 153: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 154: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 155: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 156: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 157: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 158: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 159: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 160: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 161: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 162: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 163: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 164: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 165: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 166: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 167: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 168: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 169: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 170: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 171: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 172: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 173: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 174: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 175: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 176: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 177: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 178: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 179: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 180: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 181: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 182: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 183: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 184: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 185: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 186: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 187: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 188: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	155, // [155:189] is the sub-list for method output_type
-	121, // [121:155] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	65,  // 84: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	58,  // 85: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	126, // 86: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 87: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	108, // 88: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 89: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	108, // 90: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 91: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 92: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	108, // 93: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 94: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	108, // 95: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 96: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 97: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 98: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	108, // 99: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	108, // 100: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	108, // 101: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 102: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 103: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 104: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 105: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	108, // 106: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 107: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 108: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	108, // 109: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 110: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	108, // 111: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	127, // 112: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 113: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	125, // 114: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	127, // 115: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 116: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 117: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	123, // 118: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	112, // 119: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 120: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	108, // 121: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 122: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 123: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 124: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 125: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 126: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 127: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 128: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 129: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 130: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 131: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 132: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 133: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 134: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 135: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 136: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 137: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 138: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 139: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 140: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 141: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 142: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 143: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 144: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 145: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 146: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 147: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 148: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 149: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 150: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 151: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 152: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 153: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 154: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 155: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 156: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 157: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 158: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 159: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 160: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 161: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 162: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 163: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 164: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 165: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 166: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 167: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 168: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 169: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 170: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 171: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 172: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 173: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 174: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 175: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 176: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 177: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 178: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 179: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 180: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 181: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 182: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 183: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 184: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 185: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 186: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 187: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 188: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 189: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 190: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	157, // [157:191] is the sub-list for method output_type
+	123, // [123:157] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
