@@ -202,12 +202,13 @@ func TestAfterTheLossOfTheRecordsEachSpecGetsItsGuestsBack(t *testing.T) {
 	c.operate(t, opDelete, "trial-3", "trial-3").did(t)
 }
 
-func TestADestroyedSpecIsForgottenOnceItIsNotTheDefault(t *testing.T) {
+func TestADestroyedSpecGivesWayAndIsForgottenAtTheNextApply(t *testing.T) {
 	t.Parallel()
 	_, c := twoSpecs(t)
 	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial").did(t)
-	if set := must(c.Specs(t.Context())); set.Default.Name != "trial" || !set.Default.Destroyed {
-		t.Fatalf("the default is %s, destroyed: %t", set.Default.Name, set.Default.Destroyed)
+	c.ask(t.Context(), stopAll()).did(t)
+	if set := must(c.Specs(t.Context())); set.Default.Name != "home" || set.Named("trial") == nil {
+		t.Fatalf("%d Specs, with the default %s", len(set.All), set.Default.Name)
 	}
 	c.apply(t.Context(), plainSpec("home", 210, 3), "", true)
 	if set := must(c.Specs(t.Context())); len(set.All) != 1 || set.Default.Name != "home" {

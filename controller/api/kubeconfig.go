@@ -16,10 +16,11 @@ import (
 // Kubeconfig reads the admin kubeconfig from a healthy server and makes it
 // point at the endpoint, or at that server.
 func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequest) (*controllerv1.KubeconfigResponse, error) {
-	sp, err := s.Fleet.LastSpec(ctx)
+	chosen, err := s.specToUse(ctx)
 	if err != nil {
 		return nil, err
 	}
+	sp := chosen.Complete
 	if sp == nil || sp.K3s == nil {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
 	}

@@ -115,7 +115,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	if len(req.Text) > 0 {
 		req.Spec, err = s.carriedSpec(ctx, req)
 	} else {
-		req.Spec, err = s.storedSpec(ctx, op)
+		req.Spec, err = s.storedSpec(ctx, in, op)
 	}
 	if err == nil && req.Spec.Open != nil {
 		err = s.Chooser.Complete(ctx, &req, in.GetSshKeys())

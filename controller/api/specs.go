@@ -7,7 +7,9 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -29,13 +31,47 @@ func (s *Service) carriedSpec(ctx context.Context, req request.Request) (*spec.S
 	return sp, mem.Specs.RefuseTakeover(sp, req.Options.Op == nil)
 }
 
+// specToUse returns the Spec of a call that changes something or gives access. It refuses a default that somebody else has
+// moved.
+func (s *Service) specToUse(ctx context.Context, guests ...string) (*specs.Spec, error) {
+	set, err := s.Fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	caller, err := rpc.PeerIdentity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	meansDefault := rpc.SpecOf(ctx) == "" && len(guests) == 0
+	if meansDefault && caller.Role != pki.RoleViewer {
+		if err := set.RefuseMovedDefault(caller.String()); err != nil {
+			return nil, err
+		}
+	}
+	return set.Choose(rpc.SpecOf(ctx), guests...)
+}
+
+// changesOneSpec reports whether a request is part of a command that changes one Spec. A plain plan only shows, and a drain
+// covers all Specs.
+func changesOneSpec(in planFields, op *assess.Operation) bool {
+	if op != nil {
+		return !op.Maintains(op.Host) || !in.GetAllParts()
+	}
+	planned, onlyPlans := in.(*controllerv1.PlanRequest)
+	return !onlyPlans || planned.GetToConfirm()
+}
+
 // storedSpec returns the Spec of a request that carries none. Only an apply gets it as it was written, and makes new choices.
-func (s *Service) storedSpec(ctx context.Context, op *assess.Operation) (*spec.Spec, error) {
+func (s *Service) storedSpec(ctx context.Context, in planFields, op *assess.Operation) (*spec.Spec, error) {
 	guests := op.On()
 	if op.Is(assess.OpFree) {
 		guests = s.Fleet.GuestsKeptIn(op.Host, op.VMID)
 	}
-	chosen, err := s.Fleet.ChooseSpec(ctx, guests...)
+	choose := s.Fleet.ChooseSpec
+	if changesOneSpec(in, op) {
+		choose = s.specToUse
+	}
+	chosen, err := choose(ctx, guests...)
 	switch {
 	case err != nil:
 		return nil, err

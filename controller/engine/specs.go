@@ -45,11 +45,12 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 	if err != nil {
 		return err
 	}
-	put := table.Put
-	if isFirst := !w.Specs.Default.Stored() && !r.req.OfSelftest(); isFirst || r.req.BecomesDefault() {
-		put = table.PutDefault
+	if r.req.BecomesDefault() || w.Specs.TakesDefault() {
+		err = table.PutDefault(ctx, r.lock, record, w.Specs.DefaultSetBy(r.req.By, record.ID))
+	} else {
+		err = table.Put(ctx, r.lock, record)
 	}
-	if err := put(ctx, r.lock, record); err != nil {
+	if err != nil {
 		return err
 	}
 	for _, gone := range w.Specs.Superseded(sp) {
@@ -103,9 +104,14 @@ func (r *run) changeSpec(ctx context.Context, change func(*store.Spec) bool) err
 		return err
 	}
 	for _, one := range set.All {
-		if record := one.Spec; one.ID == r.specID && one.Stored() && change(&record) {
-			return r.fleet.Store.Specs.Put(ctx, r.lock, record)
+		record := one.Spec
+		if one.ID != r.specID || !one.Stored() || !change(&record) {
+			continue
 		}
+		if record.Destroyed && !one.Destroyed && !one.Temporary() {
+			return r.fleet.Store.Specs.PutDefault(ctx, r.lock, record, set.DefaultWithout(r.req.By, one))
+		}
+		return r.fleet.Store.Specs.Put(ctx, r.lock, record)
 	}
 	return nil
 }

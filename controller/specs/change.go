@@ -29,6 +29,7 @@ func (sc Scope) Change(sp *spec.Spec, becomesDefault bool, runs func(guest strin
 	for _, gone := range sc.Superseded(sp) {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{Text: "Spec " + gone.Name + " has no guest left, and is forgotten"})
 	}
+	becomesDefault = becomesDefault || sc.TakesDefault()
 	if becomesDefault && own != sc.Default && slices.Contains(sc.Others(sp), sc.Default) {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{
 			Text: fmt.Sprintf("without --spec, commands will then mean %s, and no longer %s", sp.Name, sc.Default.Name),

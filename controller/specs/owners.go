@@ -184,7 +184,7 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 func (sc Scope) Ended(now time.Time) (all []*Spec) {
 	keeps := func(guest string) bool { return sc.Use.inUse(guest) || sc.Use.Kept()[guest].Until.After(now) }
 	for _, one := range sc.All {
-		over := (one.Destroyed && !one.Temporary()) || one.SetAside
+		over := (one.Destroyed && !one.Temporary() && !sc.awaitsRebuild(one)) || one.SetAside
 		if one != sc.Default && over && !slices.ContainsFunc(sc.guestsOf(one, sc.Use), keeps) {
 			all = append(all, one)
 		}

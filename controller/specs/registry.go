@@ -58,7 +58,7 @@ func (r *Registry) Last() *Set {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.set == nil {
-		return NewSet(nil, store.FirstSpec)
+		return NewSet(nil, store.Default{})
 	}
 	return r.set
 }

@@ -86,11 +86,12 @@ type Set struct {
 	Default *Spec
 
 	owners map[string]*Spec // by guest
+	stored store.Default
 }
 
-// NewSet returns the set of Specs, with the one that has the id as its default.
-func NewSet(all []*Spec, defaultID store.SpecID) *Set {
-	s := &Set{All: slices.Clone(all), owners: map[string]*Spec{}}
+// NewSet returns the set of Specs.
+func NewSet(all []*Spec, stored store.Default) *Set {
+	s := &Set{All: slices.Clone(all), owners: map[string]*Spec{}, stored: stored}
 	slices.SortFunc(s.All, func(a, b *Spec) int {
 		return cmp.Or(compareBool(a.Temporary(), b.Temporary()), compareBool(a.SetAside, b.SetAside), a.Since.Compare(b.Since), cmp.Compare(a.ID, b.ID))
 	})
@@ -104,17 +105,12 @@ func NewSet(all []*Spec, defaultID store.SpecID) *Set {
 		own(one, one.listed())
 	}
 	for _, one := range slices.Backward(s.All) {
-		mayBeDefault := !one.SetAside && !one.Temporary()
-		if own(one, one.Left); mayBeDefault && (s.Default == nil || s.Default.ID != defaultID) {
-			s.Default = one
-		}
+		own(one, one.Left)
 	}
 	for _, one := range s.All {
 		own(one, slices.DeleteFunc(one.listed(), func(guest string) bool { return !one.lists(guest) }))
 	}
-	if s.Default == nil {
-		s.Default = &Spec{}
-	}
+	s.Default = cmp.Or(defaultAmong(s.All, stored.ID), &Spec{})
 	return s
 }
 

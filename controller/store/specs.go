@@ -48,15 +48,12 @@ type Specs struct {
 	Goals    map[SpecID]*goal.Goal
 	// FailedGoals are in the order of their failures.
 	FailedGoals map[SpecID][]goal.Goal
-	// Default is the Spec that commands mean if they name none.
-	Default SpecID
+	Default     Default
 	// Revision differs between two results if they differ.
 	Revision string
 	// ReadAt grows with each write to the store.
 	ReadAt int64
 }
-
-const defaultSpecKey = "default-spec"
 
 // SpecTable holds the Specs.
 type SpecTable struct {
@@ -67,14 +64,16 @@ type SpecTable struct {
 // All returns the Specs. The caller must not modify their texts.
 func (t SpecTable) All(ctx context.Context) (Specs, error) {
 	values, rev, err := t.db.listTogether(ctx, "specs",
-		t.db.getOp("spec"), t.db.getOp("spec/", clientv3.WithPrefix()), t.db.getOp(setAsidePrefix, clientv3.WithPrefix()), t.db.getOp(defaultSpecKey),
-		t.db.getOp(goalKind, clientv3.WithPrefix()), t.db.getOp(failedGoalsKind, clientv3.WithPrefix()))
+		t.db.getOp("spec"), t.db.getOp("spec/", clientv3.WithPrefix()), t.db.getOp(setAsidePrefix, clientv3.WithPrefix()),
+		t.db.getOp(defaultSpecKey, clientv3.WithPrefix()), t.db.getOp(goalKind, clientv3.WithPrefix()), t.db.getOp(failedGoalsKind, clientv3.WithPrefix()))
 	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*goal.Goal{}, FailedGoals: map[SpecID][]goal.Goal{}}
 	for _, v := range values {
 		all.Revision += fmt.Sprint(v.key, v.rev, " ")
 		switch name, aside := strings.CutPrefix(v.key, setAsidePrefix); {
 		case v.key == defaultSpecKey:
-			all.Default = SpecID(v.data)
+			all.Default.ID = SpecID(v.data)
+		case v.key == defaultHoldersKey:
+			err = json.Unmarshal(v.data, &all.Default)
 		case strings.HasPrefix(v.key, failedGoalsKind):
 			all.FailedGoals[idOf(v.key)], err = decode[[]goal.Goal](v)
 		case isGoalKey(v.key):
@@ -107,11 +106,6 @@ func (t SpecTable) decodeSpec(ctx context.Context, v value, rev int64) (Spec, er
 // Put stores a Spec. If a release had set it aside, that ends.
 func (t SpecTable) Put(ctx context.Context, lock *Lock, spec Spec) error {
 	return t.put(ctx, lock, spec)
-}
-
-// PutDefault stores a Spec, and makes it the default.
-func (t SpecTable) PutDefault(ctx context.Context, lock *Lock, spec Spec) error {
-	return t.put(ctx, lock, spec, t.db.put(defaultSpecKey, []byte(spec.ID)))
 }
 
 // put stores a Spec, and runs more in the same transaction.

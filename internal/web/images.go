@@ -23,7 +23,12 @@ type imageCopy struct {
 }
 
 func (s *site) images(_ *http.Request, fleet *report) (any, error) {
-	return newImageViews(fleet.GetImages()), nil
+	return imagesView{fleet.specName(), newImageViews(fleet.GetImages())}, nil
+}
+
+type imagesView struct {
+	Spec   string // empty unless there are several
+	Images []*imageView
 }
 
 func newImageViews(files []*controllerv1.ImageStatus) []*imageView {

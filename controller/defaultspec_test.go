@@ -1,0 +1,48 @@
+package controller
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+func stopAll() *controllerv1.ApplyRequest {
+	return &controllerv1.ApplyRequest{Yes: true, Operation: &controllerv1.Operation{Kind: opStop, All: true}}
+}
+
+func TestNobodyElseChangesWhatMyCommandMeans(t *testing.T) {
+	t.Parallel()
+	f, me := twoSpecs(t)
+	f.Issue(f.CA, pki.RoleAdmin, "ci", time.Now(), time.Hour)
+	ci := &running{client: me.dial("ci", f)}
+	ctx := t.Context()
+	asks := func(what string, err error) {
+		t.Helper()
+		if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "--spec home") {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+	asks("a holder that never applied", ci.ask(ctx, stopAll()).err)
+
+	ci.apply(ctx, plainSpec("home", 210, 3), "", true)
+	asks("stop", me.ask(ctx, stopAll()).err)
+	asks("apply without a file", me.apply(ctx, nil, "", true).err)
+	_, err := me.client.Kubeconfig(ctx, &controllerv1.KubeconfigRequest{})
+	asks("kubeconfig", err)
+	must(me.client.Plan(ctx, &controllerv1.PlanRequest{}))
+	me.operate(t, opStop, "trial-1").did(t)
+	me.ask(rpc.WithSpec(ctx, "trial"), stopAll()).did(t)
+
+	me.apply(ctx, plainSpec("trial", 220, 3), "", true)
+	must(me.client.Plan(ctx, &controllerv1.PlanRequest{ToConfirm: true}))
+	destroy := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}
+	ci.ask(rpc.WithSpec(ctx, "trial"), &controllerv1.ApplyRequest{Yes: true, Operation: destroy, Destroy: []string{"trial"}}).did(t)
+	asks("after another has destroyed my default", me.ask(ctx, stopAll()).err)
+	ci.ask(ctx, stopAll()).did(t)
+}

@@ -1,0 +1,80 @@
+package specs
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// defaultAmong returns the Spec with the id, or else the oldest, or nil. A destroyed one counts only if all are destroyed.
+func defaultAmong(all []*Spec, id store.SpecID) *Spec {
+	all = slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.SetAside || one.Temporary() })
+	if live := undestroyed(all); len(live) > 0 {
+		all = live
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return all[max(0, slices.IndexFunc(all, func(one *Spec) bool { return one.ID == id }))]
+}
+
+func undestroyed(all []*Spec) []*Spec {
+	return slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.Destroyed })
+}
+
+// RefuseMovedDefault refuses a holder's command that would mean the default, if that is not as the holder has left it. That
+// includes a fleet with one Spec, because somebody else may have destroyed the one that the holder means.
+func (s *Set) RefuseMovedDefault(holder string) error {
+	left, hasApplied := s.stored.LeftBy[holder]
+	moved := left != s.Default.ID
+	if !hasApplied {
+		moved = s.stored.MovedBy != "" && len(undestroyed(s.Lasting())) > 1
+	}
+	if !moved || s.Default.Complete == nil {
+		return nil
+	}
+	var flags []string
+	for _, one := range s.Lasting() {
+		flags = append(flags, "--spec "+one.Name)
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: %s has made %s the default Spec\n  say which one you mean: add %s\n  %v",
+		cmp.Or(s.stored.MovedBy, "somebody else"), s.Default.Name, strings.Join(flags, " or "),
+		wayout.Apply.To("or make one your default", "-f", "FILE"))
+}
+
+// DefaultSetBy returns the record of the default once a holder has made it the Spec with the id.
+func (s *Set) DefaultSetBy(holder string, id store.SpecID) store.Default {
+	d := store.Default{ID: id, MovedBy: s.stored.MovedBy, LeftBy: map[string]store.SpecID{}}
+	maps.Copy(d.LeftBy, s.stored.LeftBy)
+	d.LeftBy[holder] = id
+	if s.Default.Stored() && s.Default.ID != id {
+		d.MovedBy = holder
+	}
+	return d
+}
+
+// DefaultWithout returns the record of the default once a holder has destroyed a Spec. A holder that meant another Spec
+// still does.
+func (s *Set) DefaultWithout(holder string, destroyed *Spec) store.Default {
+	rest := slices.DeleteFunc(undestroyed(s.All), func(one *Spec) bool { return one == destroyed })
+	d := s.DefaultSetBy(holder, cmp.Or(defaultAmong(rest, s.Default.ID), s.Default).ID)
+	d.ID = s.Default.ID // see awaitsRebuild
+	if left, hasApplied := s.stored.LeftBy[holder]; !hasApplied || left != destroyed.ID {
+		d.LeftBy = s.stored.LeftBy
+	}
+	return d
+}
+
+// awaitsRebuild reports whether a Spec was destroyed as the default, and no other file was applied since. It is not forgotten.
+func (s *Set) awaitsRebuild(one *Spec) bool { return one.Destroyed && one.ID == s.stored.ID }
+
+// TakesDefault reports whether any apply makes the own Spec the default, also one with --spec.
+func (sc Scope) TakesDefault() bool {
+	noneLives := !sc.Default.Stored() || sc.Default.Destroyed
+	return !sc.Own.Temporary() && (noneLives || sc.awaitsRebuild(sc.Own))
+}
