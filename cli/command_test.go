@@ -301,6 +301,7 @@ func TestPlanExitCodes(t *testing.T) {
 	}{
 		"nothing to do":             {&homelabv1.Plan{Notes: []*homelabv1.Note{healthy}}, nil, 0},
 		"steps":                     {&homelabv1.Plan{Steps: []*homelabv1.Step{someStep}}, nil, 2},
+		"steps and refused":         {&homelabv1.Plan{Steps: []*homelabv1.Step{someStep}, Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED}}}, nil, 3},
 		"steps and skipped":         {&homelabv1.Plan{Steps: []*homelabv1.Step{someStep}, Notes: []*homelabv1.Note{skip}}, nil, 2},
 		"skipped, the rest is well": {&homelabv1.Plan{Notes: []*homelabv1.Note{skip, healthy}}, nil, 3},
 		"skipped, nothing is well":  {&homelabv1.Plan{Notes: []*homelabv1.Note{skip}}, nil, 1},

@@ -47,7 +47,8 @@ func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
 	}
 	for _, text := range [][]byte{written, resolved, nil} {
 		p := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text})).GetPlan()
-		if len(p.GetSteps())+len(p.GetChoices()) > 0 || p.GetSpecChange() != nil {
+		statesMore := string(text) == string(resolved)
+		if len(p.GetSteps())+len(p.GetChoices()) > 0 || (p.GetSpecChange() != nil) != statesMore {
 			t.Errorf("%s\nplans %v", text, p)
 		}
 	}

@@ -89,3 +89,14 @@ func TestAnUpgradeStaysWithinTheSpecsMinorVersion(t *testing.T) {
 		t.Errorf("got %v", o.err)
 	}
 }
+
+func TestARefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
+	t.Parallel()
+	f := newOpenFleet(t, "v1.35.0+k3s1")
+	text := strings.NewReplacer("v1.35.0", "v1.34.0", "\ndefaults:\n", "\ndefaults:\n  tags: [new]\n").Replace(string(f.text))
+	o := f.c.apply(t.Context(), []byte(text), "", true)
+	notes := o.texts(homelabv1.EventKind_EVENT_KIND_NOTE)
+	if o.summary.GetRefused() == 0 || o.summary.GetDone() > 0 || f.chosen() != "v1.35.0+k3s1" || !strings.Contains(notes, "nothing else is changed") {
+		t.Errorf("%v, %v, version %s\n%s", o.err, o.summary, f.chosen(), notes)
+	}
+}

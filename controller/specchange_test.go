@@ -64,7 +64,7 @@ func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(3), SpecName: "homelab.yaml"})
-	want := &homelabv1.SpecChange{Name: "lab", Missing: []string{"k3s-4"}}
+	want := &homelabv1.SpecChange{Name: "lab", Missing: []string{"k3s-4"}, Settings: []*homelabv1.SettingChange{{Key: "hosts", Text: "removed pve4"}}}
 	if err != nil || !proto.Equal(planned.GetPlan().GetSpecChange(), want) {
 		t.Fatalf("%v, %v", err, planned.GetPlan().GetSpecChange())
 	}

@@ -114,6 +114,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	}
 	if len(req.Text) > 0 {
 		req.Spec, err = s.carriedSpec(ctx, req)
+		req.Written = req.Spec
 	} else {
 		req.Spec, err = s.storedSpec(ctx, in, op)
 	}

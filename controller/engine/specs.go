@@ -87,7 +87,8 @@ func (r *run) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 		empty.Guests, empty.K3s = nil, nil
 		want.Last = &empty
 	}
-	if w.Specs.Own.SetAside || !plan.RefusesSpec(r.req.WithoutChoices(p), want, seen, r.fleet.Now()) {
+	refused := r.req.RefusedVersion(r.fleet, w).Blocks() || plan.RefusesSpec(r.req.WithoutChoices(p), want, seen, r.fleet.Now())
+	if w.Specs.Own.SetAside || !refused {
 		return false
 	}
 	p.Notes = append(p.Notes, &homelabv1.Note{

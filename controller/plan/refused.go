@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -35,6 +37,9 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time
 		return !slices.Contains(refusedBefore, name)
 	})
 }
+
+// RefusedVersion returns why a member cannot go to the Spec's version of k3s.
+func RefusedVersion(st *assess.State) block.Reason { return decide.RefusedVersion(st) }
 
 // refusals returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
 func refusals(p *homelabv1.Plan) (guests []string) {

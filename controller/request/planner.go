@@ -1,6 +1,7 @@
 package request
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync"
@@ -54,6 +55,7 @@ func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 
 // Complete adds what the planner does not know: what its drains cost, the stage that follows, how the Spec changes, and its new choices.
 func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan, first bool) {
+	pl.holdForVersion(req, w, p)
 	pl.addImpacts(ctx, req.Spec, w, p)
 	pl.addNextPart(ctx, req, w, p)
 	if req.StoresSpec(p) {
@@ -75,7 +77,11 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 // specChange returns how the request's Spec differs from its stored version, or nil.
 func (pl *Planner) specChange(req Request, w fleet.State, p *homelabv1.Plan) *homelabv1.SpecChange {
 	hosts := sync.OnceValue(pl.fleet.Observer.All) // also those that only the stored version names
-	return w.Specs.Change(req.Spec, req.BecomesDefault(), func(guest string) bool {
+	written := req.Written
+	if bytes.Equal(req.Text, w.Specs.Own.Text) {
+		written = nil
+	}
+	return w.Specs.Change(req.Spec, written, req.BecomesDefault(), func(guest string) bool {
 		rec := w.Guests[guest]
 		deleted := slices.Contains(p.GetByName(), guest) || slices.Contains(p.GetNext().GetPreview().GetByName(), guest) // the plan itself says so
 		return !deleted && fleet.VMOf(hosts()[rec.Host], rec).GetPower() == homelabv1.Power_POWER_RUNNING

@@ -21,6 +21,8 @@ import (
 // Request says what to plan. For Apply, it also says what was confirmed, and by whom.
 type Request struct {
 	Spec *spec.Spec // complete
+	// Written is the parsed Text, or nil.
+	Written *spec.Spec
 	// Short is nil unless the Spec was written short.
 	Short *Short
 	// File and Text are the name and the content of the Spec's file. Text is empty for a stored Spec.

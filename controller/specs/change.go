@@ -12,8 +12,8 @@ import (
 )
 
 // Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If
-// becomesDefault, a change of the default Spec counts too.
-func (sc Scope) Change(sp *spec.Spec, becomesDefault bool, runs func(guest string) bool) *homelabv1.SpecChange {
+// becomesDefault, a change of the default Spec counts too. written is sp before its choices, or nil if its text is the stored one.
+func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(guest string) bool) *homelabv1.SpecChange {
 	own, last := sc.Own, sc.Own.Complete
 	change := &homelabv1.SpecChange{Name: sp.Name}
 	switch {
@@ -41,7 +41,9 @@ func (sc Scope) Change(sp *spec.Spec, becomesDefault bool, runs func(guest strin
 	if own.Recovered && last.Heal == spec.HealAuto && sp.Heal == spec.HealAuto {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{Key: "heal", Text: "it has waited since the recovery, and works again"})
 	}
-	if len(change.GetSettings()) == 0 && (last == sp || plan.SpecDigest(last) == plan.SpecDigest(sp)) {
+	sameDigest := last == sp || plan.SpecDigest(last) == plan.SpecDigest(sp)
+	keys := changedKeys(own.Written, written)
+	if len(change.GetSettings())+len(keys) == 0 && sameDigest {
 		return nil
 	}
 	for _, name := range last.GuestNames() {
@@ -50,6 +52,7 @@ func (sc Scope) Change(sp *spec.Spec, becomesDefault bool, runs func(guest strin
 		}
 	}
 	change.Settings = append(change.Settings, settingChanges(last, sp)...)
+	change.Settings = append(change.Settings, keyLines(keys, change)...)
 	return change
 }
 

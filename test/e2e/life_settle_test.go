@@ -67,6 +67,11 @@ func (s statusDoc) goesOn() bool {
 	})
 }
 
+func hasSteps(plan result) bool {
+	var doc planDoc
+	return json.Unmarshal([]byte(plan.stdout), &doc) == nil && len(doc.Steps) > 0
+}
+
 func notesOf(plan result) []noteDoc {
 	var doc struct{ Notes []noteDoc }
 	_ = json.Unmarshal([]byte(plan.stdout), &doc) // a plan that failed has no notes
@@ -80,7 +85,7 @@ func (l *life) choose(status statusDoc, plan result, name string, unapplied bool
 	switch {
 	case strings.HasPrefix(l.unfinished, "k3s restore"): // status cannot know which snapshot was meant
 		return l.unfinished, false
-	case unapplied && (plan.exit == 0 || plan.exit == 2):
+	case unapplied && (plan.exit == 0 || hasSteps(plan)):
 		return apply, false
 	}
 	if i := slices.IndexFunc(status.Problems, problemDoc.needsPerson); i >= 0 {
@@ -88,7 +93,7 @@ func (l *life) choose(status statusDoc, plan result, name string, unapplied bool
 			return command, true
 		}
 	}
-	if plan.exit == 2 {
+	if hasSteps(plan) {
 		return apply, false
 	}
 	differs := slices.ContainsFunc(status.Problems, func(p problemDoc) bool { return strings.HasPrefix(p.ID, "member-differs") })

@@ -90,13 +90,8 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 	if needs[g.Name].newK3s {
 		return block.Reason{}
 	}
-	for _, c := range changes {
-		if c.GetSetting() != "k3s.version" {
-			continue
-		}
-		if v := mayUpgrade(p, c.GetFrom()); v.Blocks() {
-			return v
-		}
+	if v := mayChangeVersion(p, changes); v.Blocks() {
+		return v
 	}
 	// An agent cannot be recreated before all servers have the new version, so they do not wait for it.
 	finishes := g.Want.IsServer() && action.Upgrades(changes) && upgradeHasBegun(p, g)
@@ -107,6 +102,27 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 			return block.Skipped(other.Name + " gets the new settings first, because it is unhealthy").With(wayout.Apply.To("once it is healthy"))
 		default:
 			return block.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.Name, cmp.Or(c.Text(p.Now), string(c.Health))))
+		}
+	}
+	return block.Reason{}
+}
+
+// RefusedVersion returns why a member cannot go to the Spec's version of k3s.
+func RefusedVersion(st *assess.State) block.Reason {
+	p := newPlanner(st)
+	for _, g := range p.guests {
+		if v := mayChangeVersion(p, p.Drift(g).K3s()); v.Blocks() {
+			return v
+		}
+	}
+	return block.Reason{}
+}
+
+// mayChangeVersion is mayUpgrade for the version among a member's changes.
+func mayChangeVersion(p *planner, changes []*homelabv1.Change) block.Reason {
+	for _, c := range changes {
+		if c.GetSetting() == "k3s.version" {
+			return mayUpgrade(p, c.GetFrom())
 		}
 	}
 	return block.Reason{}

@@ -1,0 +1,43 @@
+package request
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// RefusedVersion returns why the cluster cannot go to the new k3s.version of an applied file. A version that is stored already
+// holds up nothing, so that repairs go on.
+func (req Request) RefusedVersion(f *fleet.Fleet, w fleet.State) block.Reason {
+	last := w.Specs.Own.Complete
+	if req.Options.Op != nil || len(req.Text) == 0 || last == nil {
+		return block.Reason{}
+	}
+	if last.K3s == nil || req.Spec.K3s == nil || last.K3s.Version == req.Spec.K3s.Version {
+		return block.Reason{}
+	}
+	return plan.RefusedVersion(f.Assess(req.Spec, w))
+}
+
+// holdForVersion takes all steps out of a plan whose version of k3s is refused. Its Spec is not stored, so they would make
+// guests that no stored Spec describes.
+func (pl *Planner) holdForVersion(req Request, w fleet.State, p *homelabv1.Plan) {
+	refusal := req.RefusedVersion(pl.fleet, w)
+	if !refusal.Blocks() {
+		return
+	}
+	if !slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return strings.Contains(n.GetText(), refusal.Text) }) {
+		p.Notes = append(p.Notes, refusal.After("k3s.version "+req.Spec.K3s.Version+" is not possible: ").Note("", ""))
+	}
+	if len(p.GetSteps()) == 0 {
+		return
+	}
+	notes := append(p.GetNotes(), block.Info("nothing else is changed until k3s.version is corrected").Note("", ""))
+	p.Reset()
+	p.Notes = notes
+	p.Digest = "refused"
+}

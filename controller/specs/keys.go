@@ -1,0 +1,72 @@
+package specs
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// beyondDigest are the keys that can change while a Spec keeps its digest. They steer later choices.
+var beyondDigest = []string{
+	"was", "vmids", "networks.*.range", "hosts", "hosts.*.reserve.memory", "defaults.hosts", "guests.*.count", "guests.*.hosts", "guests.*.networks[].ip", "k3s.version",
+}
+
+// changedKeys returns the keys that differ between two written Specs. If both have the same digest, it leaves
+// out what is only written in another way.
+func changedKeys(last, next *spec.Spec) []spec.Change {
+	if last == nil || next == nil {
+		return nil
+	}
+	sameDigest := plan.SpecDigest(last) == plan.SpecDigest(next)
+	sameDefaults := last.Defaults != nil && next.Defaults != nil && last.Defaults.Equal(next.Defaults)
+	return slices.DeleteFunc(spec.Changes(last, next), func(c spec.Change) bool {
+		forLaterGuests := strings.HasPrefix(c.Path, "defaults.") && !sameDefaults
+		return sameDigest && !forLaterGuests && !slices.Contains(beyondDigest, c.Path)
+	})
+}
+
+// keyLines returns a line for each changed key that told does not explain yet. Items with the same change share a line.
+func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.SettingChange {
+	var order []spec.Change
+	items := map[spec.Change][]string{}
+	for _, c := range keys {
+		if isTold(c, told) {
+			continue
+		}
+		line := spec.Change{Path: c.Path, How: c.How}
+		if items[line] == nil {
+			order = append(order, line)
+		}
+		items[line] = append(items[line], c.Item)
+	}
+	var s settings
+	for _, line := range order {
+		names := human.Abbreviate(slices.Compact(items[line]), mostNames)
+		switch key := strings.TrimPrefix(line.Path, "guests.*."); {
+		case names == "":
+			s.add(key, false, "%s", line.How)
+		case strings.Contains(line.Path, "*"):
+			s.add(key, false, "%s for %s", line.How, names)
+		default:
+			s.add(key, false, "%s %s", line.How, names)
+		}
+	}
+	return s
+}
+
+func isTold(c spec.Change, told *homelabv1.SpecChange) bool {
+	key := strings.TrimPrefix(strings.TrimPrefix(c.Path, "guests.*."), "defaults.")
+	switch c.Path {
+	case "name", "was":
+		return told.GetRenames() != ""
+	case "guests":
+		return slices.Contains(told.GetMissing(), c.Item)
+	case "backups.s3.url":
+		key = "backups.s3"
+	}
+	return slices.ContainsFunc(told.GetSettings(), func(s *homelabv1.SettingChange) bool { return s.GetKey() == key })
+}
