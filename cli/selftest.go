@@ -124,7 +124,7 @@ func storedModel(ctx context.Context, c *client.Controller) (m selftest.Model, e
 		if err != nil {
 			return nil, err
 		}
-		sp, faults := spec.Parse(resp.GetFile(), resp.GetText())
+		sp, faults := spec.ParseStored(resp.GetFile(), resp.GetText())
 		return sp, command.FaultsError(faults)
 	}
 	if m.Written, err = read(false); err != nil {

@@ -62,6 +62,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		p.SpecChange = pl.specChange(req, w, p)
 	}
 	req.addChoices(p, first)
+	warnOfMisread(req.Spec, p)
 	if len(w.Others) == 0 {
 		return
 	}

@@ -75,8 +75,11 @@ func (r *Registry) parse(record store.Spec, log *slog.Logger) (*Spec, error) {
 	}
 	one := &Spec{Spec: record}
 	var faults spec.Faults
-	if one.Written, faults = spec.Parse(record.File, record.Text); one.Written != nil {
+	if one.Written, faults = spec.ParseStored(record.File, record.Text); one.Written != nil {
 		one.Name, one.Complete = one.Written.Name, one.Written
+		for _, f := range one.Written.Misread {
+			log.Warn("a value of the stored Spec has lost its !, and needs quotes", "file", record.File, "line", f.Line)
+		}
 	}
 	if one.Written != nil && one.Written.Open != nil {
 		var choices spec.Choices

@@ -41,6 +41,7 @@ func readCloudInit(m *mapping, e *guestEntry) {
 	var faults cloudinit.Faults
 	if isText(n) {
 		c, faults = cloudinit.ReadText(n.Value, cloudschema.Check)
+		m.r.checkInnerTags(n, at)
 	} else {
 		c, faults = cloudinit.Read(n, cloudschema.Check)
 	}

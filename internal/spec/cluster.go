@@ -39,7 +39,7 @@ func readK3s(r *reader, d *draft, key, n *yaml.Node) {
 	if v, ok := m.boolean("checkUpdates"); ok {
 		c.NoUpdateCheck = !v
 	}
-	c.Verify, _ = m.texts("verify")
+	c.Verify = readVerify(m)
 	if v, ok := word[Override](m, "overrideBudgets"); ok && v != OverrideOutsideWindows {
 		c.OverrideBudgets = v
 	}

@@ -112,6 +112,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 	}
 	p := newParser(s.File, root)
 	p.complete, p.open.Counts, p.spec.LeftDisks, p.spec.places = true, s.counts(), c.LeftDisks, c.Guests
+	p.spec.Misread = s.Misread
 	if len(c.Guests) < len(s.Guests) {
 		for _, name := range s.GuestNames() {
 			if _, placed := c.Guests[name]; !placed {

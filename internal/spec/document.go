@@ -46,40 +46,41 @@ func tooLarge(name, when string) Faults {
 
 // document parses data as one YAML mapping, resolves its aliases and respells it. root is nil only
 // if there are faults.
-func document(name string, data []byte) (root *yaml.Node, faults Faults) {
+func document(name string, data []byte) (root *yaml.Node, dropped []yamlsyntax.DroppedTag, faults Faults) {
 	if len(data) > MaxBytes {
-		return nil, tooLarge(name, "")
+		return nil, nil, tooLarge(name, "")
 	}
 	if roughEntries(data) > maxEntries {
-		return nil, Faults{{File: name, Message: fmt.Sprintf("has more than %d lines and entries of lists", maxEntries)}}
+		return nil, nil, Faults{{File: name, Message: fmt.Sprintf("has more than %d lines and entries of lists", maxEntries)}}
 	}
 	root, second, err := yamlsyntax.Document(data)
 	switch {
 	case err != nil:
-		return nil, syntaxFaults(name, data, err)
+		return nil, nil, syntaxFaults(name, data, err)
 	case root == nil:
-		return nil, Faults{{File: name, Message: "the file is empty: it must begin with apiVersion: " + APIVersion}}
+		return nil, nil, Faults{{File: name, Message: "the file is empty: it must begin with apiVersion: " + APIVersion}}
 	case second != nil:
-		return nil, Faults{{File: name, Line: second.Line, Column: second.Column,
+		return nil, nil, Faults{{File: name, Line: second.Line, Column: second.Column,
 			Message: "a second YAML document begins here: remove the ---, since a Spec is only one"}}
 	}
 	r := resolver{file: name, size: map[*yaml.Node]int{}}
 	size := r.resolve(root)
 	if size > MaxBytes && len(r.faults) == 0 {
-		return nil, tooLarge(name, " once its aliases are expanded")
+		return nil, nil, tooLarge(name, " once its aliases are expanded")
 	}
 	if len(r.faults) > 0 {
-		return nil, r.faults
+		return nil, nil, r.faults
 	}
 	if root.Kind != yaml.MappingNode {
-		return nil, Faults{{File: name, Line: root.Line, Column: root.Column,
+		return nil, nil, Faults{{File: name, Line: root.Line, Column: root.Column,
 			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", kind(root), APIVersion)}}
 	}
+	dropped = droppedTags(data, root)
 	root = respellKeys(root, "")
 	if int64(size)+r.inherited(root) > MaxBytes {
-		return nil, tooLarge(name, " once each guest has its copy of defaults and of the settings of k3s")
+		return nil, nil, tooLarge(name, " once each guest has its copy of defaults and of the settings of k3s")
 	}
-	return root, nil
+	return root, dropped, nil
 }
 
 // inherited returns the bytes of the copies that guests get of what the Spec states once.

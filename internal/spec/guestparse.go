@@ -215,7 +215,7 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	}
 	readPool(m, g, options)
 	if m.has("verify") {
-		g.Verify, _ = m.texts("verify")
+		g.Verify = readVerify(m)
 	}
 	if v, ok := m.boolean("onboot"); ok {
 		g.OnBoot = v

@@ -22,7 +22,7 @@ import (
 // private key, is reported in faults, and that file is never inlined. Invalid YAML is returned
 // unchanged, for Parse to report. warnings name the files in manifest folders that were skipped.
 func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing, warnings []Fault, faults Faults) {
-	root, bad := document(name, data)
+	root, _, bad := document(name, data)
 	if len(bad) > 0 {
 		return data, nil, nil, nil
 	}

@@ -50,7 +50,7 @@ updates: {}
 // TestEveryKeyHasItsRow: a key without a row would be missing in the reference, and
 // nobody would know what its change costs.
 func TestEveryKeyHasItsRow(t *testing.T) {
-	root, faults := document("x", []byte(everything))
+	root, _, faults := document("x", []byte(everything))
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}

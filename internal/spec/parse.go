@@ -19,12 +19,41 @@ const (
 // Spec, or nil and all faults sorted by position. Top-level keys that begin with x- are ignored, so
 // that authors can put YAML anchors there. The Spec may be short: see Spec.Open.
 func Parse(name string, data []byte) (*Spec, Faults) {
-	root, faults := document(name, data)
+	s, misread, faults := parseText(name, data)
+	if len(misread) == 0 {
+		return s, faults
+	}
+	faults = slices.DeleteFunc(faults, func(f Fault) bool { // what is left of such a value may be invalid too
+		return slices.ContainsFunc(misread, func(m Fault) bool { return m.Line == f.Line && m.Column == f.Column })
+	})
+	faults = append(faults, misread...)
+	faults.sort()
+	return nil, faults
+}
+
+// ParseStored is Parse for a Spec that was accepted once. A value that YAML misreads keeps the meaning that it had, and is
+// listed in Spec.Misread.
+func ParseStored(name string, data []byte) (*Spec, Faults) {
+	s, misread, faults := parseText(name, data)
+	if s != nil {
+		s.Misread = misread
+	}
+	return s, faults
+}
+
+func parseText(name string, data []byte) (s *Spec, misread, faults Faults) {
+	root, dropped, faults := document(name, data)
 	if len(faults) > 0 {
 		faults.sort()
-		return nil, faults
+		return nil, nil, faults
 	}
-	return newParser(name, root).parse()
+	p := newParser(name, root)
+	for _, tag := range dropped {
+		p.misread = append(p.misread, p.newFault(tag.Node, tag.Path, droppedMark))
+	}
+	s, faults = p.parse()
+	p.misread.sort()
+	return s, onceForEachCount(p.misread, p.open.Counts), faults
 }
 
 func (p *parser) parse() (*Spec, Faults) {

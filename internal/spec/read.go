@@ -18,6 +18,7 @@ type reader struct {
 	file     string
 	faults   Faults
 	warnings Faults
+	misread  Faults                // faults, except in a stored Spec
 	nodes    map[string]*yaml.Node // YAML node by path, for the checks across items
 	absent   map[string]Fault      // missing required keys, by path
 	misspelt []string              // the paths that unknown keys were probably meant to be

@@ -123,7 +123,7 @@ func TestTheSchemaRefusesBrokenSpecs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, faults := document(file, archive.Files[0].Data)
+		root, _, faults := document(file, archive.Files[0].Data)
 		if len(faults) > 0 {
 			continue // no YAML, or no mapping
 		}

@@ -53,6 +53,8 @@ type Spec struct {
 
 	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
 	Warnings Faults
+	// Misread are the values of a stored Spec that do not mean what was written. See ParseStored.
+	Misread Faults `json:"-"`
 
 	root *yaml.Node // the document with its aliases resolved, for Line
 	// places has the chosen hosts and addresses of the guests, which root lacks.

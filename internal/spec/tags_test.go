@@ -1,0 +1,74 @@
+package spec
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+const beforeDefaults = "apiVersion: homelab/v1\nname: home\nx-unused: &unused !other thing\ndefaults:\n  "
+
+func TestAnExclamationMarkIsNeverDroppedUnnoticed(t *testing.T) {
+	for text, refused := range map[string]bool{
+		"verify:\n  - ! grep -q a b":                true,
+		"verify:\r\n  - ! grep -q a b":              true,
+		"verify: [echo ä, ! grep -q a b]":           true,
+		"verify: [!grep -q a b]":                    true,
+		"verify: [&a ! grep -q a b, *a]":            true,
+		"verify: [*unused]":                         true,
+		"user: !!hunter2":                           true,
+		"cloudInit: {runcmd: [! [ -e /a ]]}":        true,
+		`cloudInit: "runcmd:\n- ! grep -q a b\n"`:   true,
+		`cloudInit: "runcmd:\n- '! grep -q a b'\n"`: false,
+		"verify: ['! grep -q a b', test ! -e /a]":   false,
+		"verify:\n  - |\n    ! grep -q a b":         false,
+		"verify: !!seq [!!str true] # ! so":         false,
+	} {
+		_, faults := Parse("f", []byte(beforeDefaults+text))
+		named := len(faults) == 1 && strings.HasSuffix(faults[0].Message, droppedMark)
+		if named != refused || (!refused && len(faults) > 0) {
+			t.Errorf("%s: %v", text, faults)
+		}
+	}
+}
+
+func TestAStoredSpecKeepsItsWrongMeaningAndSaysSo(t *testing.T) {
+	stored, faults := ParseStored("f", []byte(beforeDefaults+"verify: [! grep -q a b]\nguests: {web: {}}"))
+	if len(faults) > 0 {
+		t.Fatal(faults)
+	}
+	plain, _ := Parse("f", []byte(beforeDefaults+"verify: [grep -q a b]\nguests: {web: {}}"))
+	got, _ := json.Marshal(stored)
+	want, _ := json.Marshal(plain)
+	if string(got) != string(want) {
+		t.Errorf("its digest would change:\n%s\n%s", got, want)
+	}
+	complete, faults := stored.Complete(&Choices{})
+	if len(faults) > 0 || len(complete.Misread) != 1 {
+		t.Errorf("%v, %+v", faults, complete)
+	}
+}
+
+func TestAVerifyBlockWarnsIfOnlyItsLastLineCounts(t *testing.T) {
+	for script, warns := range map[string]bool{
+		"test -e /a\ntest -e /b\n":               true,
+		"# it's a\ntest -e /a\ntest -e '/b'":     true,
+		"set -e\n! test -e /a\ntest -e /b":       true,
+		"set -eu\ntest -e /a\ntest -e /b":        false,
+		"test -e /a\n# done\n":                   false,
+		"test -e /a &&\ntest \\\n -e /b":         false,
+		"test -e /a || exit 1\ntest -e /b":       false,
+		"n=$(nproc)\ntest $n = 2":                false,
+		"awk '\n/a/\n' /b |\n grep c":            false,
+		"if test -e /a; then\n test -e /b\nfi\n": false,
+	} {
+		s, faults := Parse("f", []byte(beforeDefaults+"verify: ["+strconv.Quote(script)+"]"))
+		if len(faults) > 0 {
+			t.Fatal(faults)
+		}
+		if strings.Contains(s.Warnings.String(), "last line") != warns || s.Defaults.Verify[0] != script {
+			t.Errorf("%q: %v", script, s.Warnings)
+		}
+	}
+}
