@@ -36,6 +36,7 @@ type statusDoc struct {
 	// If the fleet has several Specs, Spec names the one that guests, cluster, kept and dropped describe.
 	Spec       string         `json:"spec,omitempty"`
 	OtherSpecs []otherSpecDoc `json:"otherSpecs,omitempty"`
+	Window     *windowDoc     `json:"window,omitempty"`
 }
 
 // otherSpecDoc is one more Spec in JSON.
@@ -45,6 +46,7 @@ type otherSpecDoc struct {
 	Cluster *clusterDoc `json:"cluster"`
 	Kept    []keptDoc   `json:"kept"`
 	Dropped []guestDoc  `json:"dropped"`
+	Window  *windowDoc  `json:"window,omitempty"`
 }
 
 func statusCommand(env *command.Env) *cobra.Command {
@@ -93,10 +95,13 @@ func statusJSON(resp *controllerv1.StatusResponse, problems problem.List) status
 		Guests: guestsJSON(resp.GetGuests()), Dropped: guestsJSON(resp.GetDropped()), Cluster: clusterJSON(resp),
 		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Ending: trust.CertificatesJSON(resp.GetEnding()),
 		Kept: keptsJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),
+		Window: windowJSON(resp, resp.GetSpecState()),
 	}
 	for _, s := range resp.GetOtherSpecs() {
 		s = problem.WithSpec(resp, s)
-		doc.OtherSpecs = append(doc.OtherSpecs, otherSpecDoc{s.GetSpec(), guestsJSON(s.GetGuests()), clusterJSON(s), keptsJSON(s), guestsJSON(s.GetDropped())})
+		doc.OtherSpecs = append(doc.OtherSpecs, otherSpecDoc{
+			s.GetSpec(), guestsJSON(s.GetGuests()), clusterJSON(s), keptsJSON(s), guestsJSON(s.GetDropped()), windowJSON(resp, s.GetSpecState()),
+		})
 	}
 	return doc
 }

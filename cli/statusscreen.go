@@ -58,6 +58,7 @@ func (sc statusScreen) show() {
 		fmt.Fprintf(sc.term.Out, "\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
 	}
 	for _, s := range problem.Specs(resp) {
+		sc.showWindow(s)
 		sc.showNewerPatch(s)
 	}
 }

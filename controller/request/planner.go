@@ -63,6 +63,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 	}
 	req.addChoices(p, first)
 	warnOfMisread(req.Spec, p)
+	pl.noteWindow(req, w, p)
 	if len(w.Others) == 0 {
 		return
 	}

@@ -155,6 +155,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		if err != nil {
 			return status.Spec{}, err
 		}
+		s.State.Window = sp.Window.String()
 		s.State.WindowStoppedBy = v.state.FailedWindow(sp, window)
 	}
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)

@@ -37,7 +37,11 @@ func TestAWindowBelongsToTheDayOnWhichItOpens(t *testing.T) {
 func TestATextThatLeavesSomethingOpenIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"sun 03:00-06:00":             "time zone",
-		"sunday 03:00-06:00 UTC":      `"sunday" is not daily`,
+		"sunny 03:00-06:00 UTC":       `"sunny" is not daily`,
+		"s 03:00-06:00 UTC":           "is not daily",
+		"sun 3:00-6:00pm UTC":         "after both",
+		"sun 3 am - 6 am":             "time zone",
+		"sun 03:00-06:00 local":       "not a time zone",
 		"sun 3-6 UTC":                 "two times of day",
 		"sun 03:00-03:00 UTC":         "closes when it opens",
 		"sun 03:00-06:00 Local":       "not a time zone",
@@ -45,6 +49,26 @@ func TestATextThatLeavesSomethingOpenIsRefused(t *testing.T) {
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestAWindowSaysHowItWasRead(t *testing.T) {
+	now := time.Date(2027, 3, 24, 12, 0, 0, 0, time.UTC) // the Wednesday before summer time
+	for text, want := range map[string]string{
+		"Sunday 03:00 - 06:00 europe/berlin": "opens next on Sun 2027-03-28 at 03:00 (UTC+02:00), for 3 h",
+		"sat, sun 3am-6:30 AM utc":           "opens next on Sat 2027-03-27 at 03:00 (UTC+00:00), for 3 h 30 min",
+		"Mon to Tues, 11:50pm–12am UTC":      "opens next on Mon 2027-03-29 at 23:50 (UTC+00:00), for 10 min",
+		"sun 11:00-2:00 Etc/GMT+2":           "opens next on Sun 2027-03-28 at 11:00 (UTC-02:00), for 15 h",
+		"sun 02:00-03:00 Europe/Berlin":      "opens next on Sun 2027-04-04 at 02:00 (UTC+02:00), for 1 h",
+		"daily 00:00-24:00 UTC":              "is open now, from Wed 2027-03-24 at 00:00 (UTC+00:00), for 24 h",
+	} {
+		w, err := Parse(text)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		if got := w.Describe(now); got != want || w.String() != text { // the Spec's digest has the text
+			t.Errorf("%s %s, want: %s", w, got, want)
 		}
 	}
 }
