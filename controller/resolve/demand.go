@@ -26,9 +26,10 @@ func (r *resolver) take(h *host, g *guest) {
 	r.account.Take(h.Host, need)
 }
 
+// memoryOn returns what a guest asks of a host once that host's boot is over. The planner has the guest wait until then.
 func (r *resolver) memoryOn(h *host, g *guest) account.Memory {
 	vm := g.earlier.vm
-	m := account.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil}
+	m := account.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil, Later: true}
 	if g.earlier.vmHost == h.Name && space.Counted(vm) {
 		m.Has = vm.GetMemoryBytes()
 	}

@@ -150,6 +150,23 @@ func (r *resolver) whyAway(h *host) block.Reason {
 	return block.Reason{}
 }
 
+// awaitStorages counts a host as away while a storage that its guests need may still come up after its boot.
+func (h *host) awaitStorages() {
+	if h.away.Blocks() || !h.JustBooted() {
+		return
+	}
+	disks := h.Want.Storages[disksKey.name]
+	needed := []string{disks, h.Want.Storages[imagesKey.name], h.Want.Storages[snippetsKey.name]}
+	noneForDisks := disks == "" && h.gaps[disksKey].example == ""
+	for _, s := range h.Obs.GetStorages() {
+		candidate := noneForDisks && slices.Contains(s.GetContent(), "images") && s.GetAssignment() != homelabv1.Assignment_ASSIGNMENT_NONE
+		if !fact.IsYes(s.GetActive()) && (candidate || slices.Contains(needed, s.GetName())) {
+			h.away = block.Skipped(h.Name + " has just booted, and its storage " + s.GetName() + " is not active yet")
+			return
+		}
+	}
+}
+
 // values returns the host's values of a section, and those of them that are chosen.
 func (h *host) values(section string) (all, chosen map[string]string) {
 	if section == "bridges" {

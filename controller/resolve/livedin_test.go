@@ -111,6 +111,11 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 	containers := func(use int64) func(*fleet) {
 		return each(func(h *plantest.Host) { h.ContainerLimits, h.ContainerUse = 16*gib, use })
 	}
+	booted := func(f *fleet) {
+		h := f.Hosts["pve1"]
+		h.ContainerLimits, h.ContainerUse = 16*gib, gib
+		h.Uptime = time.Minute
+	}
 	inVLAN := each(func(h *plantest.Host) { h.Bridges[0].Networks[0].Vlan = 99 })
 	sameSlot := shows(func(o *homelabv1.Observation) { o.PciDevices = []string{"0000:01:00.0"} })
 	silentOwners := func(f *fleet) {
@@ -140,6 +145,16 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 		{
 			name: "containers that may still be starting", memory: one, text: lan + "guests: {web: {host: pve1}}", says: "pve1 has just booted", omits: "correct",
 			change: each(func(h *plantest.Host) { h.ContainerLimits, h.ContainerUse, h.Uptime = 16*gib, gib, 7*time.Minute }),
+		},
+		{name: "a host that has just booted is waited for", memory: one, text: web, change: booted, says: "wait until", omits: "REFUSED"},
+		{name: "also for a share", memory: one, text: lan + "guests: {web: {memory: 50%}}", change: booted, says: "wait until", omits: "REFUSED"},
+		{name: "a boot does not crowd servers", memory: three, text: lan + servers, change: booted, steps: "server-1@pve2 server-2@pve3", says: "server-3.host=pve1;"},
+		{
+			name: "nor does a pool that is not up yet", memory: three, text: lan + servers, steps: "server-1@pve2 server-2@pve3", says: "local-lvm is not active yet",
+			change: func(f *fleet) {
+				f.Hosts["pve1"].Uptime = time.Minute
+				f.Hosts["pve1"].Storages[1].Active = plantest.No("off")
+			},
 		},
 		{name: "busy containers", memory: one, text: web, change: containers(12 * gib), says: "2.5 GiB free (of 16 GiB, 1.5 GiB for reserve, 12 GiB for other guests)"},
 		{name: "programs on the host", memory: one, text: web, change: each(func(h *plantest.Host) { h.Programs = 13 * gib }), says: "11.5 GiB for other programs"},

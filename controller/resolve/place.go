@@ -178,7 +178,7 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 	default:
 		why = append(why, "no host that fits has more memory")
 	}
-	return strings.Join(append(why, human.Size(r.account.Free(h.Host, account.Memory{}))+" free"), ", ")
+	return strings.Join(append(why, human.Size(r.account.Free(h.Host, account.Memory{Later: true}))+" free"), ", ")
 }
 
 // fitsNowhere says what each host lacks. It is a refusal unless a host is only away.

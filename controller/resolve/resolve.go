@@ -150,6 +150,7 @@ func newResolver(in Input) *resolver {
 	for _, h := range r.hosts {
 		r.chooseBridges(h)
 		r.chooseStorages(h)
+		h.awaitStorages()
 	}
 	r.chooseSettings()
 	return r

@@ -24,8 +24,8 @@ type Memory struct {
 	VMID    int32
 	// Exists is true for a guest that has or had a VM. It may use the host's default reserve.
 	Exists bool
-
-	later bool // it asks for the time when the host's boot is over
+	// Later asks for the time when the host's boot is over. What lasts must not depend on a boot.
+	Later bool
 }
 
 // reserve returns what a host keeps from a guest.
@@ -38,7 +38,7 @@ func reserve(h *inventory.Host, m Memory) int64 {
 
 // idle returns the memory that other people's guests may have, but do not use. Just after a boot, they are still starting.
 func idle(h *inventory.Host, m Memory) int64 {
-	if h.JustBooted() && !m.Exists && !m.later {
+	if h.JustBooted() && !m.Exists && !m.Later {
 		return 0
 	}
 	return h.Obs.GetMemoryUse().GetIdleBytes()
@@ -78,6 +78,7 @@ func (a *Account) Free(h *inventory.Host, m Memory) int64 {
 // Share returns a percentage of the memory that a host has left, in whole MiB.
 func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
 	of := func(bytes int64) int64 { return max(bytes, 0) * int64(percent) / 100 >> 20 << 20 }
+	m.Later = true
 	free := a.Free(h, m)
 	if share := of(min(a.unpromised(h, m), free)); share >= LeastShare {
 		return share
@@ -94,7 +95,7 @@ func (a *Account) Holds(h *inventory.Host, m Memory) bool {
 
 // HoldsLater reports whether a host that has just booted will hold a guest, if its other guests use no more than now.
 func (a *Account) HoldsLater(h *inventory.Host, m Memory) bool {
-	m.later = true
+	m.Later = true
 	return a.Holds(h, m)
 }
 
