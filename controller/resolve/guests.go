@@ -51,6 +51,8 @@ type earlier struct {
 	// stale is true if the VM may be newer than the record and the last Spec, as after the restore of a backup.
 	stale bool
 	gone  bool // it is known to have no VM
+	// ended is true if a person has deleted it, and no undo can bring it back. Its image, sizes and keys are chosen again.
+	ended bool
 }
 
 // record is the part of a records.Guest that choices depend on.
@@ -215,6 +217,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		e.record.UUID = ""
 	}
 	e.gone = absent || (e.vm == nil && e.record.Deleted)
+	e.ended = absent && e.record.Deleted && r.keptOn[name] == ""
 	return e
 }
 

@@ -308,3 +308,20 @@ func TestARunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
 		t.Errorf("it is not created again:\n%s", reads)
 	}
 }
+
+func TestChoicesEndWithADeletedGuestButNotWithALostVM(t *testing.T) {
+	for deleted, want := range map[bool]string{true: "own 2 desktop", false: "ubuntu-24.04 1 laptop"} {
+		f := installed(t, 16)
+		f.apply(head + lan + "guests: {web: {cpus: 1}}")
+		rec := f.Memory["web"]
+		rec.Deleted = deleted
+		f.Memory["web"] = rec
+		delete(f.Hosts["pve1"].VMs, rec.VMID)
+		f.keys = []string{strings.Replace(laptop, "laptop", "desktop", 1)}
+		sp, _ := f.resolve(head + lan + "guests: {web: {}}\nimages: {own: {url: 'https://example.org/own.img'}}")
+		g := sp.Guests["web"]
+		if got := fmt.Sprintf("%s %d %s", g.Image, g.CPUs, strings.Fields(g.SSHKeys[0])[2]); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

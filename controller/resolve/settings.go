@@ -17,6 +17,9 @@ func (r *resolver) chooseSettings() {
 	var image string
 	var keys []string
 	for _, g := range r.guests {
+		if g.earlier.ended {
+			continue
+		}
 		if g.Image == "" {
 			image = cmp.Or(image, r.hadImage(g))
 		}
@@ -35,7 +38,9 @@ func (r *resolver) chooseSettings() {
 		if len(g.SSHKeys) > 0 {
 			continue
 		}
-		if g.choice.SSHKeys = g.hadKeys(); len(g.choice.SSHKeys) == 0 && len(keys) > 0 {
+		g.choice.SSHKeys = g.hadKeys()
+		open := len(g.choice.SSHKeys) == 0 || g.earlier.ended
+		if open && len(keys) > 0 && !slices.Equal(keys, g.choice.SSHKeys) {
 			g.choice.SSHKeys = keys
 			g.chose("sshKeys", keyNames(keys), "")
 		} else if len(g.choice.SSHKeys) == 0 && g.earlier.host == "" {
@@ -112,10 +117,16 @@ func (r *resolver) imageOnHost(g *guest) (name string) {
 func (r *resolver) chooseImage(g *guest, usual string) {
 	had := r.hadImage(g)
 	if g.Image == "" {
-		if g.Image = cmp.Or(had, usual); g.Image == "" {
+		switch {
+		case had != "" && !g.earlier.ended:
+			g.Image = had
+		case usual != "":
+			g.Image = usual
+		default:
 			g.Image = r.onlyImage()
 		}
-		if g.choice.Image = g.Image; had == "" {
+		g.choice.Image = g.Image
+		if had != g.Image {
 			g.chose("image", g.Image, "")
 		}
 	}
@@ -166,21 +177,28 @@ func chooseSizes(g *guest) {
 	if hw := g.earlier.hardware; had == nil {
 		had = &spec.Guest{CPUs: int(hw.GetCpus()), Memory: spec.Memory{Bytes: hw.GetMemoryBytes()}, Disk: hw.GetSystemDisk().GetSizeBytes() / spec.MiB * spec.MiB}
 	}
+	kept := had
+	if g.earlier.ended {
+		kept = &spec.Guest{}
+	}
 	if g.CPUs == 0 {
-		g.CPUs = cmp.Or(had.CPUs, spec.DefaultCPUs)
-		if g.choice.CPUs = g.CPUs; had.CPUs == 0 {
+		g.CPUs = cmp.Or(kept.CPUs, spec.DefaultCPUs)
+		g.choice.CPUs = g.CPUs
+		if had.CPUs != g.CPUs {
 			g.chose("cpus", strconv.Itoa(g.CPUs), "")
 		}
 	}
 	if g.Memory == (spec.Memory{}) {
-		g.Memory = cmp.Or(had.Memory, spec.Memory{Bytes: spec.DefaultMemory})
-		if g.choice.Memory = g.Memory.String(); had.Memory != g.Memory {
+		g.Memory = cmp.Or(kept.Memory, spec.Memory{Bytes: spec.DefaultMemory})
+		g.choice.Memory = g.Memory.String()
+		if had.Memory != g.Memory {
 			g.chose("memory", g.choice.Memory, "")
 		}
 	}
 	if g.Disk == 0 {
-		g.Disk = cmp.Or(had.Disk, spec.DefaultDisk)
-		if g.choice.Disk = spec.FormatSize(g.Disk); had.Disk == 0 {
+		g.Disk = cmp.Or(kept.Disk, spec.DefaultDisk)
+		g.choice.Disk = spec.FormatSize(g.Disk)
+		if had.Disk != g.Disk {
 			g.chose("disk", g.choice.Disk, "")
 		}
 	}
