@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,13 +21,13 @@ import (
 
 // resolversFor returns the DNS servers of a guest with these interfaces. A guest with a static address whose networks
 // name none gets those of the host that it can reach, or else its gateway.
-func resolversFor(o *homelabv1.Observation, stated []string, nics []*homelabv1.Nic) []string {
+func resolversFor(ofHost, stated []string, nics []*homelabv1.Nic) []string {
 	isStatic := func(n *homelabv1.Nic) bool { return n.GetAddress() != "" }
 	if len(stated) > 0 || !slices.ContainsFunc(nics, isStatic) {
 		return stated
 	}
-	if len(o.GetDnsServers()) > 0 {
-		return o.GetDnsServers()
+	if len(ofHost) > 0 {
+		return ofHost
 	}
 	for _, n := range nics {
 		if n.GetGateway() != "" {
@@ -40,8 +41,13 @@ func resolversFor(o *homelabv1.Observation, stated []string, nics []*homelabv1.N
 // even 127.0.0.1.
 func withResolvers(o *homelabv1.Observation, wanted *homelabv1.Hardware, e step.Emit) *homelabv1.Hardware {
 	hw := proto.CloneOf(wanted)
-	hw.Dns = resolversFor(o, hw.GetDns(), hw.GetNics())
-	if usesGateway := len(hw.GetDns()) > 0 && len(wanted.GetDns())+len(o.GetDnsServers()) == 0; usesGateway {
+	ofHost := o.GetDnsServers()
+	isServer := func(n *homelabv1.Nic) bool { return strings.HasPrefix(n.GetAddress(), ofHost[0]+"/") }
+	if len(ofHost) == 1 && slices.ContainsFunc(hw.GetNics(), isServer) {
+		ofHost = nil // a new VM cannot answer itself yet
+	}
+	hw.Dns = resolversFor(ofHost, hw.GetDns(), hw.GetNics())
+	if usesGateway := len(hw.GetDns()) > 0 && len(wanted.GetDns())+len(ofHost) == 0; usesGateway {
 		e.Warn(fmt.Sprintf("%s uses its gateway %s for DNS, because its host has no DNS server that a guest can reach; for another one, set networks.%s.dns",
 			hw.GetName(), hw.GetDns()[0], hw.GetNics()[0].GetNetwork()))
 	}
@@ -70,7 +76,7 @@ func (s *site) updateNetworkData(want *homelabv1.GuestWant, vm *homelabv1.Virtua
 		return fmt.Errorf("write the network data of VM %d: %w", id.GetVmid(), err)
 	}
 	nics = configuredNics(nics, hw.GetNics())
-	return s.snippetOn(st, name).write(guest.NetworkData{Nics: nics, DNS: resolversFor(o, hw.GetDns(), nics), Search: hw.GetSearch()}.Render(), e)
+	return s.snippetOn(st, name).write(guest.NetworkData{Nics: nics, DNS: resolversFor(o.GetDnsServers(), hw.GetDns(), nics), Search: hw.GetSearch()}.Render(), e)
 }
 
 // configuredNics returns the interfaces of a VM that its guest sets up. A configuration does not show DHCP, so the

@@ -16,6 +16,7 @@ func TestAGuestWithAStaticAddressAlwaysGetsAResolver(t *testing.T) {
 	}{
 		{static, "192.0.2.2", "192.0.2.3", "192.0.2.2", false},
 		{static, "", "192.0.2.3", "192.0.2.3", false},
+		{static, "", "192.0.2.20", "192.0.2.1", true},
 		{static, "", "", "192.0.2.1", true},
 		{&homelabv1.Nic{}, "", "192.0.2.3", "", false},
 	} {

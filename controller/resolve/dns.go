@@ -3,10 +3,13 @@ package resolve
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // resolversOf returns the DNS servers of a host that its guests in a network reach too. The agent has left out those on the
@@ -27,25 +30,112 @@ func resolversOf(h *host, n *spec.Network) (all []netip.Addr) {
 	return all
 }
 
-// askForDNS asks if a new guest would get no DNS server: not by DHCP, not from the Spec, and not from its host.
-func (r *resolver) askForDNS() {
+// keepDNS gives a network that takes nothing else from the hosts the DNS servers that ensureDNS chose for it.
+func (r *resolver) keepDNS(n *spec.Network) {
+	last, written := r.Last.Networks[n.Name], r.Written.Networks[n.Name]
+	wasChosen := last != nil && written != nil && len(last.DNS) > 0 && len(written.DNS) == 0
+	if wasChosen && len(n.DNS) == 0 && last.Subnet == n.Subnet {
+		r.setDNS(n, last.DNS)
+	}
+}
+
+func (r *resolver) setDNS(n *spec.Network, servers []netip.Addr) {
+	n.DNS = servers
+	c := r.result.Choices.Networks[n.Name]
+	c.DNS = texts(servers)
+	r.result.Choices.Networks[n.Name] = c
+}
+
+// ensureDNS sees to it that each new guest has a DNS server other than itself: by DHCP, from its networks, from its host,
+// from another host in its network, or else its gateway.
+func (r *resolver) ensureDNS() {
 	for _, g := range r.guests {
-		if g.earlier.exists() || g.earlier.vmHost != "" || g.waits.Blocks() || r.getsDNS(g) {
+		if g.lives() || g.waits.Blocks() {
 			continue
 		}
-		h, n := g.host, r.networks[g.NICs[0].Network]
-		if n.Gateway.IsValid() && h.Obs.GetReportsNetworks() && len(resolversOf(h, n)) == 0 {
-			r.ask("network "+n.Name+" has no DNS server: "+h.Name+" uses none that its guests can reach", "["+n.Gateway.String()+"]", "networks", n.Name, "dns")
+		n := r.networks[g.NICs[0].Network]
+		own := g.fixedAddresses()
+		byDHCP := len(own) < len(g.NICs)
+		if byDHCP || !n.Gateway.IsValid() || !g.host.Obs.GetReportsNetworks() {
+			continue
+		}
+		var servers []netip.Addr
+		for _, nic := range g.NICs {
+			servers = append(servers, r.networks[nic.Network].DNS...)
+		}
+		if len(servers) == 0 {
+			servers = resolversOf(g.host, n)
+		}
+		if len(except(servers, own)) == 0 {
+			r.addDNS(g, n, servers)
 		}
 	}
 }
 
-func (r *resolver) getsDNS(g *guest) bool {
-	for i, nic := range g.NICs {
-		chosen := i < len(g.choice.IPs) && g.choice.IPs[i] != "" && g.choice.IPs[i] != dhcp
-		if fixed := nic.Address.IsValid() || chosen; !fixed || len(r.networks[nic.Network].DNS) > 0 {
-			return true
+// addDNS adds a server to the network of a guest that has none, or only itself. It asks if that would change other guests.
+func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
+	lack := "network " + n.Name + " has no DNS server: " + g.host.Name + " uses none that its guests can reach"
+	if len(has) > 0 {
+		lack = g.Name + " is the only DNS server of network " + n.Name + ", and needs another one for its first boot"
+	}
+	key := "networks." + n.Name + ".dns"
+	more, from := r.otherResolvers(n, g.fixedAddresses())
+	if stated := r.Spec.Networks[n.Name]; len(more) == 0 || (stated != nil && len(stated.DNS) > 0) {
+		r.note(g.Name, block.Warning(lack).With(wayout.Edit(key, "", "add one to "+key)))
+		return
+	}
+	servers := slices.Concat(has, more)
+	if r.hasGuests(n) {
+		r.ask(lack, "["+strings.Join(texts(servers), ", ")+"]", "networks", n.Name, "dns")
+		return
+	}
+	reason := "as on " + from
+	if from == "" {
+		reason = "with its gateway"
+		r.note(g.Name, block.Warning(lack+"\nso the gateway "+n.Gateway.String()+" is used").With(wayout.Edit(key, "", "for another server, set "+key)))
+	}
+	r.setDNS(n, servers)
+	r.result.New = slices.DeleteFunc(r.result.New, func(c *homelabv1.Choice) bool { return c.GetName() == n.Name && c.GetKey() == "dns" })
+	r.result.New = append(r.result.New, choice("networks", n.Name, "dns", strings.Join(texts(servers), " "), reason))
+}
+
+// otherResolvers returns the DNS servers of a host in the network, with its name, or else the gateway. It leaves out own.
+func (r *resolver) otherResolvers(n *spec.Network, own []netip.Addr) (servers []netip.Addr, from string) {
+	for _, h := range r.hosts {
+		if servers = except(resolversOf(h, n), own); len(servers) > 0 && len(r.attachments(h, n)) > 0 {
+			return servers, h.Name
 		}
 	}
-	return false
+	return except([]netip.Addr{n.Gateway}, own), ""
+}
+
+// hasGuests reports whether a change of a network may reach a VM.
+func (r *resolver) hasGuests(n *spec.Network) bool {
+	return slices.ContainsFunc(r.guests, func(g *guest) bool {
+		return g.lives() && slices.ContainsFunc(g.NICs, func(nic spec.NIC) bool { return nic.Network == n.Name })
+	})
+}
+
+// lives reports whether a guest has a VM, may have one, or may get its old one back.
+func (g *guest) lives() bool {
+	return (g.earlier.exists() && !g.earlier.ended) || g.earlier.vmHost != ""
+}
+
+// fixedAddresses returns the stated and the chosen addresses of a guest.
+func (g *guest) fixedAddresses() (all []netip.Addr) {
+	for i, nic := range g.NICs {
+		a := nic.Address.Addr()
+		if !a.IsValid() && i < len(g.choice.IPs) {
+			text, _, _ := strings.Cut(g.choice.IPs[i], "/")
+			a, _ = netip.ParseAddr(text)
+		}
+		if a.IsValid() {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+func except(all, unwanted []netip.Addr) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool { return slices.Contains(unwanted, a) })
 }

@@ -203,7 +203,13 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 			name: "a pool with full metadata", memory: three, text: web, steps: "web@pve2",
 			change: func(f *fleet) { f.Hosts["pve1"].Storages[1].ThinPool = &homelabv1.ThinPool{MetadataPercent: 100} },
 		},
-		{name: "a resolver on the host", memory: one, text: web, change: shows(func(o *homelabv1.Observation) { o.DnsServers = nil }), says: "networks: {lan: {dns: [192.0.2.1]}}"},
+		{name: "a resolver on the host", memory: one, text: web, change: shows(func(o *homelabv1.Observation) { o.DnsServers = nil }), steps: "web@pve1", says: "so the gateway 192.0.2.1 is used"},
+		{name: "the hosts' resolver is the new guest", memory: one, text: at("192.0.2.2"), steps: "web@pve1", says: "lan.dns=192.0.2.2 192.0.2.1;", omits: "lan.dns=192.0.2.2;"},
+		{
+			name: "other guests do not change for it", memory: one, before: web, says: "networks: {lan: {dns: [192.0.2.2, 192.0.2.1]}}",
+			text: lan + "guests: {web: {}, names: {networks: [{network: lan, ip: 192.0.2.2}]}}",
+		},
+		{name: "nor do stated servers", memory: one, text: strings.Replace(at("192.0.2.2"), "{range", "{dns: [192.0.2.2], range", 1), steps: "web@pve1", says: "add one to", omits: "lan.dns="},
 		{name: "hosts in a VLAN", memory: three, text: web, change: inVLAN, steps: "web@pve1", says: "lan.vlan=99;"},
 		{name: "an untagged guest stays so", memory: one, before: web, text: web, change: inVLAN, omits: "vlan"},
 		{
@@ -323,5 +329,19 @@ func TestChoicesEndWithADeletedGuestButNotWithALostVM(t *testing.T) {
 		if got := fmt.Sprintf("%s %d %s", g.Image, g.CPUs, strings.Fields(g.SSHKeys[0])[2]); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestAStatedSubnetGetsTheResolverOfAnotherHostAndKeepsIt(t *testing.T) {
+	const text = head + "networks: {lan: {subnet: 192.0.2.0/24, gateway: 192.0.2.1}}\nguests: {web: {host: pve1, networks: [{network: lan, ip: 192.0.2.60}]}}"
+	f := installed(t, 16, 16)
+	f.shows = func(o *homelabv1.Observation) {
+		if o.GetHost() == "pve1" {
+			o.DnsServers = nil
+		}
+	}
+	f.apply(text)
+	if r := f.apply(text); !r.Settled() || fmt.Sprint(f.last.Networks["lan"].DNS) != "[192.0.2.2]" {
+		t.Errorf("%v, with the new choices %v", f.last.Networks["lan"].DNS, r.New)
 	}
 }

@@ -45,6 +45,7 @@ func (r *resolver) chooseNetworks() {
 			n.VLAN, r.result.Choices.Networks[name] = c.VLAN, c
 		}
 		if !r.open.FromHosts(n) && !r.keepsAddresses(n) {
+			r.keepDNS(n)
 			continue
 		}
 		stated := *n

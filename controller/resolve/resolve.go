@@ -118,7 +118,7 @@ func Resolve(in Input) Result {
 	r.place()
 	r.adviseMisfits()
 	r.chooseAddresses()
-	r.askForDNS()
+	r.ensureDNS()
 	r.holdBackAgents()
 	r.chooseVMIDs()
 	r.chooseVersion()
