@@ -79,6 +79,8 @@ func (r *resolver) bridgeLacks(h *host, g *guest) (all []string) {
 			all = append(all, "bridge "+name+" does not exist")
 		} else if why := bridge.Refusal(b, want, i == 0); why != "" {
 			all = append(all, "bridge "+name+" "+why)
+		} else if why := bridge.TagsTwice(b, n.VLAN); why != "" {
+			all = append(all, "bridge "+name+" "+why+": remove networks."+n.Name+".vlan")
 		}
 	}
 	return all

@@ -345,3 +345,25 @@ func TestAStatedSubnetGetsTheResolverOfAnotherHostAndKeepsIt(t *testing.T) {
 		t.Errorf("%v, with the new choices %v", f.last.Networks["lan"].DNS, r.New)
 	}
 }
+
+func TestABridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
+	const tagged = head + "networks: {lan: {vlan: 10, subnet: 192.0.2.0/24}}\n"
+	for _, text := range []string{
+		tagged + "guests: {web: {}}",
+		tagged + "guests: {web: {host: pve1}}",
+		head + "networks: {lan: {vlan: 10, range: 192.0.2.20-49}}\nguests: {web: {}}",
+	} {
+		f := installed(t, 16)
+		f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
+		if steps, reads := f.outcome(text); steps != "" || !strings.Contains(reads, "remove networks.lan.vlan") {
+			t.Errorf("%s\n%s\n%s", text, steps, reads)
+		}
+	}
+	f := installed(t, 16)
+	f.apply(tagged + "guests: {web: {}}")
+	f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
+	delete(f.Hosts["pve1"].VMs, f.Memory["web"].VMID)
+	if steps, reads := f.outcome(tagged + "guests: {web: {}}"); steps != "web@pve1" {
+		t.Errorf("a guest that had the tag is not repaired:\n%s", reads)
+	}
+}

@@ -195,6 +195,13 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 func (r *resolver) askForSubnet(n *spec.Network) {
 	var has []string
 	for _, h := range r.hosts {
+		for _, a := range r.inAnyVLAN(h, n) {
+			if why := bridge.TagsTwice(h.Bridges[a.bridge], n.VLAN); why != "" {
+				key := "networks." + n.Name + ".vlan"
+				r.ask(fmt.Sprintf("bridge %s of %s %s\n  remove %s from %s", a.bridge, h.Name, why, key, r.at(key)), "")
+				return
+			}
+		}
 		switch {
 		case h.Obs == nil:
 			has = append(has, h.away.Text)

@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // CheckBridges adds what is wrong with the bridges of the guest's interfaces. Proxmox notices a missing
@@ -33,11 +35,29 @@ func CheckBridges(st *State, g *Guest, f *block.Reasons) {
 		} else if why := bridge.Refusal(b, wantedNIC(st, nic), i == 0); why != "" {
 			fault = "of " + h.Name + " " + why
 		} else {
+			checkSecondTag(g, b, wantedNIC(st, nic), f)
 			continue
 		}
 		f.AddOnce(block.Refused(fmt.Sprintf("bridge %s %s\n  network %q of host %s is mapped to %s; the host has %s",
 			name, fault, nic.Network, h.Name, name, bridge.List(h.Obs.GetBridges()))).With(st.Correct(key)))
 	}
+}
+
+// checkSecondTag refuses a tag that the bridge adds itself, unless the guest may have it there already.
+func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *block.Reasons) {
+	why := bridge.TagsTwice(b, int(want.GetVlan()))
+	if why == "" {
+		return
+	}
+	exists := g.VM != nil || (g.Record.UUID != "" && !g.Record.Deleted)
+	stays := cmp.Or(g.Record.Host, g.Host.Name) == g.Host.Name
+	has := cmp.Or(g.VM.GetHardware(), g.Record.Applied)
+	same := func(n *homelabv1.Nic) bool { return n.GetBridge() == b.GetName() && n.GetVlan() == want.GetVlan() }
+	if exists && stays && (has == nil || slices.ContainsFunc(has.GetNics(), same)) {
+		return
+	}
+	key := "networks." + want.GetNetwork() + ".vlan"
+	f.AddOnce(block.Refused(fmt.Sprintf("bridge %s of %s %s", b.GetName(), g.Host.Name, why)).With(wayout.Edit(key, "", "remove "+key+", or use another bridge")))
 }
 
 func wantedNIC(st *State, nic spec.NIC) *homelabv1.Nic {
