@@ -114,3 +114,25 @@ func TestAnAgentThatMissedANewRootIsToldApartFromOneThatIsGone(t *testing.T) {
 	f.stop("pve2")
 	f.eventually(func() bool { return !c.shown(t, "pve2").GetOtherRoot() })
 }
+
+func TestAnAgentsExpiredCertificateIsNamed(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(2)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	f.stop("pve2")
+	f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now().Add(-time.Hour), time.Minute)
+	f.start("pve2")
+	f.eventually(func() bool { return c.shown(t, "pve2").GetCertificateExpired() != nil })
+	c.mustHaveProblem(t, "agent-expired:pve2", true)
+	if reason := c.shown(t, "pve2").GetReason(); !strings.HasSuffix(reason, " --replace") {
+		t.Errorf("a plan would say: %s", reason)
+	}
+	f.stop("pve2")
+	f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now(), time.Hour)
+	f.start("pve2")
+	f.eventually(func() bool { return c.shown(t, "pve2").GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
+	if at := c.shown(t, "pve2").GetCertificateExpired(); at != nil {
+		t.Errorf("with a new certificate: %v", at)
+	}
+}

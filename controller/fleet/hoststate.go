@@ -35,10 +35,11 @@ type HostState struct {
 	looksAt     time.Time
 	ClockOffset time.Duration // the host's clock minus ours
 	offsetAt    time.Time
-	VMIDs       []int32 // in use when the host was last seen
-	Removed     bool    // set only by Cached: the agent's certificate is revoked
-	WebAnswers  bool    // the host is silent, but Proxmox's web interface answers
-	otherRoot   bool    // the agent answers, but does not trust the same root
+	VMIDs       []int32   // in use when the host was last seen
+	Removed     bool      // set only by Cached: the agent's certificate is revoked
+	WebAnswers  bool      // the host is silent, but Proxmox's web interface answers
+	otherRoot   bool      // the agent answers, but does not trust the same root
+	expiredAt   time.Time // the agent answers with a certificate that has ended then; else zero
 }
 
 // Observed returns the state as the planner takes it.
@@ -51,7 +52,7 @@ func (s HostState) Status(name string) *homelabv1.HostStatus {
 	return &homelabv1.HostStatus{
 		Name: name, State: s.State, Address: s.Address, Version: s.Version, Reason: s.Reason, Observation: s.Observation,
 		ClockOffsetMs: s.ClockOffset.Milliseconds(), Since: status.Stamp(s.Since), OnlineSince: status.Stamp(s.OnlineSince),
-		WebAnswers: s.WebAnswers, Removed: s.Removed, OtherRoot: s.otherRoot,
+		WebAnswers: s.WebAnswers, Removed: s.Removed, OtherRoot: s.otherRoot, CertificateExpired: status.Stamp(s.expiredAt),
 	}
 }
 
@@ -90,6 +91,7 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	if a.err != nil {
 		s = enter(s, failureState(s, a), failureReason(s, a), silentSince(s, a.peer, now))
 		s.otherRoot = rpc.IsOtherRoot(a.err)
+		s.expiredAt = rpc.PeerExpiredAt(a.err)
 		return s
 	}
 	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
@@ -152,6 +154,7 @@ func enter(s HostState, state homelabv1.HostState, reason string, since time.Tim
 		}
 	}
 	s.State, s.Reason, s.otherRoot = state, reason, false
+	s.expiredAt = time.Time{}
 	return s
 }
 
@@ -180,9 +183,12 @@ func failureState(s HostState, a answer) homelabv1.HostState {
 }
 
 func failureReason(s HostState, a answer) string {
-	switch {
+	ip, _, _ := net.SplitHostPort(a.address)
+	switch expiredAt := rpc.PeerExpiredAt(a.err); {
+	case !expiredAt.IsZero():
+		replace := wayout.AddHost.To("to give it a new one", "root@"+ip, "--replace")
+		return fmt.Sprintf("the certificate of its agent expired on %s; %v", expiredAt.UTC().Format(time.DateOnly), replace)
 	case rpc.IsOtherRoot(a.err):
-		ip, _, _ := net.SplitHostPort(a.address)
 		return "its agent has another root certificate; " + wayout.AddHost.To("to give it the present one", "root@"+ip, "--replace").String()
 	case s.LastSeen.IsZero():
 		return a.err.Error()

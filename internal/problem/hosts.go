@@ -91,6 +91,10 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 		p := add(HostUnknown, hlctl("to see what becomes of its guests", "plan"), "%s was removed, but the Spec that was applied last still uses it", "")
 		p.Else, p.Else.Purpose = install, "to add it again"
 		return p
+	case h.GetCertificateExpired() != nil:
+		ended := h.GetCertificateExpired().AsTime().Format(time.DateOnly)
+		return add(AgentExpired, replace, "The agent of %s has an expired certificate",
+			"it ended on "+ended+". For a year, an agent renews it by itself, if the clocks are right and it reaches the controller's enrolment port")
 	case h.GetOtherRoot():
 		return add(AgentOtherRoot, replace, "The agent of %s has another root certificate", "the root was probably replaced while the host was off or cut off")
 	case state == homelabv1.HostState_HOST_STATE_SILENT && h.GetWebAnswers():

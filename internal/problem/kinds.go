@@ -32,6 +32,7 @@ const (
 	HostOverdue     Kind = "host-overdue"
 	HostUnknown     Kind = "host-unknown"
 	AgentGone       Kind = "agent-gone"
+	AgentExpired    Kind = "agent-expired"
 	AgentOtherRoot  Kind = "agent-other-root"
 	PVEClusterDown  Kind = "pve-cluster-down"
 	PVENoQuorum     Kind = "pve-no-quorum"
@@ -177,6 +178,7 @@ var Kinds = []KindInfo{
 	{HostOverdue, CheckHosts, TopicHost, Critical, 0, "The host is not back 20 minutes after homelab began its reboot", "look at its console. When it is back: `hlctl hosts undrain HOST`"},
 	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or apply a Spec that does not name it"},
 	{AgentGone, CheckHosts, TopicHost, Critical, shortly, "The host answers, but its agent does not", "on the host: `systemctl restart hl-agent`"},
+	{AgentExpired, CheckHosts, TopicHost, Critical, shortly, "The agent's [certificate](certificates.md) has expired, and it has not renewed it", "check the clocks, and port 8402 of the controller; else `hlctl hosts add root@ADDRESS --replace`"},
 	{AgentOtherRoot, CheckHosts, TopicHost, Critical, shortly, "The agent missed a [new root certificate](certificates.md#replace-the-root-certificate), and has not caught up", "`hlctl hosts add root@ADDRESS --replace`"},
 	{PVEClusterDown, CheckHosts, TopicHost, Critical, shortly, "`/etc/pve` is not mounted", "on the host: `systemctl restart pve-cluster`"},
 	{PVENoQuorum, CheckHosts, TopicHost, Critical, shortly, "Too few hosts of the Proxmox cluster are on, or corosync does not run. Proxmox starts no VM", "switch on more hosts, or on the host: `systemctl restart corosync`"},

@@ -74,6 +74,15 @@ var states = []struct {
 	}, "", []string{
 		"agent-other-root:pve5 critical: hlctl hosts add root@192.0.2.15 --replace", "  guest-unknown:k3s-5 warning",
 	}},
+	{"the certificate of an agent has expired", func(f *fleet) {
+		f.HostOff(5)
+		h := f.Host(5)
+		h.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
+		h.Address = "192.0.2.15:8400"
+		h.CertificateExpired = h.GetSince()
+	}, "", []string{
+		"agent-expired:pve5 critical: hlctl hosts add root@192.0.2.15 --replace", "  guest-unknown:k3s-5 warning",
+	}},
 	{"two servers crashed", func(f *fleet) { f.Crash(1, 2) }, "Kubernetes is down", []string{
 		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical",
 		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",

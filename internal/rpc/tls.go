@@ -231,6 +231,23 @@ func (e otherRootError) Unwrap() error { return e.error }
 // IsOtherRoot reports whether a call failed because the two sides do not trust the same root.
 func IsOtherRoot(err error) bool { return errors.As(err, new(otherRootError)) }
 
+// expiredPeerError marks the error of a handshake in which the peer showed an expired certificate.
+type expiredPeerError struct {
+	error
+	at time.Time
+}
+
+func (e expiredPeerError) Unwrap() error { return e.error }
+
+// PeerExpiredAt returns when the peer's certificate expired, if a call failed for that reason. Otherwise it returns zero.
+func PeerExpiredAt(err error) time.Time {
+	var expired expiredPeerError
+	if !errors.As(err, &expired) {
+		return time.Time{}
+	}
+	return expired.at
+}
+
 // serverCreds are the server's gRPC transport credentials. They build a TLS configuration for each
 // connection, so that changed files take effect without a restart.
 type serverCreds struct {
@@ -416,8 +433,12 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 		return otherRootError{errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that the CA in %s did not issue; compare with: openssl x509 -noout -subject -fingerprint -in %s%s",
 			at, s.c.ca, s.c.ca, replaced)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s): give %s a new one, or set the clock; %s",
+		denied := errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s): give %s a new one, or set the clock; %s",
 			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, look)
+		if !invalid.Cert.IsCA && s.c.Now().After(invalid.Cert.NotAfter) {
+			return expiredPeerError{denied, invalid.Cert.NotAfter}
+		}
+		return denied
 	case errors.As(err, &revoked) && revoked.Replaced:
 		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; on its host: systemctl disable --now hl-controller", at, revoked)
 	case errors.As(err, &revoked):
