@@ -45,6 +45,12 @@ func trusting(f *clitest.Fake) {
 	}
 }
 
+func TestWhoRevokesAnAdminIsToldWhatEndsAndWhatStays(t *testing.T) {
+	r := newRig(t)
+	clitest.Succeeds(t, r.Run("trust", "revoke", "admin@anna"), "Ended: the link 7zq2 for phone", "Ended: the token 1a2b for pve4", "kubeconfig", "sshKeys")
+	clitest.Succeeds(t, r.Run("trust", "revoke", "admin@anna", "-o", "json"), `"grants"`, `"7zq2"`)
+}
+
 func TestWhoRevokesAControllerIsToldOfItsIssuingCA(t *testing.T) {
 	r := newRig(t)
 	trusting(r.Fake)

@@ -59,6 +59,13 @@ func (f *Fake) RevokeCertificate(_ context.Context, req *controllerv1.RevokeCert
 	if serials := f.revokes(req.GetHolder()); len(serials) > 0 {
 		return &controllerv1.RevokeCertificateResponse{Serials: serials, Number: 4}, nil
 	}
+	if req.GetHolder() == "admin@anna" {
+		return &controllerv1.RevokeCertificateResponse{
+			Serials: []string{"4d"}, Number: 4, Admin: req.GetHolder(),
+			Sessions: []*controllerv1.SessionStatus{{Id: "7zq2", Name: "phone", Role: "admin"}},
+			Tokens:   []*controllerv1.TokenStatus{{Id: "1a2b", Name: "pve4", Role: "agent"}},
+		}, nil
+	}
 	if req.GetHolder() == "agent@pve1" || req.GetSerial() == "2b" {
 		return &controllerv1.RevokeCertificateResponse{Serials: []string{"2b"}, Number: 4}, nil
 	}

@@ -24,6 +24,9 @@ certificates of a holder (agent@pve4), with the holder's unused tokens. Within s
 all hosts refuse them and close their connections. Hosts that are off learn it before
 they accept a call. You cannot undo it. To add a host again: hlctl token create HOST
 
+The browser sessions, links and unused tokens that an admin has created end with its
+last certificate. revoke lists them, and what it cannot end, such as a kubeconfig.
+
 The issuing CA of a controller is revoked with it, unless certificates of others depend
 on it. Then it says what to do. You cannot revoke the only controller or a root. To
 replace the root: hlctl trust rotate-ca`,
@@ -46,9 +49,13 @@ replace the root: hlctl trust rotate-ca`,
 				}
 				return env.Print(map[string]any{"serials": []string{own}, "number": nil}, func() {
 					fmt.Fprintf(env.Out, "Revoked, with your own certificate: %s. You get a new one with: %s\n", own, client.RenewHint)
+					fmt.Fprint(env.Out, beyondRevocation)
 				})
 			}
 			doc := map[string]any{"serials": append([]string{}, resp.GetSerials()...), "number": resp.GetNumber()}
+			if resp.GetAdmin() != "" {
+				doc["grants"] = grantsOf(resp)
+			}
 			var needed string
 			if name, ok := strings.CutPrefix(args[0], pki.RoleController+"@"); ok {
 				trust, err := client.Ask(cmd.Context(), c.Trust, &controllerv1.TrustRequest{})
@@ -63,9 +70,10 @@ replace the root: hlctl trust rotate-ca`,
 				}
 				if len(resp.GetSerials()) == 0 {
 					fmt.Fprintln(env.Out, "It was already revoked.")
-					return
+				} else {
+					fmt.Fprintf(env.Out, "Revoked: %s. The list now has number %d.\n", strings.Join(resp.GetSerials(), ", "), resp.GetNumber())
 				}
-				fmt.Fprintf(env.Out, "Revoked: %s. The list now has number %d.\n", strings.Join(resp.GetSerials(), ", "), resp.GetNumber())
+				printGrants(env.Out, resp)
 			})
 		},
 	}

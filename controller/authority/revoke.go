@@ -3,6 +3,7 @@ package authority
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -42,15 +43,33 @@ func (a *Authority) revokeAllBut(ctx context.Context, role, name, but string) ([
 }
 
 // revokeSerial revokes the certificate whose serial number begins with typed.
-func (a *Authority) revokeSerial(ctx context.Context, typed string) ([]string, error) {
+func (a *Authority) revokeSerial(ctx context.Context, typed string, resp *controllerv1.RevokeCertificateResponse) error {
 	serial, err := a.resolveSerial(ctx, typed)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := a.checkRevocable(serial); err != nil {
-		return nil, err
+		return err
 	}
-	return a.revoke(ctx, serial)
+	if resp.Serials, err = a.revoke(ctx, serial); err != nil {
+		return err
+	}
+	return a.endGrantsOfSerial(ctx, serial, resp)
+}
+
+// revokeAdmin revokes admin@NAME and ends its grants. Those can be left from certificates that were revoked before.
+func (a *Authority) revokeAdmin(ctx context.Context, admin string, resp *controllerv1.RevokeCertificateResponse) (err error) {
+	resp.Serials, err = a.revokeHolder(ctx, admin)
+	if err != nil && !errors.Is(err, errdefs.ErrNotFound) {
+		return err
+	}
+	if err := a.endGrants(ctx, admin, resp); err != nil {
+		return wayout.Errorf("%s is revoked, but not all of its sessions and tokens have ended: %w; %v", admin, err, wayout.Revoke.To("to end them", admin))
+	}
+	if endedGrants(resp) {
+		return nil
+	}
+	return err
 }
 
 // revokeHolder revokes all certificates of ROLE@NAME. For a controller, it also revokes the issuing CA, unless a
@@ -216,20 +235,23 @@ const revocationTimeout = 10 * time.Second
 func (a *Authority) RevokeCertificate(ctx context.Context, req *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revocationTimeout)
 	defer cancel()
-	var added []string
+	resp := new(controllerv1.RevokeCertificateResponse)
 	var err error
 	switch holder := req.GetHolder(); {
 	case holder == "":
-		added, err = a.revokeSerial(ctx, req.GetSerial())
+		err = a.revokeSerial(ctx, req.GetSerial(), resp)
 	case req.GetSerial() != "" || !strings.Contains(holder, "@"):
 		err = errdefs.Errorf(errdefs.ErrInvalid, "%q: give either a serial number or ROLE@NAME", holder)
+	case strings.HasPrefix(holder, pki.RoleAdmin+"@"):
+		err = a.revokeAdmin(ctx, holder, resp)
 	default:
-		added, err = a.revokeHolder(ctx, holder)
+		resp.Serials, err = a.revokeHolder(ctx, holder)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &controllerv1.RevokeCertificateResponse{Serials: added, Number: a.creds.Revocations().Number()}, nil
+	resp.Number = a.creds.Revocations().Number()
+	return resp, nil
 }
 
 // checkRevocable refuses to revoke a root, or our own certificate or issuing CA. No peer accepts a CRL that a

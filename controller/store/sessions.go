@@ -7,7 +7,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/wayout"
 )
@@ -28,6 +30,15 @@ type Session struct {
 	Expires time.Time `json:"expires"`
 
 	rev int64
+}
+
+// Status returns the session without its secret.
+func (s Session) Status() *controllerv1.SessionStatus {
+	status := &controllerv1.SessionStatus{Id: s.ID, Name: s.Name, Role: s.Role, By: s.By, Created: timestamppb.New(s.Created), Expires: timestamppb.New(s.Expires)}
+	if !s.Opened.IsZero() {
+		status.Opened = timestamppb.New(s.Opened)
+	}
+	return status
 }
 
 // SessionTable holds the sessions of the dashboard.

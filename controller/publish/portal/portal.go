@@ -32,7 +32,7 @@ import (
 )
 
 const (
-	// checkEvery is how soon open pages close after their session is revoked through another controller.
+	// checkEvery is how soon open pages close after their session is revoked with its creator, or through another controller.
 	checkEvery = 5 * time.Second
 	// listenRetry is the delay between attempts to listen, for example on an address that is not configured yet.
 	listenRetry = 10 * time.Second

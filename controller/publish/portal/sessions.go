@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -60,7 +58,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	if _, err := p.table.Put(ctx, s); err != nil {
 		return nil, err
 	}
-	return &controllerv1.CreateSessionResponse{Url: p.url() + "/invitation?token=" + s.ID + "." + secret, Status: sessionStatus(s)}, nil
+	return &controllerv1.CreateSessionResponse{Url: p.url() + "/invitation?token=" + s.ID + "." + secret, Status: s.Status()}, nil
 }
 
 // ListSessions lists the browsers that have access, and the unused links.
@@ -71,7 +69,7 @@ func (p *Portal) ListSessions(ctx context.Context, _ *controllerv1.ListSessionsR
 	}
 	resp := new(controllerv1.ListSessionsResponse)
 	for _, s := range all {
-		resp.Sessions = append(resp.Sessions, sessionStatus(s))
+		resp.Sessions = append(resp.Sessions, s.Status())
 	}
 	return resp, nil
 }
@@ -104,14 +102,6 @@ func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
 	}
 	slices.SortFunc(valid, func(a, b store.Session) int { return b.Created.Compare(a.Created) })
 	return valid, nil
-}
-
-func sessionStatus(s store.Session) *controllerv1.SessionStatus {
-	status := &controllerv1.SessionStatus{Id: s.ID, Name: s.Name, Role: s.Role, By: s.By, Created: timestamppb.New(s.Created), Expires: timestamppb.New(s.Expires)}
-	if !s.Opened.IsZero() {
-		status.Opened = timestamppb.New(s.Opened)
-	}
-	return status
 }
 
 // find returns the session for the ID.SECRET of a cookie (opened) or of a link. A link's secret does not work as a
