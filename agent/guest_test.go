@@ -397,7 +397,7 @@ func TestVerifyCommandsMustSucceed(t *testing.T) {
 		t.Fatal(err, s.calls())
 	}
 	req.Want.Verify = []string{"true", "test -e /dev/dri/renderD128"}
-	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "test -e /dev/dri/renderD128: exit 127\n  not found") {
+	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), ".verify[1]: exit 127\n  $ test -e /dev/dri/renderD128\n  not found") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -228,6 +228,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	}
 	if f.maintains {
 		o.BootId = a.system.bootID()
+		o.TakesCloudInit = true
 		o.Packages = a.system.observed(f.clock.now())
 	}
 	for _, id := range slices.Sorted(maps.Keys(a.vms)) {
@@ -413,6 +414,9 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 	}
 	if s.GetAction() == homelabv1.Action_ACTION_ROLLBACK && req.GetK3S() != nil {
 		return result, nil, nil // nothing was left in etcd
+	}
+	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER {
+		return result, nil, nil
 	}
 	if known, err := a.carryMaintenance(req, result, change); known {
 		return result, events, err

@@ -32,7 +32,7 @@ var pure = []string{
 	"controller/plan", "controller/plan/assess", "controller/plan/assess/cluster", "controller/plan/decide", "controller/plan/rollout", "controller/plan/steps",
 	"controller/plan/account", "controller/plan/block", "controller/plan/change", "controller/plan/inventory", "controller/records", "controller/records/correct", "controller/status", "controller/goal",
 	"agent/driver/proxmox/args", "internal/cloudinit", "internal/cloudinit/schema", "internal/cloudinit/yamlnode",
-	"internal/bridge", "internal/catalogue", "internal/diskslot", "internal/fencing", "internal/hardware", "internal/human", "internal/k3s", "internal/loss", "internal/mark", "internal/packages", "internal/problem", "internal/pveparse", "internal/sh", "internal/snapshot", "internal/space", "internal/spec", "internal/storagerule", "internal/window", "internal/workload", "internal/yamlsyntax",
+	"internal/bridge", "internal/catalogue", "internal/diskslot", "internal/fencing", "internal/hardware", "internal/human", "internal/k3s", "internal/loss", "internal/mark", "internal/packages", "internal/problem", "internal/pveparse", "internal/sh", "internal/snapshot", "internal/space", "internal/spec", "internal/storagerule", "internal/verifytext", "internal/window", "internal/workload", "internal/yamlsyntax",
 }
 
 // impure are imports that a pure package must not have, with all below them.

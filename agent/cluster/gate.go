@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/verifytext"
 )
 
 // verifyPause is the longest pause between two attempts. The commands may be costly, and each is an event of the run.
@@ -36,7 +37,7 @@ func (s *Steps) awaitCommands(ctx context.Context, req *agentv1.RunRequest, in *
 	err := e.Wait(ctx, step.Waiting{
 		Phase: "verifying", Limit: action.Deadline(req), Pause: min(verifyPause, limit/4),
 		Check: func(ctx context.Context) (bool, string, error) {
-			err := s.runCommands(ctx, in, e)
+			err := s.runCommands(ctx, verifytext.Key(req.GetStep()), in, e)
 			mayPass := errors.Is(err, errdefs.ErrRefused) || errors.Is(err, errdefs.ErrUnavailable)
 			if !mayPass || limit == 0 {
 				return err == nil, "", err
@@ -60,14 +61,14 @@ func (s *Steps) awaitCommands(ctx context.Context, req *agentv1.RunRequest, in *
 	return step.Done(false, "%d verify commands succeeded", len(in.GetVerify())), nil
 }
 
-// runCommands runs the verify commands once. It returns ErrRefused for the first that fails.
-func (s *Steps) runCommands(ctx context.Context, in *homelabv1.GuestWant, e step.Emit) error {
+// runCommands runs the verify commands once. It returns ErrRefused for the first that fails. key is their place in the Spec.
+func (s *Steps) runCommands(ctx context.Context, key string, in *homelabv1.GuestWant, e step.Emit) error {
 	sh, err := s.Guests.Open(ctx, in)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", key, err)
 	}
 	defer sh.Close()
-	for _, command := range in.GetVerify() {
+	for i, command := range in.GetVerify() {
 		var res guest.Result
 		err := e.Call(step.CallGuest, []string{"verify", command}, func() (int, error) {
 			var err error
@@ -75,11 +76,11 @@ func (s *Steps) runCommands(ctx context.Context, in *homelabv1.GuestWant, e step
 			return res.Exit, err
 		})
 		if err != nil {
-			return err
+			return fmt.Errorf("%s[%d]: %w", key, i, err)
 		}
 		if res.Exit != 0 {
-			text := fmt.Sprintf("%s: exit %d", command, res.Exit)
-			// The output goes on a separate line, which users with the viewer role do not see.
+			// The command and its output go on later lines, which viewers do not see.
+			text := fmt.Sprintf("%s[%d]: exit %d\n  $ %s", key, i, res.Exit, strings.ReplaceAll(strings.TrimSpace(command), "\n", "\n    "))
 			if said := cmp.Or(guest.Tail(res.Stderr, 3), guest.Tail(res.Stdout, 3)); said != "" {
 				text += "\n  " + said
 			}

@@ -56,6 +56,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	if v.err == nil {
 		v.err = r.awaitAnswer(s, func() error { return r.dispatch.Nodes.Restore(r.life, s) })
 	}
+	v.err = placeVerifyFailure(s, v.err)
 	v.err = r.storeStepEnd(s, v.err)
 	r.dispatch.Fetches.StepEnded(s)
 	lasted := r.fleet.Now().Sub(start)

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/verifytext"
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
@@ -34,7 +35,7 @@ func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *contro
 	g := &one.FailedGoals[len(one.FailedGoals)-1]
 	s := statusOf(g, g.WayOut(drained))
 	s.Since = timestamppb.New(g.Failure.At)
-	s.Cause = g.Failure.Cause
+	s.Cause = verifytext.Line(g.Failure.Cause)
 	s.Run = g.Failure.Run
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/verifytext"
 )
 
 // closeGate notes, before a step interrupts a guest, which commands the plan or a later part runs afterwards. If the run does not
@@ -46,7 +47,7 @@ func (r *Run) follows(s *homelabv1.Step, a homelabv1.Action) bool {
 	return false
 }
 
-// Failed notes why verify commands have failed. It keeps the first line, which has none of their output. It returns nil for
+// Failed notes why verify commands have failed. It keeps the first line, which has neither their text nor their output. It returns nil for
 // any other step.
 func Failed(s *homelabv1.Step, why string) []Write {
 	why, _, _ = strings.Cut(why, "\n")
@@ -78,9 +79,9 @@ func (r Guest) AwaitsClusterVerify(sp *spec.Spec, g *spec.Guest) bool {
 func (r Guest) GateFailure(sp *spec.Spec, g *spec.Guest) string {
 	switch {
 	case r.FailedVerify(g):
-		return r.VerifyFailure
+		return verifytext.Reason(r.VerifyFailure)
 	case r.ClusterVerifyFailure != "" && r.AwaitsClusterVerify(sp, g):
-		return "k3s.verify: " + r.ClusterVerifyFailure
+		return verifytext.Reason(r.ClusterVerifyFailure)
 	}
 	return ""
 }

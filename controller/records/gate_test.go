@@ -41,14 +41,14 @@ func TestAnInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 
 func TestAFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
 	commands, member := []string{"true"}, &spec.Member{Role: spec.RoleAgent}
-	sp, rec := &spec.Spec{K3s: &spec.K3s{Verify: commands}}, Guest{Unverified: true, VerifyFailure: "own", ClusterVerifyFailure: "exit 1"}
+	sp, rec := &spec.Spec{K3s: &spec.K3s{Verify: commands}}, Guest{Unverified: true, VerifyFailure: "guests.a.verify[0]: exit 1", ClusterVerifyFailure: "k3s.verify[0]: exit 1"}
 	for _, c := range []struct {
 		name  string
 		guest spec.Guest
 		want  string
 	}{
-		{"with its own commands", spec.Guest{Verify: commands, K3s: member}, "own"},
-		{"without them", spec.Guest{K3s: member}, "k3s.verify: exit 1"},
+		{"with its own commands", spec.Guest{Verify: commands, K3s: member}, "guests.a.verify[0]: exit 1"},
+		{"without them", spec.Guest{K3s: member}, "k3s.verify[0]: exit 1"},
 		{"outside the cluster", spec.Guest{}, ""},
 		{"a standby", spec.Guest{Verify: commands, K3s: member, State: spec.StateStopped}, ""},
 	} {

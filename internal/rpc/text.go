@@ -9,10 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // SanitizeText replaces invalid UTF-8 and control characters in all string fields of a message.
@@ -20,15 +16,6 @@ import (
 // message with invalid UTF-8, so one guest could hide its whole host. Control characters would let
 // a guest manipulate the user's terminal. Bytes fields are unchanged.
 func SanitizeText(m proto.Message) { rewriteTexts(m.ProtoReflect(), isPlain, plain) }
-
-// FirstLines truncates each string in a message to its first line.
-func FirstLines(m proto.Message) {
-	one := func(s string) bool { return !strings.Contains(s, "\n") }
-	rewriteTexts(m.ProtoReflect(), one, func(s string) string {
-		first, _, _ := strings.Cut(s, "\n")
-		return first
-	})
-}
 
 // rewriteTexts replaces each string s in a message with mend(s), unless well(s) is true.
 func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(string) string) {
@@ -120,68 +107,6 @@ type plainStream struct{ grpc.ServerStream }
 func (s plainStream) SendMsg(m any) error {
 	if m, ok := m.(proto.Message); ok {
 		SanitizeText(m)
-	}
-	return s.ServerStream.SendMsg(m)
-}
-
-// viewerInterceptors returns interceptors that truncate each string in a viewer's responses and
-// errors to its first line. Later lines can come from inside a guest, such as log or journal
-// excerpts. These interceptors must run after those from Authorize.
-func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
-	unary := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		reply, err := next(ctx, req)
-		if !isViewer(ctx) {
-			return reply, err
-		}
-		if m, ok := reply.(proto.Message); ok && err == nil {
-			reply = firstLines(m)
-		}
-		return reply, firstLine(err)
-	}
-	stream := func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		if !isViewer(ss.Context()) {
-			return next(srv, ss)
-		}
-		return firstLine(next(srv, viewerStream{ss}))
-	}
-	return unary, stream
-}
-
-func isViewer(ctx context.Context) bool {
-	id, err := PeerIdentity(ctx)
-	return err != nil || id.Role == pki.RoleViewer
-}
-
-// firstLines applies FirstLines to a copy, because the server may still use the message.
-func firstLines(m proto.Message) proto.Message {
-	m = proto.Clone(m)
-	FirstLines(m)
-	return m
-}
-
-// firstLine truncates an error's text to its first line, and keeps its kind and the ways out in that line.
-func firstLine(err error) error {
-	if err == nil || !strings.Contains(err.Error(), "\n") {
-		return err
-	}
-	first, _, _ := strings.Cut(err.Error(), "\n")
-	kept := wayout.Text{Words: first}
-	for _, way := range wayout.In(err) {
-		if strings.Contains(first, way.String()) {
-			kept.Ways = append(kept.Ways, way)
-		}
-	}
-	if kind := errdefs.KindOf(err); kind != "" {
-		return errdefs.Errorf(kind, "%v", kept)
-	}
-	return wayout.Errorf("%v", kept)
-}
-
-type viewerStream struct{ grpc.ServerStream }
-
-func (s viewerStream) SendMsg(m any) error {
-	if m, ok := m.(proto.Message); ok {
-		return s.ServerStream.SendMsg(firstLines(m))
 	}
 	return s.ServerStream.SendMsg(m)
 }
