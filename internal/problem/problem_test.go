@@ -342,10 +342,11 @@ func TestAnyCombinationGivesAWholeList(t *testing.T) {
 		earlier := map[problem.ID]problem.Problem{}
 		for _, p := range list {
 			cause, listed := earlier[p.Cause]
+			hasWay := p.Fix.FirstCommand().Exists() || p.Kind == problem.VolumeUnclaimed // only a person knows where its files belong
 			switch _, twice := earlier[p.ID()]; {
 			case twice, p.Cause != "" && !listed:
 				t.Fatalf("%s is listed twice, or before its cause", p.ID())
-			case !p.Fix.FirstCommand().Exists() || p.Fix.Purpose == "" || strings.Contains(p.Text(), "\n") || strings.Contains(p.Text(), "%!"):
+			case !hasWay || p.Fix.Purpose == "" || strings.Contains(p.Text(), "\n") || strings.Contains(p.Text(), "%!"):
 				t.Fatalf("%+v", p)
 			case p.Intended && p.Severity != problem.Info, listed && p.Severity > cause.Severity:
 				t.Fatalf("%s is too severe: %s", p.ID(), strings.Join(outline(list), "\n"))
