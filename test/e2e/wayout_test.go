@@ -202,7 +202,7 @@ var upkeepCases = []upkeepCase{
 	{faultCase{[]string{"repo-down k3s-1"}, "", []string{"repo-down k3s-1 off"}}, "update", 3, "mirror.lab.example"},
 	{faultCase{[]string{"repo-missing pve1"}, "no-repository:pve1", []string{"repo-missing pve1 off"}}, "update pve1", 0, "no repository offers"},
 	{faultCase{[]string{"ceph pve2"}, "", []string{"ceph pve2 off"}}, "hosts reboot pve2", 3, "it runs Ceph"},
-	{faultCase{[]string{"dkms-fails pve2", "updates pve2 kernel"}, "goal-failed reboot-needed:pve2 update-failed:pve2", []string{"dkms-fails pve2 off"}}, "update pve2", 3, "DKMS"},
+	{faultCase{[]string{"dkms-fails pve2", "updates pve2 kernel"}, "goal-failed reboot-needed:pve2", []string{"dkms-fails pve2 off"}}, "update pve2", 3, "DKMS"},
 }
 
 func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
