@@ -34,8 +34,8 @@ Guests with the same change share a block. A line in it that names no guest is f
 A recreated guest keeps its VMID, MAC, uuid and data disks, and gets a new system disk.
 The plan says so at each guest, and the last line counts them.
 
-Exit codes: 0 nothing to do, 2 there are steps, 1 failed, 3 something is refused, or
-cannot be done now while the rest is healthy.`,
+Exit codes: 0 nothing to do, 2 there are steps, 3 something is refused beside them, or
+cannot be done now while the rest is healthy, 1 failed.`,
 		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -o json | jq -r '.steps[] | select(.destroys) | .id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q, err := specOrLastRequest(cmd, env, file, destroy, noRestart)
@@ -92,12 +92,13 @@ func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
 	for _, g := range guests {
 		healthy = healthy || g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY
 	}
+	refuses := c.Refused+show.CountNotes(p.GetNext().GetPreview()).Refused > 0
 	switch {
-	case c.Refused+show.CountNotes(p.GetNext().GetPreview()).Refused > 0:
+	case len(p.GetSteps()) > 0 && refuses:
 		return &exit.Error{Code: exit.Partial}
 	case len(p.GetSteps()) > 0:
 		return &exit.Error{Code: exit.Steps}
-	case c.Skipped+c.Waiting == 0:
+	case c.Skipped+c.Refused+c.Waiting == 0:
 		return nil
 	case healthy:
 		return &exit.Error{Code: exit.Partial}
