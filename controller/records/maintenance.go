@@ -46,7 +46,7 @@ const (
 	UpdateFailed MaintenanceState = "failed"
 )
 
-// Maintenance is the outcome of a machine's last update or reboot. The store keeps it as JSON. It outlives the guest's VM,
+// Maintenance is the outcome of a machine's last update or reboot. The store keeps it as JSON. It lasts longer than the guest's VM,
 // because a recreation does not make a bad kernel good. Only its methods change it.
 type Maintenance struct {
 	State MaintenanceState `json:"state,omitempty"`

@@ -14,7 +14,7 @@ const RestoredPrefix = "restored-"
 // Section is a key at the top of controller.yaml.
 type Section string
 
-// The sections that a backup holds. The others belong to one controller, and hlctl recover writes them anew.
+// The sections that a backup holds. The others belong to one controller, and hlctl recover writes them again.
 const (
 	SectionNotify  Section = "notify"
 	SectionMQTT    Section = "mqtt"

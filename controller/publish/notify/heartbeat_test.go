@@ -50,9 +50,9 @@ func TestAFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var mended atomic.Bool
+			var fixed atomic.Bool
 			h, log := heartbeatTo(t, func(w http.ResponseWriter, r *http.Request) {
-				if !mended.Load() && r.URL.Path != "/login" {
+				if !fixed.Load() && r.URL.Path != "/login" {
 					fail(w, r)
 				}
 			})
@@ -67,7 +67,7 @@ func TestAFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 					t.Errorf("it says %q", said)
 				}
 			}
-			mended.Store(true)
+			fixed.Store(true)
 			if said := h.Test(t.Context()).GetError() + h.Failed(); said != "" {
 				t.Error(said)
 			}
