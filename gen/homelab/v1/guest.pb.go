@@ -1921,7 +1921,9 @@ type VirtualMachine struct {
 	// Empty from older agents.
 	OtherSettings []string `protobuf:"bytes,45,rep,name=other_settings,json=otherSettings,proto3" json:"other_settings,omitempty"`
 	// The login user that it was created with; empty when not known.
-	User          string `protobuf:"bytes,140,opt,name=user,proto3" json:"user,omitempty"`
+	User string `protobuf:"bytes,140,opt,name=user,proto3" json:"user,omitempty"`
+	// What an image would copy of it. Set only for a template, by drivers that have CopyTemplate.
+	TemplateDisk  *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2243,6 +2245,95 @@ func (x *VirtualMachine) GetUser() string {
 	return ""
 }
 
+func (x *VirtualMachine) GetTemplateDisk() *TemplateDisk {
+	if x != nil {
+		return x.TemplateDisk
+	}
+	return nil
+}
+
+// TemplateDisk is the disk that a template boots from.
+type TemplateDisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The template's VMID.
+	Vmid int32 `protobuf:"varint,1,opt,name=vmid,proto3" json:"vmid,omitempty"`
+	// Letters and digits that change when the template is made again, but not with its name, notes or storage.
+	Build string `protobuf:"bytes,2,opt,name=build,proto3" json:"build,omitempty"`
+	// The disk's slot; empty when the template has no disk, or does not say which one it boots from.
+	Slot string `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The disk's size in bytes; 0 when not known.
+	SizeBytes int64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// The slots of its other disks, without those for EFI and TPM.
+	OtherSlots    []string `protobuf:"bytes,5,rep,name=other_slots,json=otherSlots,proto3" json:"other_slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TemplateDisk) Reset() {
+	*x = TemplateDisk{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TemplateDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TemplateDisk) ProtoMessage() {}
+
+func (x *TemplateDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TemplateDisk.ProtoReflect.Descriptor instead.
+func (*TemplateDisk) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TemplateDisk) GetVmid() int32 {
+	if x != nil {
+		return x.Vmid
+	}
+	return 0
+}
+
+func (x *TemplateDisk) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
+func (x *TemplateDisk) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *TemplateDisk) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *TemplateDisk) GetOtherSlots() []string {
+	if x != nil {
+		return x.OtherSlots
+	}
+	return nil
+}
+
 // GuestLook is the result of a check inside a guest.
 type GuestLook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2297,7 +2388,7 @@ type GuestLook struct {
 
 func (x *GuestLook) Reset() {
 	*x = GuestLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[14]
+	mi := &file_homelab_v1_guest_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2400,7 @@ func (x *GuestLook) String() string {
 func (*GuestLook) ProtoMessage() {}
 
 func (x *GuestLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[14]
+	mi := &file_homelab_v1_guest_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2413,7 @@ func (x *GuestLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestLook.ProtoReflect.Descriptor instead.
 func (*GuestLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{14}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GuestLook) GetIdentity() *Identity {
@@ -2487,7 +2578,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[15]
+	mi := &file_homelab_v1_guest_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2590,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[15]
+	mi := &file_homelab_v1_guest_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2603,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{15}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Mount) GetSlot() string {
@@ -2582,7 +2673,7 @@ type K3SLook struct {
 
 func (x *K3SLook) Reset() {
 	*x = K3SLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[16]
+	mi := &file_homelab_v1_guest_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2685,7 @@ func (x *K3SLook) String() string {
 func (*K3SLook) ProtoMessage() {}
 
 func (x *K3SLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[16]
+	mi := &file_homelab_v1_guest_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2698,7 @@ func (x *K3SLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SLook.ProtoReflect.Descriptor instead.
 func (*K3SLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{16}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *K3SLook) GetLooked() *Fact {
@@ -2742,7 +2833,7 @@ type EtcdDisk struct {
 
 func (x *EtcdDisk) Reset() {
 	*x = EtcdDisk{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[17]
+	mi := &file_homelab_v1_guest_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2845,7 @@ func (x *EtcdDisk) String() string {
 func (*EtcdDisk) ProtoMessage() {}
 
 func (x *EtcdDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[17]
+	mi := &file_homelab_v1_guest_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2858,7 @@ func (x *EtcdDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdDisk.ProtoReflect.Descriptor instead.
 func (*EtcdDisk) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{17}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EtcdDisk) GetFsyncP99() *durationpb.Duration {
@@ -2799,7 +2890,7 @@ type VolumeFolders struct {
 
 func (x *VolumeFolders) Reset() {
 	*x = VolumeFolders{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[18]
+	mi := &file_homelab_v1_guest_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2902,7 @@ func (x *VolumeFolders) String() string {
 func (*VolumeFolders) ProtoMessage() {}
 
 func (x *VolumeFolders) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[18]
+	mi := &file_homelab_v1_guest_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2915,7 @@ func (x *VolumeFolders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeFolders.ProtoReflect.Descriptor instead.
 func (*VolumeFolders) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{18}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VolumeFolders) GetWithFiles() []string {
@@ -3004,8 +3095,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xe0\n" +
-	"\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xa0\v\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3055,7 +3145,16 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
 	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
 	"\x0eother_settings\x18- \x03(\tR\rotherSettings\x12\x13\n" +
-	"\x04user\x18\x8c\x01 \x01(\tR\x04user\"\xfe\a\n" +
+	"\x04user\x18\x8c\x01 \x01(\tR\x04user\x12>\n" +
+	"\rtemplate_disk\x18\xd6\x03 \x01(\v2\x18.homelab.v1.TemplateDiskR\ftemplateDisk\"\x8c\x01\n" +
+	"\fTemplateDisk\x12\x12\n" +
+	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x14\n" +
+	"\x05build\x18\x02 \x01(\tR\x05build\x12\x12\n" +
+	"\x04slot\x18\x03 \x01(\tR\x04slot\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x04 \x01(\x03R\tsizeBytes\x12\x1f\n" +
+	"\vother_slots\x18\x05 \x03(\tR\n" +
+	"otherSlots\"\xfe\a\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
@@ -3163,7 +3262,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3185,90 +3284,92 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*Drive)(nil),                 // 17: homelab.v1.Drive
 	(*Replication)(nil),           // 18: homelab.v1.Replication
 	(*VirtualMachine)(nil),        // 19: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 20: homelab.v1.GuestLook
-	(*Mount)(nil),                 // 21: homelab.v1.Mount
-	(*K3SLook)(nil),               // 22: homelab.v1.K3sLook
-	(*EtcdDisk)(nil),              // 23: homelab.v1.EtcdDisk
-	(*VolumeFolders)(nil),         // 24: homelab.v1.VolumeFolders
-	nil,                           // 25: homelab.v1.Disk.OptionsEntry
-	nil,                           // 26: homelab.v1.Nic.OptionsEntry
-	nil,                           // 27: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 28: homelab.v1.Destination.StoragesEntry
-	nil,                           // 29: homelab.v1.GuestLook.MovingFoldersEntry
-	(*durationpb.Duration)(nil),   // 30: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 32: homelab.v1.Fact
-	(*Packages)(nil),              // 33: homelab.v1.Packages
-	(*NodesView)(nil),             // 34: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 35: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 36: homelab.v1.ManifestsView
+	(*TemplateDisk)(nil),          // 20: homelab.v1.TemplateDisk
+	(*GuestLook)(nil),             // 21: homelab.v1.GuestLook
+	(*Mount)(nil),                 // 22: homelab.v1.Mount
+	(*K3SLook)(nil),               // 23: homelab.v1.K3sLook
+	(*EtcdDisk)(nil),              // 24: homelab.v1.EtcdDisk
+	(*VolumeFolders)(nil),         // 25: homelab.v1.VolumeFolders
+	nil,                           // 26: homelab.v1.Disk.OptionsEntry
+	nil,                           // 27: homelab.v1.Nic.OptionsEntry
+	nil,                           // 28: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 29: homelab.v1.Destination.StoragesEntry
+	nil,                           // 30: homelab.v1.GuestLook.MovingFoldersEntry
+	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 33: homelab.v1.Fact
+	(*Packages)(nil),              // 34: homelab.v1.Packages
+	(*NodesView)(nil),             // 35: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 36: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 37: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	25, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	26, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	26, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	27, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	27, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	28, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
 	2,  // 9: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	3,  // 10: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	6,  // 11: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	10, // 12: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	11, // 13: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	30, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	30, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	30, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	31, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	31, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	31, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 17: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	6,  // 18: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	11, // 19: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	30, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	31, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	31, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	32, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	14, // 22: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	7,  // 23: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	28, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	29, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 25: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	14, // 26: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	32, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	32, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	33, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	33, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	7,  // 29: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	32, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	31, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	33, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	32, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	13, // 32: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	10, // 33: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	17, // 34: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
 	18, // 35: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
-	6,  // 36: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	31, // 37: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	32, // 38: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	32, // 39: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	32, // 40: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	32, // 41: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	22, // 42: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	30, // 43: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	21, // 44: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	29, // 45: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	33, // 46: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	24, // 47: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	32, // 48: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	32, // 49: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	32, // 50: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	32, // 51: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	32, // 52: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	34, // 53: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	35, // 54: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	32, // 55: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	36, // 56: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	32, // 57: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	23, // 58: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	30, // 59: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	20, // 36: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
+	6,  // 37: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	32, // 38: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	33, // 39: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	33, // 40: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	33, // 41: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	33, // 42: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	23, // 43: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	31, // 44: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	22, // 45: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	30, // 46: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	34, // 47: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	25, // 48: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	33, // 49: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	33, // 50: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	33, // 51: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	33, // 52: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	33, // 53: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	35, // 54: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	36, // 55: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	33, // 56: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	37, // 57: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	33, // 58: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	24, // 59: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	31, // 60: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3285,7 +3386,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

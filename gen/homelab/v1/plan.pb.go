@@ -738,6 +738,8 @@ type Step struct {
 	Newest bool `protobuf:"varint,22,opt,name=newest,proto3" json:"newest,omitempty"`
 	// What the image is for; for fetch.
 	ImageType ImageType `protobuf:"varint,23,opt,name=image_type,json=imageType,proto3,enum=homelab.v1.ImageType" json:"image_type,omitempty"`
+	// The disk on this host that becomes the image; for fetch. Unset when the image comes from a URL or another host.
+	TemplateDisk *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
 	// The effect on the cluster's quorum (3 voters, 2 healthy -> ...); for leave. The reason contains it too.
 	Quorum string `protobuf:"bytes,24,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// Whether the host does not have the image yet; for fetch. The reason says so too.
@@ -1004,6 +1006,13 @@ func (x *Step) GetImageType() ImageType {
 		return x.ImageType
 	}
 	return ImageType_IMAGE_TYPE_UNSPECIFIED
+}
+
+func (x *Step) GetTemplateDisk() *TemplateDisk {
+	if x != nil {
+		return x.TemplateDisk
+	}
+	return nil
 }
 
 func (x *Step) GetQuorum() string {
@@ -2016,7 +2025,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
 	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
-	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xac\x0e\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xec\x0e\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2046,7 +2055,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x15 \x01(\tR\astorage\x12\x16\n" +
 	"\x06newest\x18\x16 \x01(\bR\x06newest\x124\n" +
 	"\n" +
-	"image_type\x18\x17 \x01(\x0e2\x15.homelab.v1.ImageTypeR\timageType\x12\x16\n" +
+	"image_type\x18\x17 \x01(\x0e2\x15.homelab.v1.ImageTypeR\timageType\x12>\n" +
+	"\rtemplate_disk\x18\xd6\x03 \x01(\v2\x18.homelab.v1.TemplateDiskR\ftemplateDisk\x12\x16\n" +
 	"\x06quorum\x18\x18 \x01(\tR\x06quorum\x12\x18\n" +
 	"\amissing\x18\x19 \x01(\bR\amissing\x12,\n" +
 	"\achanges\x18\x1a \x03(\v2\x12.homelab.v1.ChangeR\achanges\x12\x1a\n" +
@@ -2265,12 +2275,13 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*WayOut)(nil),                // 17: homelab.v1.WayOut
 	(CloneKind)(0),                // 18: homelab.v1.CloneKind
 	(ImageType)(0),                // 19: homelab.v1.ImageType
-	(*Loss)(nil),                  // 20: homelab.v1.Loss
-	(*Packages)(nil),              // 21: homelab.v1.Packages
-	(Cause)(0),                    // 22: homelab.v1.Cause
-	(Role)(0),                     // 23: homelab.v1.Role
-	(*HostDrain)(nil),             // 24: homelab.v1.HostDrain
-	(*Impact)(nil),                // 25: homelab.v1.Impact
+	(*TemplateDisk)(nil),          // 20: homelab.v1.TemplateDisk
+	(*Loss)(nil),                  // 21: homelab.v1.Loss
+	(*Packages)(nil),              // 22: homelab.v1.Packages
+	(Cause)(0),                    // 23: homelab.v1.Cause
+	(Role)(0),                     // 24: homelab.v1.Role
+	(*HostDrain)(nil),             // 25: homelab.v1.HostDrain
+	(*Impact)(nil),                // 26: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2279,37 +2290,38 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	0,  // 3: homelab.v1.Step.action:type_name -> homelab.v1.Action
 	18, // 4: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
 	19, // 5: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
-	4,  // 6: homelab.v1.Step.changes:type_name -> homelab.v1.Change
-	5,  // 7: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	20, // 8: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	15, // 9: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
-	4,  // 10: homelab.v1.Step.moves:type_name -> homelab.v1.Change
-	21, // 11: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
-	2,  // 12: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	16, // 13: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	22, // 14: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	17, // 15: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 16: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 17: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	17, // 18: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	9,  // 19: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	23, // 20: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 21: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	7,  // 22: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	13, // 23: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	24, // 24: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	12, // 25: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	11, // 26: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	8,  // 27: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	25, // 28: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	10, // 29: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	10, // 30: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	14, // 31: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	20, // 6: homelab.v1.Step.template_disk:type_name -> homelab.v1.TemplateDisk
+	4,  // 7: homelab.v1.Step.changes:type_name -> homelab.v1.Change
+	5,  // 8: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
+	21, // 9: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	15, // 10: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	4,  // 11: homelab.v1.Step.moves:type_name -> homelab.v1.Change
+	22, // 12: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
+	2,  // 13: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	16, // 14: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	23, // 15: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	17, // 16: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 17: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 18: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	17, // 19: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	9,  // 20: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	24, // 21: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 22: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	7,  // 23: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	13, // 24: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	25, // 25: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	12, // 26: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	11, // 27: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	8,  // 28: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	26, // 29: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	10, // 30: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	10, // 31: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	14, // 32: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

@@ -3129,6 +3129,157 @@ func (*SetCloudInitResponse_Event) isSetCloudInitResponse_Part() {}
 
 func (*SetCloudInitResponse_Vm) isSetCloudInitResponse_Part() {}
 
+// CopyTemplateRequest asks for a copy of a template's disk.
+type CopyTemplateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The disk, as it was observed.
+	Disk *v1.TemplateDisk `protobuf:"bytes,1,opt,name=disk,proto3" json:"disk,omitempty"`
+	// An empty file, as an absolute path on this host. The driver writes into it, and does not replace it.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The size that the file may reach, in bytes.
+	MaxBytes      int64 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyTemplateRequest) Reset() {
+	*x = CopyTemplateRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyTemplateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyTemplateRequest) ProtoMessage() {}
+
+func (x *CopyTemplateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyTemplateRequest.ProtoReflect.Descriptor instead.
+func (*CopyTemplateRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CopyTemplateRequest) GetDisk() *v1.TemplateDisk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+func (x *CopyTemplateRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *CopyTemplateRequest) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+// CopyTemplateResponse is an event or, at the end, the template.
+type CopyTemplateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Exactly one of them is set.
+	//
+	// Types that are valid to be assigned to Part:
+	//
+	//	*CopyTemplateResponse_Event
+	//	*CopyTemplateResponse_Vm
+	Part          isCopyTemplateResponse_Part `protobuf_oneof:"part"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyTemplateResponse) Reset() {
+	*x = CopyTemplateResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyTemplateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyTemplateResponse) ProtoMessage() {}
+
+func (x *CopyTemplateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyTemplateResponse.ProtoReflect.Descriptor instead.
+func (*CopyTemplateResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *CopyTemplateResponse) GetPart() isCopyTemplateResponse_Part {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *CopyTemplateResponse) GetEvent() *v1.Event {
+	if x != nil {
+		if x, ok := x.Part.(*CopyTemplateResponse_Event); ok {
+			return x.Event
+		}
+	}
+	return nil
+}
+
+func (x *CopyTemplateResponse) GetVm() *v1.VirtualMachine {
+	if x != nil {
+		if x, ok := x.Part.(*CopyTemplateResponse_Vm); ok {
+			return x.Vm
+		}
+	}
+	return nil
+}
+
+type isCopyTemplateResponse_Part interface {
+	isCopyTemplateResponse_Part()
+}
+
+type CopyTemplateResponse_Event struct {
+	// An event of the call.
+	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
+}
+
+type CopyTemplateResponse_Vm struct {
+	// The template after the call. It is the last message.
+	Vm *v1.VirtualMachine `protobuf:"bytes,2,opt,name=vm,proto3,oneof"`
+}
+
+func (*CopyTemplateResponse_Event) isCopyTemplateResponse_Part() {}
+
+func (*CopyTemplateResponse_Vm) isCopyTemplateResponse_Part() {}
+
 var File_homelab_driver_v1_driver_proto protoreflect.FileDescriptor
 
 const file_homelab_driver_v1_driver_proto_rawDesc = "" +
@@ -3329,7 +3480,15 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x14SetCloudInitResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\x99\x0e\n" +
+	"\x04part\"t\n" +
+	"\x13CopyTemplateRequest\x12,\n" +
+	"\x04disk\x18\x01 \x01(\v2\x18.homelab.v1.TemplateDiskR\x04disk\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
+	"\tmax_bytes\x18\x03 \x01(\x03R\bmaxBytes\"w\n" +
+	"\x14CopyTemplateResponse\x12)\n" +
+	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
+	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
+	"\x04part2\xfc\x0e\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -3351,7 +3510,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\fCheckDestroy\x12&.homelab.driver.v1.CheckDestroyRequest\x1a'.homelab.driver.v1.CheckDestroyResponse\x12R\n" +
 	"\aMigrate\x12!.homelab.driver.v1.MigrateRequest\x1a\".homelab.driver.v1.MigrateResponse0\x01\x12^\n" +
 	"\vTryStorages\x12%.homelab.driver.v1.TryStoragesRequest\x1a&.homelab.driver.v1.TryStoragesResponse0\x01\x12a\n" +
-	"\fSetCloudInit\x12&.homelab.driver.v1.SetCloudInitRequest\x1a'.homelab.driver.v1.SetCloudInitResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
+	"\fSetCloudInit\x12&.homelab.driver.v1.SetCloudInitRequest\x1a'.homelab.driver.v1.SetCloudInitResponse0\x01\x12a\n" +
+	"\fCopyTemplate\x12&.homelab.driver.v1.CopyTemplateRequest\x1a'.homelab.driver.v1.CopyTemplateResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
 
 var (
 	file_homelab_driver_v1_driver_proto_rawDescOnce sync.Once
@@ -3365,7 +3525,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -3409,147 +3569,155 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*TryStoragesResponse)(nil),    // 39: homelab.driver.v1.TryStoragesResponse
 	(*SetCloudInitRequest)(nil),    // 40: homelab.driver.v1.SetCloudInitRequest
 	(*SetCloudInitResponse)(nil),   // 41: homelab.driver.v1.SetCloudInitResponse
-	nil,                            // 42: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	nil,                            // 43: homelab.driver.v1.InspectResponse.UnlistedEntry
-	(*v1.VirtualMachine)(nil),      // 44: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 45: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 46: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 47: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 48: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 49: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 50: google.protobuf.Duration
-	(*v1.Event)(nil),               // 51: homelab.v1.Event
-	(*v1.Loss)(nil),                // 52: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 53: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 54: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 55: homelab.v1.Destination
-	(*v1.ThinPool)(nil),            // 56: homelab.v1.ThinPool
+	(*CopyTemplateRequest)(nil),    // 42: homelab.driver.v1.CopyTemplateRequest
+	(*CopyTemplateResponse)(nil),   // 43: homelab.driver.v1.CopyTemplateResponse
+	nil,                            // 44: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	nil,                            // 45: homelab.driver.v1.InspectResponse.UnlistedEntry
+	(*v1.VirtualMachine)(nil),      // 46: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 47: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 48: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 49: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 50: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 51: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 52: google.protobuf.Duration
+	(*v1.Event)(nil),               // 53: homelab.v1.Event
+	(*v1.Loss)(nil),                // 54: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 55: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 56: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 57: homelab.v1.Destination
+	(*v1.TemplateDisk)(nil),        // 58: homelab.v1.TemplateDisk
+	(*v1.ThinPool)(nil),            // 59: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	44, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	45, // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	46, // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	45, // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	42, // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	44, // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	47, // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	45, // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	43, // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	48, // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	49, // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	50, // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	48, // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	51, // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	44, // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	49, // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	50, // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	44, // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	50, // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	44, // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	50, // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	44, // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	50, // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	48, // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	52, // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	51, // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	44, // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	50, // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	48, // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	50, // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	44, // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 40: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	50, // 41: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 42: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	44, // 43: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 44: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	50, // 45: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 46: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	44, // 47: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 48: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	48, // 49: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	50, // 50: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 51: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	44, // 52: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	53, // 53: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	45, // 54: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	48, // 55: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	48, // 56: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	50, // 57: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 58: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	44, // 59: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	51, // 60: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
-	54, // 61: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	48, // 62: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	48, // 63: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	48, // 64: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	55, // 65: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	50, // 66: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 67: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	44, // 68: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 69: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
-	51, // 70: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
-	44, // 71: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 72: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
-	50, // 73: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
-	51, // 74: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
-	44, // 75: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
-	56, // 76: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
-	0,  // 77: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,  // 78: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,  // 79: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,  // 80: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,  // 81: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10, // 82: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12, // 83: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14, // 84: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16, // 85: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	18, // 86: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	20, // 87: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	22, // 88: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	24, // 89: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	26, // 90: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	28, // 91: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	30, // 92: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	32, // 93: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	34, // 94: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	36, // 95: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	38, // 96: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
-	40, // 97: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
-	1,  // 98: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,  // 99: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,  // 100: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,  // 101: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,  // 102: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11, // 103: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13, // 104: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15, // 105: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17, // 106: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	19, // 107: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	21, // 108: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	23, // 109: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	25, // 110: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	27, // 111: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	29, // 112: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	31, // 113: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	33, // 114: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	35, // 115: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	37, // 116: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	39, // 117: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
-	41, // 118: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
-	98, // [98:119] is the sub-list for method output_type
-	77, // [77:98] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	46,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	47,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	48,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	47,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	44,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	46,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	49,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	47,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	45,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	50,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	51,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	52,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	50,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	53,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	46,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	51,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	52,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	46,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	46,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	46,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	50,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	54,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	53,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	46,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	50,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	46,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 40: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 41: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 42: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	46,  // 43: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 44: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 45: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 46: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	46,  // 47: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 48: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	50,  // 49: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	52,  // 50: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 51: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	46,  // 52: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	55,  // 53: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	47,  // 54: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	50,  // 55: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	50,  // 56: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 57: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 58: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	46,  // 59: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	53,  // 60: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	56,  // 61: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	50,  // 62: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	50,  // 63: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	50,  // 64: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	57,  // 65: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	52,  // 66: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 67: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	46,  // 68: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 69: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
+	53,  // 70: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
+	46,  // 71: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
+	50,  // 72: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 73: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
+	53,  // 74: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
+	46,  // 75: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
+	58,  // 76: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
+	53,  // 77: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
+	46,  // 78: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	59,  // 79: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,   // 80: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,   // 81: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,   // 82: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,   // 83: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,   // 84: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10,  // 85: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12,  // 86: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14,  // 87: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16,  // 88: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	18,  // 89: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	20,  // 90: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	22,  // 91: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	24,  // 92: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	26,  // 93: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	28,  // 94: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	30,  // 95: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	32,  // 96: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	34,  // 97: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	36,  // 98: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	38,  // 99: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	40,  // 100: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	42,  // 101: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
+	1,   // 102: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,   // 103: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,   // 104: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,   // 105: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,   // 106: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11,  // 107: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13,  // 108: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15,  // 109: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17,  // 110: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	19,  // 111: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	21,  // 112: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	23,  // 113: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	25,  // 114: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	27,  // 115: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	29,  // 116: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	31,  // 117: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	33,  // 118: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	35,  // 119: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	37,  // 120: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	39,  // 121: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	41,  // 122: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	43,  // 123: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
+	102, // [102:124] is the sub-list for method output_type
+	80,  // [80:102] is the sub-list for method input_type
+	80,  // [80:80] is the sub-list for extension type_name
+	80,  // [80:80] is the sub-list for extension extendee
+	0,   // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -3609,13 +3777,17 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*SetCloudInitResponse_Event)(nil),
 		(*SetCloudInitResponse_Vm)(nil),
 	}
+	file_homelab_driver_v1_driver_proto_msgTypes[43].OneofWrappers = []any{
+		(*CopyTemplateResponse_Event)(nil),
+		(*CopyTemplateResponse_Vm)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

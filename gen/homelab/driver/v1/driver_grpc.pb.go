@@ -42,6 +42,7 @@ const (
 	DriverService_Migrate_FullMethodName        = "/homelab.driver.v1.DriverService/Migrate"
 	DriverService_TryStorages_FullMethodName    = "/homelab.driver.v1.DriverService/TryStorages"
 	DriverService_SetCloudInit_FullMethodName   = "/homelab.driver.v1.DriverService/SetCloudInit"
+	DriverService_CopyTemplate_FullMethodName   = "/homelab.driver.v1.DriverService/CopyTemplate"
 )
 
 // DriverServiceClient is the client API for DriverService service.
@@ -99,6 +100,8 @@ type DriverServiceClient interface {
 	TryStorages(ctx context.Context, in *TryStoragesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TryStoragesResponse], error)
 	// SetCloudInit empties the cloud-init drive of a VM, or fills the drive that it has emptied.
 	SetCloudInit(ctx context.Context, in *SetCloudInitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SetCloudInitResponse], error)
+	// CopyTemplate writes the disk of anybody's template into an image file. It does not change the template.
+	CopyTemplate(ctx context.Context, in *CopyTemplateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyTemplateResponse], error)
 }
 
 type driverServiceClient struct {
@@ -436,6 +439,25 @@ func (c *driverServiceClient) SetCloudInit(ctx context.Context, in *SetCloudInit
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_SetCloudInitClient = grpc.ServerStreamingClient[SetCloudInitResponse]
 
+func (c *driverServiceClient) CopyTemplate(ctx context.Context, in *CopyTemplateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyTemplateResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[13], DriverService_CopyTemplate_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CopyTemplateRequest, CopyTemplateResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_CopyTemplateClient = grpc.ServerStreamingClient[CopyTemplateResponse]
+
 // DriverServiceServer is the server API for DriverService service.
 // All implementations must embed UnimplementedDriverServiceServer
 // for forward compatibility.
@@ -491,6 +513,8 @@ type DriverServiceServer interface {
 	TryStorages(*TryStoragesRequest, grpc.ServerStreamingServer[TryStoragesResponse]) error
 	// SetCloudInit empties the cloud-init drive of a VM, or fills the drive that it has emptied.
 	SetCloudInit(*SetCloudInitRequest, grpc.ServerStreamingServer[SetCloudInitResponse]) error
+	// CopyTemplate writes the disk of anybody's template into an image file. It does not change the template.
+	CopyTemplate(*CopyTemplateRequest, grpc.ServerStreamingServer[CopyTemplateResponse]) error
 	mustEmbedUnimplementedDriverServiceServer()
 }
 
@@ -563,6 +587,9 @@ func (UnimplementedDriverServiceServer) TryStorages(*TryStoragesRequest, grpc.Se
 }
 func (UnimplementedDriverServiceServer) SetCloudInit(*SetCloudInitRequest, grpc.ServerStreamingServer[SetCloudInitResponse]) error {
 	return status.Error(codes.Unimplemented, "method SetCloudInit not implemented")
+}
+func (UnimplementedDriverServiceServer) CopyTemplate(*CopyTemplateRequest, grpc.ServerStreamingServer[CopyTemplateResponse]) error {
+	return status.Error(codes.Unimplemented, "method CopyTemplate not implemented")
 }
 func (UnimplementedDriverServiceServer) mustEmbedUnimplementedDriverServiceServer() {}
 func (UnimplementedDriverServiceServer) testEmbeddedByValue()                       {}
@@ -872,6 +899,17 @@ func _DriverService_SetCloudInit_Handler(srv interface{}, stream grpc.ServerStre
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_SetCloudInitServer = grpc.ServerStreamingServer[SetCloudInitResponse]
 
+func _DriverService_CopyTemplate_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CopyTemplateRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(DriverServiceServer).CopyTemplate(m, &grpc.GenericServerStream[CopyTemplateRequest, CopyTemplateResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_CopyTemplateServer = grpc.ServerStreamingServer[CopyTemplateResponse]
+
 // DriverService_ServiceDesc is the grpc.ServiceDesc for DriverService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -976,6 +1014,11 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "SetCloudInit",
 			Handler:       _DriverService_SetCloudInit_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "CopyTemplate",
+			Handler:       _DriverService_CopyTemplate_Handler,
 			ServerStreams: true,
 		},
 	},
