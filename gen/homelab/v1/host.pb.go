@@ -1612,6 +1612,8 @@ type Observation struct {
 	PlacesSnippets bool `protobuf:"varint,100,opt,name=places_snippets,json=placesSnippets,proto3" json:"places_snippets,omitempty"`
 	// Whether the agent writes and updates the snippet with a VM's network data.
 	WritesNetworkData bool `protobuf:"varint,160,opt,name=writes_network_data,json=writesNetworkData,proto3" json:"writes_network_data,omitempty"`
+	// Whether that network data can make the MAC a guest's DHCP client id.
+	DhcpByMac bool `protobuf:"varint,490,opt,name=dhcp_by_mac,json=dhcpByMac,proto3" json:"dhcp_by_mac,omitempty"`
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
 	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
 	// The resource pools of the PVE cluster.
@@ -2017,6 +2019,13 @@ func (x *Observation) GetPlacesSnippets() bool {
 func (x *Observation) GetWritesNetworkData() bool {
 	if x != nil {
 		return x.WritesNetworkData
+	}
+	return false
+}
+
+func (x *Observation) GetDhcpByMac() bool {
+	if x != nil {
+		return x.DhcpByMac
 	}
 	return false
 }
@@ -2757,7 +2766,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xbb\x15\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xdc\x15\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2817,7 +2826,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12(\n" +
 	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
 	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12/\n" +
-	"\x13writes_network_data\x18\xa0\x01 \x01(\bR\x11writesNetworkData\x12\x1a\n" +
+	"\x13writes_network_data\x18\xa0\x01 \x01(\bR\x11writesNetworkData\x12\x1f\n" +
+	"\vdhcp_by_mac\x18\xea\x03 \x01(\bR\tdhcpByMac\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x15\n" +
 	"\x05pools\x18\xfc\x02 \x03(\tR\x05pools\x122\n" +
 	"\vpools_known\x18\xfd\x02 \x01(\v2\x10.homelab.v1.FactR\n" +

@@ -510,6 +510,8 @@ type RunRequest struct {
 	// Secret: it is never logged. It is written only into a file in the guest that root alone
 	// can read.
 	Token []byte `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
+	// CredentialsResponse.agent_token of the server that token is from; for join and update. Secret. An older agent ignores it.
+	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
 	// The guest's Node and etcd member; for drain and leave.
@@ -663,6 +665,13 @@ func (x *RunRequest) GetK3S() *v1.K3SWant {
 func (x *RunRequest) GetToken() []byte {
 	if x != nil {
 		return x.Token
+	}
+	return nil
+}
+
+func (x *RunRequest) GetAgentToken() []byte {
+	if x != nil {
+		return x.AgentToken
 	}
 	return nil
 }
@@ -1644,7 +1653,10 @@ type CredentialsResponse struct {
 	// When it was read.
 	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	// The Nodes from the API of an external server.
-	Nodes         *v1.NodesView `protobuf:"bytes,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes *v1.NodesView `protobuf:"bytes,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// With the join token: the token that this server wants from k3s agents, which is the same by default. Secret. Empty from
+	// an older agent or k3s.
+	AgentToken    []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1696,6 +1708,13 @@ func (x *CredentialsResponse) GetAt() *timestamppb.Timestamp {
 func (x *CredentialsResponse) GetNodes() *v1.NodesView {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *CredentialsResponse) GetAgentToken() []byte {
+	if x != nil {
+		return x.AgentToken
 	}
 	return nil
 }
@@ -3320,7 +3339,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.PackagesR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xb6\r\n" +
+	"\x0fPrepareResponse\"\xdd\r\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3329,7 +3348,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x05image\x18\x04 \x01(\v2\x17.homelab.v1.ImageSourceR\x05image\x12%\n" +
 	"\x0eimages_storage\x18\x05 \x01(\tR\rimagesStorage\x12%\n" +
 	"\x03k3s\x18\x06 \x01(\v2\x13.homelab.v1.K3sWantR\x03k3s\x12\x19\n" +
-	"\x05token\x18\a \x01(\fB\x03\x80\x01\x01R\x05token\x12/\n" +
+	"\x05token\x18\a \x01(\fB\x03\x80\x01\x01R\x05token\x12%\n" +
+	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
+	"agentToken\x12/\n" +
 	"\athrough\x18\b \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\t \x01(\v2\x15.homelab.v1.MemberRefR\x06member\x12,\n" +
 	"\x06holder\x18\n" +
@@ -3424,11 +3445,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x125\n" +
 	"\x04kind\x18\x02 \x01(\x0e2!.homelab.agent.v1.CredentialsKindR\x04kind\x12'\n" +
 	"\x0fexternal_server\x18\x03 \x01(\tR\x0eexternalServer\x12*\n" +
-	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\"\x8b\x01\n" +
+	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\"\xb2\x01\n" +
 	"\x13CredentialsResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\fB\x03\x80\x01\x01R\x06secret\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12+\n" +
-	"\x05nodes\x18\x03 \x01(\v2\x15.homelab.v1.NodesViewR\x05nodes\"q\n" +
+	"\x05nodes\x18\x03 \x01(\v2\x15.homelab.v1.NodesViewR\x05nodes\x12%\n" +
+	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
+	"agentToken\"q\n" +
 	"\x0fMayLeaveRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\x02 \x01(\v2\x15.homelab.v1.MemberRefR\x06member\">\n" +
