@@ -245,7 +245,9 @@ soak-random: build
 soak-life: build
 	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
 
-demo: build
+demo:
+	@echo 'Building the programs...'
+	@$(MAKE) -s build
 	bin/hl-lab tour
 
 demo-as-nobody: build

@@ -43,11 +43,15 @@ func (sc statusScreen) show() {
 	if name != "" {
 		name += "   "
 	}
-	fmt.Fprintf(sc.term.Out, "%s%d of %s online, %s", name, online, terminal.Plural(enabled, "host", "hosts"), terminal.Plural(len(problem.AllGuests(resp)), "guest", "guests"))
+	headline := fmt.Sprintf("%s%d of %s online, %s", name, online, terminal.Plural(enabled, "host", "hosts"), terminal.Plural(len(problem.AllGuests(resp)), "guest", "guests"))
 	if c := resp.GetCluster(); c.GetVoters() > 0 && !several {
-		fmt.Fprint(sc.term.Out, ", "+serversText(c))
+		separator := ", "
+		if len(headline+separator+serversText(c)) > sc.term.Columns {
+			separator = ",\n" + strings.Repeat(" ", len(name))
+		}
+		headline += separator + serversText(c)
 	}
-	fmt.Fprintln(sc.term.Out)
+	fmt.Fprintln(sc.term.Out, headline)
 	if resp.GetRun() != 0 {
 		fmt.Fprintf(sc.term.Out, "%s run %d is running   hlctl runs follow\n", sc.term.Paint(terminal.Yellow, "-"), resp.GetRun())
 	}

@@ -74,7 +74,7 @@ func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 			return err
 		}
 	}
-	fmt.Fprintf(out, "\n# That was the tour, in %.0f s. To go on with a lab of your own: docs/developers/lab.md\n", time.Since(start).Seconds())
+	fmt.Fprintf(out, "\n# That was the tour, in %.0f s. For a lab of your own: docs/developers/lab.md\n", time.Since(start).Seconds())
 	return nil
 }
 
