@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -114,15 +113,15 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 		return nil, err
 	}
 	out := newRunOutput(e)
-	defer out.close()
+	defer out.end()
 	for {
 		resp, err := stream.Recv()
 		switch {
 		case err != nil && ctx.Err() == nil && e.request.outlastsController && out.cutOffByReboot(err):
-			out.close()
-			return nil, cmp.Or(e.reconnect(ctx, req.GetGoalId(), out.run), out.earlier)
-		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || out.plan.GetNext() == nil):
-			return nil, cmp.Or(show.ApplyExit(out.summary), out.earlier)
+			out.cutOff()
+			return nil, e.reconnect(ctx, req.GetGoalId(), out)
+		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.partFollows()):
+			return nil, show.ApplyExit(out.decisive())
 		case err != nil:
 			out.close()
 			return nil, e.brokenOff(ctx, req.GetGoalId(), err, out.story)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,19 +25,21 @@ const (
 	reconnectPoll    = time.Second
 	// latestRuns is more than a goal has between two questions.
 	latestRuns = 50
+	// interruptedRun is the state of a run that the controller repeats.
+	interruptedRun = "interrupted"
 )
 
 var errGoalEnded = errors.New("the controller is back, and does not go on; to see what was done: hlctl runs")
 
-// reconnect shows the runs of a goal after the one with a number, and returns the exit code of the last.
-func (e *execution) reconnect(ctx context.Context, goalID string, shown int64) error {
-	fmt.Fprintln(e.env.ErrOut, "The controller is down, probably with its host. It goes on by itself when it is back; waiting for that.")
+// reconnect shows the runs of a goal that out has not seen, and returns the exit code.
+func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput) error {
+	fmt.Fprintln(e.env.ErrOut, "The controller is down, probably with its host. Waiting until it goes on.")
 	for until := e.env.Now().Add(controllerReturn); e.env.Now().Before(until) && sleep.For(ctx, reconnectPoll); {
 		c, err := e.env.Connect(ctx)
 		if err != nil {
 			continue
 		}
-		record, err := e.showNextRun(ctx, c, goalID, shown)
+		record, err := e.showNextRun(ctx, c, goalID, out)
 		c.Close()
 		if errors.Is(err, errGoalEnded) {
 			return err
@@ -44,9 +47,10 @@ func (e *execution) reconnect(ctx context.Context, goalID string, shown int64) e
 		if record == nil {
 			continue
 		}
-		shown, until = record.GetRun(), e.env.Now().Add(controllerReturn)
-		if sum := record.GetSummary(); record.GetNextRun() == 0 && record.GetState() != "interrupted" {
-			return show.ApplyExit(sum)
+		out.run = record.GetRun()
+		until = e.env.Now().Add(controllerReturn)
+		if record.GetNextRun() == 0 && record.GetState() != interruptedRun {
+			return show.ApplyExit(out.decisive())
 		}
 	}
 	if ctx.Err() != nil {
@@ -55,16 +59,16 @@ func (e *execution) reconnect(ctx context.Context, goalID string, shown int64) e
 	return errors.New("the controller is not back, or still waits; it goes on by itself when it can\n  to see what is left: hlctl status")
 }
 
-// showNextRun shows the goal's first run after another. It returns nil if there is none yet.
-func (e *execution) showNextRun(ctx context.Context, c *client.Controller, goalID string, after int64) (*controllerv1.RunRecord, error) {
+// showNextRun shows the goal's first run that out has not seen. It returns nil if there is none yet.
+func (e *execution) showNextRun(ctx context.Context, c *client.Controller, goalID string, out *runOutput) (*controllerv1.RunRecord, error) {
 	status, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{}) // first, so that no run falls between the two
 	if err != nil {
 		return nil, err
 	}
 	runs, err := client.Ask(ctx, c.ListRuns, &controllerv1.ListRunsRequest{Limit: latestRuns})
 	for _, r := range slices.Backward(runs.GetRuns()) {
-		if r.GetGoalId() == goalID && r.GetRun() > after {
-			return e.showRun(ctx, c, r.GetRun())
+		if r.GetGoalId() == goalID && r.GetRun() > out.run {
+			return e.showRun(ctx, c, r.GetRun(), out)
 		}
 	}
 	waits := slices.ContainsFunc(problem.Specs(status), func(s *controllerv1.StatusResponse) bool { return s.GetSpecState().GetGoal() != nil })
@@ -75,31 +79,28 @@ func (e *execution) showNextRun(ctx context.Context, c *client.Controller, goalI
 }
 
 // showRun shows a run until it ends.
-func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64) (*controllerv1.RunRecord, error) {
+func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64, out *runOutput) (*controllerv1.RunRecord, error) {
 	stream, err := c.FollowRun(ctx, &controllerv1.FollowRunRequest{Run: run, Follow: true})
 	if err != nil {
 		return nil, err
 	}
-	log, js := &eventLog{term: e.env.Terminal}, &show.JSONLines{Out: e.env.Out, YAML: e.env.Format == "yaml"}
+	out.followRecord()
+	defer out.cutOff()
 	for {
 		resp, err := stream.Recv()
 		e.overrides.carryInto(resp.GetRecord().GetSummary())
-		switch event, record := resp.GetEvent(), resp.GetRecord(); {
+		switch record := resp.GetRecord(); {
 		case errors.Is(err, io.EOF):
 			return nil, io.ErrUnexpectedEOF
 		case err != nil:
 			return nil, err
-		case e.env.Format != "table" && record != nil:
-			js.Summary(record.GetSummary(), 0)
+		case record == nil:
+			out.event(resp.GetEvent())
+		case record.GetState() == interruptedRun && e.env.Format == "table":
 			return record, nil
-		case e.env.Format != "table":
-			js.Event(event, true)
-		case record != nil:
-			showRecord(e.env.Terminal, record)
-			e.env.Verbose(false).ShowOverrides(record.GetSummary())
+		default:
+			out.endPart(cmp.Or(record.GetSummary(), new(homelabv1.Summary)))
 			return record, nil
-		case event.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL || e.options.verbose:
-			log.event(event)
 		}
 	}
 }

@@ -26,14 +26,17 @@ type runOutput struct {
 	summary   *homelabv1.Summary // of the current part; nil until it has ended
 	// tried are the repairs that earlier parts tried in vain, by guest.
 	tried map[string][]string
-	// earlier is the exit code of an earlier part for another Spec, which no later part repeats.
-	earlier   error
+	// earlier is the summary of the first earlier part that left something undone, which no later part repeats.
+	earlier   *homelabv1.Summary
 	overrides *overrides
 	// run is the number of the current part, and rebooting is true from the start of a host's reboot until the next part has a plan.
 	run       int64
 	rebooting bool
 	story     *show.Story
 	view      show.View
+	// isUpkeep is true for an update or a reboot. If it has several parts, upkeep shows them to people as one run.
+	isUpkeep bool
+	upkeep   *show.Upkeep
 }
 
 // overrides are those of all parts of a goal so far.
@@ -49,6 +52,7 @@ func (all *overrides) carryInto(sum *homelabv1.Summary) {
 
 func newRunOutput(e *execution) *runOutput {
 	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, overrides: &e.overrides}
+	o.isUpkeep = e.request.outlastsController
 	if isShown(e.plan) {
 		o.shown = e.plan
 	}
@@ -63,7 +67,77 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
+	if beginsParts := o.isUpkeep && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
+		o.upkeep = o.printer.NewUpkeep(p)
+	}
+	o.openView()
+}
+
+// followRecord starts to show a part from the record of its run.
+func (o *runOutput) followRecord() {
+	o.summary = nil
+	o.story = show.NewRecordedStory()
+	o.openView()
+}
+
+func (o *runOutput) openView() {
+	if o.upkeep != nil {
+		o.view = o.upkeep.View(o.story)
+		return
+	}
 	o.view = o.printer.NewView(o.story)
+}
+
+// cutOff ends the current part, which may have no summary.
+func (o *runOutput) cutOff() {
+	o.close()
+	if o.upkeep != nil && o.summary == nil {
+		o.upkeep.Add(o.story, nil)
+		o.story = show.NewStory(nil)
+	}
+}
+
+// end ends the output, however the command has ended.
+func (o *runOutput) end() {
+	o.cutOff()
+	if o.upkeep != nil {
+		o.upkeep.ReportSoFar(*o.overrides)
+	}
+}
+
+// partFollows reports whether the controller may go on after the part that has ended.
+func (o *runOutput) partFollows() bool { return o.summary.GetContinues() || o.plan.GetNext() != nil }
+
+// decisive returns the summary that gives the exit code.
+func (o *runOutput) decisive() *homelabv1.Summary {
+	if show.ApplyExit(o.summary) != nil {
+		return o.summary
+	}
+	return cmp.Or(o.earlier, o.summary)
+}
+
+// keepResult makes the part that has ended count for the exit code.
+func (o *runOutput) keepResult() {
+	if o.earlier == nil && show.ApplyExit(o.summary) != nil {
+		o.earlier = o.summary
+	}
+}
+
+func (o *runOutput) event(e *homelabv1.Event) { o.view.Event(e, o.story.Event(e, o.printer.Now())) }
+
+// endPart shows the summary of a part. Of an update or a reboot, people get one report after the last.
+func (o *runOutput) endPart(sum *homelabv1.Summary) {
+	o.summary = sum
+	o.view.Close()
+	took := o.printer.Now().Sub(o.start)
+	if o.upkeep == nil {
+		o.view.Summary(sum, took)
+		return
+	}
+	o.upkeep.Add(o.story, sum)
+	if !sum.GetContinues() {
+		o.upkeep.Report(o.decisive(), *o.overrides, took)
+	}
 }
 
 func (o *runOutput) close() { o.view.Close() }
@@ -84,15 +158,13 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 	case *controllerv1.ApplyResponse_Event:
 		o.run = max(o.run, part.Event.GetRun())
 		o.rebooting = o.rebooting || show.BeginsReboot(o.plan, part.Event)
-		o.view.Event(part.Event, o.story.Event(part.Event, o.printer.Now()))
+		o.event(part.Event)
 	case *controllerv1.ApplyResponse_Plan:
 		o.rebooting = false
 		o.replan(part.Plan)
 	case *controllerv1.ApplyResponse_Summary:
-		o.summary = part.Summary
-		o.overrides.carryInto(o.summary)
-		o.view.Close()
-		o.view.Summary(part.Summary, o.printer.Now().Sub(o.start))
+		o.overrides.carryInto(part.Summary)
+		o.endPart(part.Summary)
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
 			fmt.Fprintln(o.printer.Out, advice)
 		}
@@ -129,14 +201,15 @@ func (o *runOutput) startNextPart() {
 	}
 	switch {
 	case o.summary.GetNextTitle() != "":
-		showHeading(o.printer.Terminal, "\n"+o.summary.GetNextTitle())
-		o.previewed, o.earlier = true, cmp.Or(o.earlier, show.ApplyExit(o.summary))
+		o.previewed = true
+		o.keepResult()
 	case ended.GetForgetsCluster():
 		showHeading(o.printer.Terminal, "\nPart 2 of 2: "+o.options.secondPart)
 		o.named = false
 	case len(ended.GetNext().GetSpecs()) > 0:
 		showHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
-		o.previewed, o.earlier = true, cmp.Or(o.earlier, show.ApplyExit(o.summary))
+		o.previewed = true
+		o.keepResult()
 	case show.Renames(ended):
 		showHeading(o.printer.Terminal, "\nAfter the rename: the other changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
@@ -150,7 +223,8 @@ func (o *runOutput) startNextPart() {
 	default:
 		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}
-	if o.summary = nil; o.tried == nil { // the totals of a repair cover all its parts
+	o.summary = nil
+	if o.tried == nil && o.upkeep == nil { // the totals of a repair or an update cover all its parts
 		o.start = o.printer.Now()
 	}
 	o.follow(nil)

@@ -3,6 +3,8 @@ package show
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,6 +23,7 @@ import (
 type Lines struct {
 	Printer  Printer
 	Story    *Story
+	whole    *Story // has the columns and the hosts of guests if Story is one of several parts; else nil
 	mu       sync.Mutex
 	throttle Throttle
 	said     map[string]string      // by step: its last progress line, without durations
@@ -63,7 +66,7 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 // quiet reports whether a step gets a line only if it fails or lasts long.
 func (l *Lines) quiet(step *homelabv1.Step) bool {
 	preparesGuest := step.GetAction() == homelabv1.Action_ACTION_TEMPLATE || step.GetAction() == homelabv1.Action_ACTION_ALLOW
-	return !l.Printer.verbose && !Destroys(step) && (step.GetGuest() != "" || preparesGuest)
+	return !l.Printer.verbose && !Destroys(step) && (step.GetGuest() != "" || preparesGuest || downloads(step.GetAction()))
 }
 
 // longStep is how long a quiet step runs before it gets a line, and the minimum time between its lines.
@@ -116,7 +119,7 @@ func (l *Lines) drop(step string) {
 func (l *Lines) print(e *homelabv1.Event, word, text string) {
 	start := e.GetTime().AsTime().Local().Format("15:04:05") + "  "
 	if e.GetHost() != "" || e.GetGuest() != "" {
-		wide := l.Story.columnWidths()
+		wide := cmp.Or(l.whole, l.Story).columnWidths()
 		start += fmt.Sprintf("%-*s  %-*s  ", wide[0], e.GetGuest(), wide[1], l.host(e))
 	}
 	fmt.Fprintln(l.Printer.Out, LogLine(l.Printer.Terminal, e, start+word+"  ", text))
@@ -137,7 +140,7 @@ func (l *Lines) host(e *homelabv1.Event) string {
 	if e.GetGuest() == "" || e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL {
 		return e.GetHost()
 	}
-	return l.Story.home(e.GetGuest(), e.GetHost())
+	return cmp.Or(l.whole, l.Story).home(e.GetGuest(), e.GetHost())
 }
 
 // about names the image or template of a step, after a blank. It returns "" for other steps.
@@ -152,6 +155,10 @@ func about(step *homelabv1.Step) string {
 func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 	step := l.Story.steps[e.GetStep()]
 	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
+		if onlyDownloads(slices.Collect(maps.Values(l.Story.steps))) {
+			return "downloading the updates", ""
+		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		if by := step.GetThrough(); by != "" && by != step.GetGuest() && step.GetGuest() != "" {
 			text = "through " + by + "  "

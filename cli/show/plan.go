@@ -140,6 +140,10 @@ func SpecChange(c *homelabv1.SpecChange) string {
 // ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,
 // followed by next.
 func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
+	if len(p.GetNext().GetParts()) > 0 {
+		pr.showParts(p)
+		return
+	}
 	if p.GetTitle() != "" {
 		fmt.Fprintf(pr.Out, "%s:\n\n", p.GetTitle())
 	} else if p.GetSpec() != "" && p.GetSpecChange().GetReplaces() == "" {
@@ -170,6 +174,33 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		return
 	}
 	sum, had := imageSums(slices.Concat(images, table.fetches))
+	sum = append(sum, effectSums(all)...)
+	sum = append(sum, had...)
+	switch {
+	case p.GetForgetsCluster():
+		sum = append(sum, "the present cluster ends")
+	case len(p.GetSteps()) == 0 && p.GetDrain() != nil:
+		sum = append(sum, "the guests of "+p.GetDrain().GetHost()+" stay off from now on")
+	case len(p.GetSteps()) == 0:
+		sum = append(sum, "nothing to do now")
+	}
+	sum = append(sum, c.sums()...)
+	line := pr.Wrap(strings.Join(sum, ", ")+".", 0)
+	switch {
+	case len(p.GetSteps()) == 0 || next == "":
+	case !p.GetForgetsCluster() && len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
+		defer fmt.Fprintf(pr.Out, "  %s\n", next) // the command carries out both parts
+	case len(line)+3+len(next) > pr.Columns:
+		line += "\n  " + next
+	default:
+		line += "   " + next
+	}
+	fmt.Fprintf(pr.Out, "\n%s\n", line)
+	pr.showNextPart(p)
+}
+
+// effectSums counts the groups by their effect, for the summary of a plan.
+func effectSums(all []*group) (sum []string) {
 	for _, d := range append(slices.Clone(planwords.All), planwords.Rename, planwords.TakeBack) {
 		switch d {
 		case changing:
@@ -185,30 +216,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		}
 		sum = append(sum, sumOf(d, n)...)
 	}
-	sum = append(sum, had...)
-	switch {
-	case p.GetForgetsCluster():
-		sum = append(sum, "the present cluster ends")
-	case len(p.GetSteps()) == 0 && p.GetDrain() != nil:
-		sum = append(sum, "the guests of "+p.GetDrain().GetHost()+" stay off from now on")
-	case len(p.GetSteps()) == 0:
-		sum = append(sum, "nothing to do now")
-	}
-	sum = append(sum, Parts(
-		Part{c.Unchanged, "unchanged"}, Part{c.Waiting, "waiting"}, Part{c.Skipped, "skipped"}, Part{c.Refused, "refused"},
-	)...)
-	line := pr.Wrap(strings.Join(sum, ", ")+".", 0)
-	switch {
-	case len(p.GetSteps()) == 0 || next == "":
-	case !p.GetForgetsCluster() && len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
-		defer fmt.Fprintf(pr.Out, "  %s\n", next) // the command carries out both parts
-	case len(line)+3+len(next) > pr.Columns:
-		line += "\n  " + next
-	default:
-		line += "   " + next
-	}
-	fmt.Fprintf(pr.Out, "\n%s\n", line)
-	pr.showNextPart(p)
+	return sum
 }
 
 // showNextPart prints what the controller does after p under the same confirmation.
@@ -218,12 +226,8 @@ func (pr Printer) showNextPart(p *homelabv1.Plan) {
 			"A guest that needs --destroy is left as it is.", human.Enumerate(guests), IsAre(len(guests)))
 		fmt.Fprintf(pr.Out, "\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
 	}
-	for _, part := range p.GetNext().GetParts() {
-		fmt.Fprintln(pr.Out)
-		pr.ShowPlan(part, "")
-	}
 	preview := p.GetNext().GetPreview()
-	if len(preview.GetSteps()) == 0 || len(p.GetNext().GetParts()) > 0 {
+	if len(preview.GetSteps()) == 0 {
 		return
 	}
 	heading := "After the rename, the same apply does this:"
@@ -359,3 +363,7 @@ func CountNotes(p *homelabv1.Plan) Counts {
 
 // Counts are the numbers of a plan's notes.
 type Counts struct{ Unchanged, Waiting, Skipped, Refused int }
+
+func (c Counts) sums() []string {
+	return Parts(Part{c.Unchanged, "unchanged"}, Part{c.Waiting, "waiting"}, Part{c.Skipped, "skipped"}, Part{c.Refused, "refused"})
+}

@@ -21,13 +21,8 @@ import (
 func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, n := range s.warnings {
-		if s.wasShown(n) {
-			continue
-		}
-		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
-	}
-	pr.ShowOverrides(sum)
+	pr.ShowWarnings(s)
+	pr.showOverrides(sum)
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
 		if s.Named {
@@ -43,9 +38,7 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 		pr.showInfoNotes(s)
 	}
 	pr.reportGuests(s)
-	for _, text := range s.runNotes {
-		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
-	}
+	pr.showRunNotes(s)
 	if sum.GetContinues() && sum.GetFailed() > 0 {
 		return // the next repair follows, and its run has the totals
 	}
@@ -66,8 +59,8 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	}
 }
 
-// ShowOverrides names the guests that went on although pods stayed. The last part of a goal does that for all.
-func (pr Printer) ShowOverrides(sum *homelabv1.Summary) {
+// showOverrides names the guests that went on although pods stayed. The last part of a goal does that for all.
+func (pr Printer) showOverrides(sum *homelabv1.Summary) {
 	if sum.GetContinues() {
 		return
 	}
@@ -76,9 +69,25 @@ func (pr Printer) ShowOverrides(sum *homelabv1.Summary) {
 	}
 }
 
-// wasShown reports whether the plan on the screen has a warning. The age of something in its text may differ.
-func (s *Story) wasShown(n *homelabv1.Note) bool {
-	return slices.ContainsFunc(s.Shown.GetNotes(), func(o *homelabv1.Note) bool {
+// ShowWarnings prints the warnings that the plan on the screen lacks.
+func (pr Printer) ShowWarnings(s *Story) {
+	for _, n := range s.warnings {
+		if hasNote(s.Shown.GetNotes(), n) {
+			continue
+		}
+		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
+	}
+}
+
+func (pr Printer) showRunNotes(s *Story) {
+	for _, text := range s.runNotes {
+		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
+	}
+}
+
+// hasNote reports whether a list has a note. The age of something in its text may differ.
+func hasNote(notes []*homelabv1.Note, n *homelabv1.Note) bool {
+	return slices.ContainsFunc(notes, func(o *homelabv1.Note) bool {
 		return o.GetGuest() == n.GetGuest() && withoutDurations(o.GetText()) == withoutDurations(n.GetText())
 	})
 }

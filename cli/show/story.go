@@ -43,6 +43,7 @@ type Story struct {
 	wait          wait      // of the whole run
 	acted         bool      // a step has begun that does more than check or wait
 	heard         bool      // the controller has sent an event
+	recorded      bool      // the plan is unknown
 	widths        [2]int    // the widths of the longest guest or image name, and of the longest host name
 }
 
@@ -66,6 +67,7 @@ type Progress struct {
 	begun, end  time.Time
 	Done        []homelabv1.Action
 	stepTimes   []stepTime
+	result      string // what several parts have done together; empty for one run
 	failed      string
 	note        string // why the guest was left alone: skipped, refused, busy or waiting
 	noteText    string
@@ -113,21 +115,25 @@ func NewStory(p *homelabv1.Plan) *Story {
 		}
 	}
 	for _, n := range p.GetNotes() {
-		switch n.GetKind() {
-		case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
-			homelabv1.NoteKind_NOTE_KIND_WAITING:
-			g := s.at(n.GetGuest(), n.GetHost())
-			g.note, g.noteText, g.cause = Notes[n.GetKind()].Word, n.GetText(), causeOf(n)
-			if n.GetUntil() != nil {
-				g.noteText = "until " + n.GetUntil().AsTime().Local().Format("15:04") + ": " + g.noteText
-			}
-		case homelabv1.NoteKind_NOTE_KIND_WARNING:
-			s.warnings = append(s.warnings, n)
-		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO:
-			s.unchanged = append(s.unchanged, n)
-		}
+		s.addPlanNote(n)
 	}
 	return s
+}
+
+func (s *Story) addPlanNote(n *homelabv1.Note) {
+	switch n.GetKind() {
+	case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
+		homelabv1.NoteKind_NOTE_KIND_WAITING:
+		g := s.at(n.GetGuest(), n.GetHost())
+		g.note, g.noteText, g.cause = Notes[n.GetKind()].Word, n.GetText(), causeOf(n)
+		if n.GetUntil() != nil {
+			g.noteText = "until " + n.GetUntil().AsTime().Local().Format("15:04") + ": " + g.noteText
+		}
+	case homelabv1.NoteKind_NOTE_KIND_WARNING:
+		s.warnings = append(s.warnings, n)
+	case homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO:
+		s.unchanged = append(s.unchanged, n)
+	}
 }
 
 // Replan replaces the plan that was shown with the plan that runs. Both have the same steps, but the notes may be
@@ -215,6 +221,9 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.heard = true
+	if s.recorded {
+		s.learn(e)
+	}
 	step := s.steps[e.GetStep()]
 	style := action.Of(step.GetAction())
 	// Durations use the controller's clock, which stamps the start and end of every step. The elapsed time of a
@@ -390,13 +399,16 @@ func (s *Story) finished(g *Progress) bool {
 func (s *Story) resultAt(e *homelabv1.Event) (word string, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.recorded {
+		return s.recordedResult(e)
+	}
 	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.Needless
 	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
 	g := s.guests[s.steps[e.GetStep()].GetGuest()]
 	if !ends || g == nil || !s.finished(g) {
 		return "", 0
 	}
-	if g.failed != "" || g.note != "" {
+	if g.failed != "" || g.note != "" || onlyDownloads(g.Steps) {
 		return "", 0
 	}
 	return cmp.Or(g.Effects(), "done"), g.end.Sub(g.begun)
@@ -426,6 +438,9 @@ func (s *Story) waitsFor(g *Progress) string {
 
 // Effects describes in a word or two what was done to a guest, or returns "".
 func (g *Progress) Effects() string {
+	if g.result != "" {
+		return g.result
+	}
 	word, minor := "", true
 	for _, d := range planwords.All {
 		made := creation.In(g.Done)

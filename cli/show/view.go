@@ -23,5 +23,9 @@ func (pr Printer) NewView(s *Story) View {
 	case pr.OutIsTerm && !pr.verbose:
 		return &liveView{printer: pr, story: s}
 	}
+	return pr.newLines(s)
+}
+
+func (pr Printer) newLines(s *Story) *Lines {
 	return &Lines{Printer: pr, Story: s, said: map[string]string{}, held: map[string]*time.Timer{}}
 }

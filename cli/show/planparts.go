@@ -1,0 +1,101 @@
+package show
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// partsOf returns the parts of an update or a reboot that its first plan shows.
+func partsOf(p *homelabv1.Plan) []*homelabv1.Plan {
+	return append([]*homelabv1.Plan{p}, p.GetNext().GetParts()...)
+}
+
+// Joined returns the steps, notes, decisions and impacts of several parts as one plan.
+func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
+	all := new(homelabv1.Plan)
+	for _, p := range parts {
+		all.Steps = append(all.Steps, p.GetSteps()...)
+		all.Notes = append(all.Notes, p.GetNotes()...)
+		all.Decisions = append(all.Decisions, p.GetDecisions()...)
+		all.Impacts = append(all.Impacts, p.GetImpacts()...)
+	}
+	return all
+}
+
+// showParts prints the parts of an update or a reboot as one plan, with one summary.
+func (pr Printer) showParts(p *homelabv1.Plan) {
+	parts := partsOf(proto.CloneOf(p))
+	if !pr.verbose {
+		shortenRepeatedUpdates(parts)
+	}
+	var counted []*group
+	for _, part := range parts {
+		all := groups(part)
+		if onlyDownloads(part.GetSteps()) && len(part.GetNotes()) == 0 && !pr.verbose {
+			pr.showDownloads(part)
+			continue
+		}
+		counted = append(counted, all...)
+		blocks := pr.blocks(all)
+		if len(blocks) == 0 {
+			continue
+		}
+		fmt.Fprintf(pr.Out, "%s:\n", part.GetTitle())
+		for _, b := range blocks {
+			pr.showBlock(b)
+		}
+		fmt.Fprintln(pr.Out)
+	}
+	sum := effectSums(counted)
+	if len(sum) == 0 {
+		sum = []string{"nothing to do now"}
+	}
+	sum = append(sum, CountNotes(Joined(parts)).sums()...)
+	fmt.Fprintln(pr.Out, pr.Wrap(strings.Join(sum, ", ")+".", 0))
+}
+
+func (pr Printer) showDownloads(part *homelabv1.Plan) {
+	var machines []string
+	for _, s := range part.GetSteps() {
+		machines = append(machines, subjectName(s.GetGuest(), s.GetHost(), nil))
+	}
+	fmt.Fprintf(pr.Out, "%s\n\n", pr.Wrap(part.GetTitle()+": "+human.Enumerate(machines)+".", 2))
+}
+
+func downloads(a homelabv1.Action) bool {
+	return a == homelabv1.Action_ACTION_DOWNLOAD || a == homelabv1.Action_ACTION_HOST_DOWNLOAD
+}
+
+func installs(a homelabv1.Action) bool {
+	return a == homelabv1.Action_ACTION_INSTALL || a == homelabv1.Action_ACTION_HOST_INSTALL
+}
+
+func onlyDownloads(steps []*homelabv1.Step) bool {
+	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !downloads(s.GetAction()) })
+}
+
+// shortenRepeatedUpdates replaces a list of packages that an earlier part has shown. A removal is always spelled out.
+func shortenRepeatedUpdates(parts []*homelabv1.Plan) {
+	shownFor := map[string]string{}
+	for _, part := range parts {
+		earlier := maps.Clone(shownFor) // guests of one part share a block
+		for _, s := range part.GetSteps() {
+			if !installs(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
+				continue
+			}
+			list := fmt.Sprint(s.GetReason(), s.GetPackages().GetNames())
+			if machine := earlier[list]; machine != "" {
+				s.Reason = "the same packages as " + machine
+			} else {
+				shownFor[list] = subjectName(s.GetGuest(), s.GetHost(), nil)
+			}
+		}
+	}
+}
