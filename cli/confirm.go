@@ -32,11 +32,7 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 		return o.destroy, nil
 	}
 	if c.printer.Format == "table" {
-		next := ""
-		if o.secondPart != "" {
-			next = "Part 2 will " + o.secondPart + "."
-		}
-		c.printer.ShowPlan(p, next)
+		c.printer.ShowPlan(p, o.outlook())
 	}
 	var unconfirmed []string
 	consequences, flags := map[string]string{}, ""

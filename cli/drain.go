@@ -35,7 +35,7 @@ if Proxmox would lose its own under HA. If it is interrupted, run it again.` + o
 			if err := execute(cmd.Context(), env, operationRequest(op, o), o); err != nil {
 				return err
 			}
-			if env.Format == "table" {
+			if env.Format == "table" && !o.dryRun {
 				showDrained(cmd.Context(), env, op.GetHost())
 			}
 			return nil

@@ -28,6 +28,7 @@ type execution struct {
 	request    *request
 	options    applyOptions
 	plan       *homelabv1.Plan // the plan to confirm
+	guests     []*controllerv1.GuestStatus
 	start      time.Time
 	overrides  overrides
 	// carriesGoals is false for a controller that runs only one part for each request.
@@ -41,6 +42,9 @@ func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) 
 		return err
 	}
 	defer e.controller.Close()
+	if o.dryRun {
+		return e.dryRun()
+	}
 	if !e.carriesGoals {
 		return e.chainRuns(ctx)
 	}
@@ -50,12 +54,14 @@ func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) 
 // newExecution asks for the plan. The caller closes the connection to the controller.
 func newExecution(ctx context.Context, env *command.Env, q *request, o applyOptions) (*execution, error) {
 	start := env.Now()
-	q.toConfirm = !o.yes && env.InIsTerm
+	asks := !o.yes && env.InIsTerm
+	appliesStored := q.operation == nil && len(q.spec) == 0 // the controller may need --spec for it, but not for hlctl plan
+	q.toConfirm = !o.dryRun && (asks || appliesStored)
 	c, resp, err := askPlan(ctx, env, q)
 	if err != nil {
 		return nil, err
 	}
-	return &execution{env: env, controller: c, request: q, options: o, plan: resp.GetPlan(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
+	return &execution{env: env, controller: c, request: q, options: o, plan: resp.GetPlan(), guests: resp.GetGuests(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
 }
 
 // confirmAndRun asks for confirmation and runs the plan. If the controller has another plan by then, it asks again.

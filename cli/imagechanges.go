@@ -53,7 +53,6 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 }
 
 func imagesPruneCommand(env *command.Env) *cobra.Command {
-	var dry bool
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES}
 	cmd := &cobra.Command{
@@ -70,14 +69,14 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 		Example: "  hlctl images prune --dry-run\n  hlctl images prune --yes\n  hlctl images prune --dry-run -o json | jq -r '.steps[].id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q := operationRequest(op, o)
-			if dry {
+			if o.dryRun {
 				return wouldPrune(cmd.Context(), env, q)
 			}
 			return execute(cmd.Context(), env, q, o)
 		},
 	}
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted")
 	runFlags(cmd, &o)
+	cmd.Flags().Lookup("dry-run").Usage = "only show what would be deleted"
 	return cmd
 }
 

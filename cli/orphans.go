@@ -96,6 +96,8 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 			switch {
 			case !remove && (o.yes || len(o.destroy) > 0):
 				return errors.New("nothing was done: --yes and --destroy are for hlctl orphans --delete")
+			case !remove && o.dryRun:
+				return errors.New("--dry-run is for hlctl orphans --delete")
 			case len(args) == 0 && op.GetHost() != "":
 				return errors.New("nothing was done: --host is for hlctl orphans --delete VMID")
 			case len(args) > 0:

@@ -85,7 +85,12 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 	return planExit(p, resp.GetGuests())
 }
 
-// planExit returns the exit code of hlctl plan.
+// hasWork reports whether a plan or one of its later parts does something.
+func hasWork(p *homelabv1.Plan) bool {
+	return len(p.GetSteps())+len(p.GetNext().GetPreview().GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil
+}
+
+// planExit returns the exit code of hlctl plan and of --dry-run.
 func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
 	c := show.CountNotes(p)
 	healthy := c.Unchanged > 0
@@ -94,9 +99,9 @@ func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
 	}
 	refuses := c.Refused+show.CountNotes(p.GetNext().GetPreview()).Refused > 0
 	switch {
-	case len(p.GetSteps()) > 0 && refuses:
+	case hasWork(p) && refuses:
 		return &exit.Error{Code: exit.Partial}
-	case len(p.GetSteps()) > 0:
+	case hasWork(p):
 		return &exit.Error{Code: exit.Steps}
 	case c.Skipped+c.Refused+c.Waiting == 0:
 		return nil

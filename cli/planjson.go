@@ -29,8 +29,10 @@ type planDoc struct {
 	Choices []choiceDoc `json:"choices,omitempty"`
 	// Impacts say what each drain does to applications.
 	Impacts []show.ImpactDoc `json:"impacts,omitempty"`
-	// Next is what may follow under the same confirmation, after a rename or after repairs that do not help. It has no digest.
+	// Next is what may follow under the same confirmation, such as the later parts of an update. It has no digest.
 	Next *planDoc `json:"next,omitempty"`
+	// Recreates are the outdated guests that are recreated afterwards. Their steps are not known yet.
+	Recreates []string `json:"recreates,omitempty"`
 }
 
 type choiceDoc struct {
@@ -158,7 +160,12 @@ func planJSON(p *homelabv1.Plan) planDoc {
 		path := slices.DeleteFunc([]string{c.GetSection(), c.GetName(), c.GetKey()}, func(part string) bool { return part == "" })
 		doc.Choices = append(doc.Choices, choiceDoc{strings.Join(path, "."), c.GetValue(), c.GetReason()})
 	}
-	if preview := p.GetNext().GetPreview(); len(preview.GetSteps()) > 0 {
+	doc.Recreates = p.GetNext().GetRecreates()
+	preview := p.GetNext().GetPreview()
+	if parts := p.GetNext().GetParts(); len(parts) > 0 {
+		preview = show.Joined(parts) // only they name the packages
+	}
+	if len(preview.GetSteps()) > 0 {
 		next := planJSON(preview)
 		doc.Next = &next
 	}

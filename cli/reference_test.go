@@ -35,6 +35,10 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 	}
 }
 
+const dryRunText = "\nEvery command with `--yes` has `--dry-run`, which changes nothing, also beside `--yes`. It has the JSON and the exit codes of\n" +
+	"[plan](#hlctl-plan), except that `images prune` exits with 0. The steps of later parts are under `next`. Those of `hosts remove`,\n" +
+	"`k3s snapshot rm`, `recover` and `selftest` have only `id`, `action`, `host`, `reason` and `destroys`.\n"
+
 // reference is the page of all commands.
 func reference(root *cobra.Command) string {
 	var b strings.Builder
@@ -56,6 +60,7 @@ func reference(root *cobra.Command) string {
 	common := &cobra.Command{}
 	applyFlags(common, &o)
 	fmt.Fprintf(&b, "\n\n```\n%s```\n", common.Flags().FlagUsages())
+	b.WriteString(dryRunText)
 	for _, c := range root.Commands() {
 		explain(&b, c, "##", common.Flags())
 	}

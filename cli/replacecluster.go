@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -32,6 +33,9 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	}
 	defer e.controller.Close()
 	if !e.plan.GetForgetsCluster() {
+		if notes := show.CountNotes(e.plan); o.dryRun && notes.Refused+notes.Skipped > 0 {
+			return e.dryRun()
+		}
 		if err := explainNoFirstPart(env.Terminal, e.plan); err != nil {
 			return err
 		}
@@ -42,6 +46,9 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	}
 	showOtherCluster(env.Terminal, e.plan)
 	showHeading(env.Terminal, "Part 1 of 2: "+firstPart)
+	if o.dryRun {
+		return e.dryRun()
+	}
 	if !e.carriesGoals {
 		return e.chainClusterRuns(ctx, apply, o)
 	}

@@ -40,7 +40,7 @@ type request struct {
 	noRestart     bool                    // leave changes that need a restart for later
 	prune         bool                    // delete the guests that are no longer in the Spec
 	planCommand   string                  // what to type to see the plan
-	toConfirm     bool                    // a person will be asked to confirm the plan
+	toConfirm     bool                    // the plan is meant to be confirmed and run
 	goal          bool                    // the run continues without hlctl, even if it has only one part
 	// outlastsController is true if the run may reboot the controller's host.
 	outlastsController bool

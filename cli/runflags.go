@@ -7,12 +7,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/internal/sh"
 )
 
 // applyOptions say how a plan is confirmed and how its run is shown.
 type applyOptions struct {
 	yes           bool
+	dryRun        bool
 	verbose       bool
 	destroy       []string
 	ignoreBudgets []string // guests that are removed although pods stay on their Nodes
@@ -36,10 +38,19 @@ func (o applyOptions) withConfirm() applyOptions {
 	return o
 }
 
+// outlook returns the sentence that follows the plan of a first part, or "".
+func (o applyOptions) outlook() string {
+	if o.secondPart == "" {
+		return ""
+	}
+	return "Part 2 will " + o.secondPart + "."
+}
+
 // runFlags adds the flags of every command that starts a run.
 func runFlags(cmd *cobra.Command, o *applyOptions) {
 	f := cmd.Flags()
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask; some destructions also need --destroy")
+	command.DryRunFlag(cmd, &o.dryRun)
 	f.BoolVar(&o.verbose, "verbose", false, "show all steps and reasons, and each command on the hosts")
 }
 

@@ -23,7 +23,7 @@ import (
 
 type selftestOptions struct {
 	file, to, report string
-	yes              bool
+	yes, dryRun      bool
 }
 
 func selftestCommand(env *command.Env) *cobra.Command {
@@ -50,6 +50,7 @@ Exit codes: 0 all rows passed, 1 none did, 3 some failed or were skipped.`,
 	f.StringVar(&o.to, "to", "", "rehearse the upgrade from your version of k3s to this one")
 	f.StringVar(&o.report, "report", "", "also write a report without secrets to this Markdown file")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	command.DryRunFlag(cmd, &o.dryRun)
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	return cmd
 }
@@ -69,6 +70,9 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 	t := &selftest.Test{Controller: c, SSHKeys: remote.PublicKeys(ctx), Progress: screen, Now: env.Now}
 	if t.Model, err = selftestModel(ctx, env, c, o.file); err != nil {
 		return err
+	}
+	if o.dryRun {
+		return dryRunSelftest(ctx, env, t, hosts, o.to)
 	}
 	held, release, err := t.Hold(ctx)
 	if err != nil {
@@ -141,11 +145,7 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 	if err != nil || !left.Any() {
 		return err
 	}
-	what := "its records and snapshots"
-	if len(left.VMs) > 0 {
-		what = human.Enumerate(left.VMs)
-	}
-	fmt.Fprintln(env.ErrOut, env.Wrap("An earlier selftest has left "+what+".", 0))
+	fmt.Fprintln(env.ErrOut, env.Wrap("An earlier selftest has left "+leftoversText(left)+".", 0))
 	if err := (confirmer{env.Printer, applyOptions{yes: yes}}).agree(ctx, "Delete that?", ""); err != nil {
 		return err
 	}
@@ -156,6 +156,13 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 	}
 	fmt.Fprint(env.ErrOut, "Nothing is left of it now.\n\n")
 	return nil
+}
+
+func leftoversText(left selftest.Leftovers) string {
+	if len(left.VMs) == 0 {
+		return "its records and snapshots"
+	}
+	return human.Enumerate(left.VMs)
 }
 
 // concludeSelftest prints the result, writes the report, and returns the exit code.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,7 +19,7 @@ import (
 )
 
 func snapshotRemoveCommand(env *command.Env) *cobra.Command {
-	var yes bool
+	var o applyOptions
 	cmd := &cobra.Command{
 		Use: "rm NAME...", Short: "Delete etcd snapshots", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -36,13 +35,14 @@ written keep theirs until they are rotated. New backups leave the snapshot out.
 
 Exit codes: 0 deleted, 1 nothing was done, 3 a host may still have a copy.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s snapshot rm before-cleanup",
-		RunE:    func(cmd *cobra.Command, names []string) error { return removeSnapshots(cmd.Context(), env, names, yes) },
+		RunE:    func(cmd *cobra.Command, names []string) error { return removeSnapshots(cmd.Context(), env, names, o) },
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	command.DryRunFlag(cmd, &o.dryRun)
 	return cmd
 }
 
-func removeSnapshots(ctx context.Context, env *command.Env, names []string, yes bool) error {
+func removeSnapshots(ctx context.Context, env *command.Env, names []string, o applyOptions) error {
 	c, err := env.Connect(ctx)
 	if err != nil {
 		return err
@@ -56,10 +56,14 @@ func removeSnapshots(ctx context.Context, env *command.Env, names []string, yes 
 	if err != nil {
 		return err
 	}
+	warnings := removalWarnings(list, going, staying)
 	if env.Format == "table" {
-		showRemoval(env.Terminal, list, going, staying)
+		showRemoval(env.Terminal, going, warnings)
 	}
-	if err := confirmRemoval(ctx, env.Terminal, yes); err != nil {
+	if o.dryRun {
+		return env.EndDryRun(removalPlan(going, warnings))
+	}
+	if err := (confirmer{env.Printer, o}).agree(ctx, "Do it?", ""); err != nil {
 		return err
 	}
 	req := new(controllerv1.DeleteSnapshotsRequest)
@@ -113,10 +117,8 @@ func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (
 	return going, staying, nil
 }
 
-func showRemoval(term *terminal.Terminal, list *controllerv1.ListSnapshotsResponse, going, staying []snapshot.Row) {
-	showSnapshots(term, going, true)
-	fmt.Fprintln(term.Out)
-	warn := func(text string) { fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text, 2)) }
+func removalWarnings(list *controllerv1.ListSnapshotsResponse, going, staying []snapshot.Row) (warnings []string) {
+	warn := func(text string) { warnings = append(warnings, text) }
 	told := map[string]bool{}
 	for _, r := range going {
 		id := r.GetCluster()
@@ -134,23 +136,28 @@ func showRemoval(term *terminal.Terminal, list *controllerv1.ListSnapshotsRespon
 	for _, n := range list.GetUnknown() {
 		warn(n.GetHost() + " does not answer, so it keeps any copy that it has")
 	}
+	return warnings
+}
+
+func showRemoval(term *terminal.Terminal, going []snapshot.Row, warnings []string) {
+	showSnapshots(term, going, true)
+	fmt.Fprintln(term.Out)
+	for _, text := range warnings {
+		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text, 2))
+	}
 	fmt.Fprintf(term.Out, "%s to delete.\n", terminal.Plural(len(going), "snapshot", "snapshots"))
 }
 
-func confirmRemoval(ctx context.Context, term *terminal.Terminal, yes bool) error {
-	switch {
-	case yes:
-		return nil
-	case term.Format != "table":
-		return fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes", term.Format)
-	case !term.InIsTerm:
-		return errors.New("nothing was done: there is no terminal to ask on; confirm with --yes")
+func removalPlan(going []snapshot.Row, warnings []string) (p command.OwnPlan) {
+	for _, r := range going {
+		for _, host := range r.Hosts {
+			p.Add(command.Step{Action: "delete-snapshot", Host: host, Object: r.GetName(), Reason: "you asked for it", Destroys: true})
+		}
 	}
-	yes, err := term.Confirm(ctx, "Do it? [y/N] ")
-	if err == nil && !yes {
-		err = errors.New("nothing was done: it was not confirmed")
+	for _, text := range warnings {
+		p.Warn(text)
 	}
-	return err
+	return p
 }
 
 func showRemoved(env *command.Env, resp *controllerv1.DeleteSnapshotsResponse, names []string) {

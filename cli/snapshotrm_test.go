@@ -29,7 +29,7 @@ func TestSnapshotRmSaysWhenAClusterLosesItsLast(t *testing.T) {
 		if going, staying, err := selectSnapshots(list, strings.Fields(names)); err != nil {
 			out.WriteString(err.Error())
 		} else {
-			showRemoval(&terminal.Terminal{Out: &out, Columns: 200, Now: time.Now}, list, going, staying)
+			showRemoval(&terminal.Terminal{Out: &out, Columns: 200, Now: time.Now}, going, removalWarnings(list, going, staying))
 		}
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("rm %s:\n%s", names, out.String())

@@ -33,7 +33,7 @@ If a machine does not come back from its update, no other gets those versions.
 With --hosts, the hosts follow, one at a time. A host reboots only for a new kernel.
 Nothing is changed if any host has a repository that fails, a new major release, or
 Ceph.` + upkeepExits,
-		Example: "  hlctl update\n  hlctl update --hosts\n  hlctl update k3s-3 pve2 --no-restart",
+		Example: "  hlctl update\n  hlctl update --hosts\n  hlctl update --hosts --dry-run\n  hlctl update k3s-3 pve2 --no-restart",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Names = args
 			q := operationRequest(op, o)

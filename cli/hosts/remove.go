@@ -35,7 +35,7 @@ type removal struct {
 	ssh             command.SSHFlags
 	noSSH           bool
 	purge           bool
-	yes             bool
+	yes, dryRun     bool
 	status          *controllerv1.StatusResponse
 	was             *homelabv1.HostStatus  // nil if the status no longer lists the host
 	on              *onhost.Host           // nil if SSH does not answer, or with --no-ssh
@@ -110,6 +110,7 @@ interrupted, run it again. To add the host again: hlctl hosts add`,
 	f.BoolVar(&r.noSSH, "no-ssh", false, "only revoke its certificates and change the gossip key")
 	f.BoolVar(&r.purge, "purge", false, "delete its data too, except keys, snapshots and saved configurations")
 	f.BoolVar(&r.yes, "yes", false, "do not ask")
+	command.DryRunFlag(cmd, &r.dryRun)
 	r.ssh.Add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("ssh", "no-ssh")
 	cmd.MarkFlagsMutuallyExclusive("purge", "no-ssh")
@@ -122,6 +123,12 @@ func (r *removal) run(ctx context.Context) (err error) {
 	}
 	if r.on != nil {
 		defer func() { _ = r.on.Close() }()
+	}
+	if r.env.Format == "table" {
+		r.announce()
+	}
+	if r.dryRun {
+		return r.env.EndDryRun(r.plan())
 	}
 	if err := r.confirm(ctx); err != nil {
 		return err
@@ -338,9 +345,6 @@ func (r *removal) remainingVMs() []leftDoc {
 }
 
 func (r *removal) confirm(ctx context.Context) error {
-	if r.env.Format == "table" {
-		r.announce()
-	}
 	switch {
 	case r.yes:
 		return nil
@@ -354,6 +358,28 @@ func (r *removal) confirm(ctx context.Context) error {
 		err = errors.New("nothing was done: it was not confirmed")
 	}
 	return err
+}
+
+// plan returns what announce prints, for scripts.
+func (r *removal) plan() (p command.OwnPlan) {
+	switch {
+	case r.on == nil:
+		p.Skip(r.name, "everything on it keeps running: "+r.silent)
+	case r.purge:
+		p.Add(command.Step{Action: "uninstall", Host: r.name, Reason: "the package is removed with its data", Destroys: true})
+	default:
+		p.Add(command.Step{Action: "uninstall", Host: r.name, Reason: "the package is removed, and its data stays"})
+	}
+	for _, holder := range r.holders {
+		p.Add(command.Step{Action: "revoke", Host: r.name, Object: holder, Reason: "the host leaves the fleet"})
+	}
+	if !r.last {
+		p.Add(command.Step{Action: "rotate-gossip", Reason: r.name + " knows the present key"})
+	}
+	for _, vm := range r.doc.Left {
+		p.Warn(fmt.Sprintf("%s (VM %d) stays on %s, and is no longer managed", vm.name, vm.VMID, r.name))
+	}
+	return p
 }
 
 // announce prints what will be done.

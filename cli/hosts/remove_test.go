@@ -53,6 +53,7 @@ func (r *hostsRig) untouched(m *onhosttest.Host) {
 func TestARemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {
 	r, hosts := leaving(t)
 	clitest.Fails(t, r.remove(hosts[1]), "confirm with --yes")
+	clitest.Wants(t, r.remove(hosts[1], "--yes", "--dry-run", "-o", "json"), 2, "uninstall/pve2", "revoke/pve2/agent@pve2")
 	r.untouched(hosts[1])
 	hosts[1].Before = func(argv []string) {
 		if r.Rotated != 0 || len(r.TakenBack) != 0 {

@@ -38,7 +38,8 @@ type options struct {
 	from, credentials                 string
 	hosts                             []string
 	address, controller, admin        string
-	replace, noBackup, noSSH, yes     bool
+	replace, noBackup, noSSH          bool
+	yes, dryRun                       bool
 }
 
 // Command returns hlctl recover.
@@ -84,6 +85,7 @@ If HOST has no agent, name another host with --hosts, or your backups with --fro
 	f.BoolVar(&o.noBackup, "no-backup", false, "use no backup, although there are some")
 	f.BoolVar(&o.noSSH, "no-ssh", false, "only write the controller's folder, to install it by hand")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	command.DryRunFlag(cmd, &o.dryRun)
 	cmd.MarkFlagsMutuallyExclusive("from", "no-backup")
 	return cmd
 }
@@ -243,6 +245,9 @@ func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, nam
 }
 
 func (r *recovery) configureOnly(live []string) error {
+	if r.dryRun {
+		return r.dryRunConfigure(live)
+	}
 	_, name, err := r.writeContext(live)
 	if err != nil {
 		return err

@@ -55,6 +55,9 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 	if r.env.Format == "table" {
 		r.showPlan(next, live)
 	}
+	if r.dryRun {
+		return r.env.EndDryRun(r.replacementPlan(next))
+	}
 	if err := r.confirm(ctx); err != nil {
 		return err
 	}

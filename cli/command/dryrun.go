@@ -1,0 +1,75 @@
+package command
+
+import (
+	"fmt"
+	"path"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/exit"
+	"github.com/homeiac/homelab/cli/terminal"
+)
+
+// DryRunFlag adds --dry-run. Every command that has --yes needs it.
+func DryRunFlag(cmd *cobra.Command, dryRun *bool) {
+	cmd.Flags().BoolVar(dryRun, "dry-run", false, "only show the plan, with the exit codes of hlctl plan")
+}
+
+// OwnPlan is the plan of a command that hlctl plans without the controller. In JSON, it has those fields of hlctl plan
+// that are not about VMs.
+type OwnPlan struct {
+	Digest string    `json:"digest"`
+	Steps  []ownStep `json:"steps"`
+	Notes  []ownNote `json:"notes"`
+	ByName []string  `json:"byName"`
+}
+
+type ownStep struct {
+	ID       string `json:"id"`
+	Action   string `json:"action"`
+	Host     string `json:"host"`
+	Reason   string `json:"reason"`
+	Destroys bool   `json:"destroys"`
+}
+
+type ownNote struct {
+	Kind string `json:"kind"`
+	Host string `json:"host"`
+	Text string `json:"text"`
+}
+
+// Step is a step of an OwnPlan. Host and Object may be empty.
+type Step struct {
+	Action, Host, Object, Reason string
+	Destroys                     bool
+}
+
+// Add adds a step.
+func (p *OwnPlan) Add(s Step) {
+	p.Steps = append(p.Steps, ownStep{path.Join(s.Action, s.Host, s.Object), s.Action, s.Host, s.Reason, s.Destroys})
+}
+
+// Skip notes what is left out, and why. host may be empty.
+func (p *OwnPlan) Skip(host, text string) {
+	p.Notes = append(p.Notes, ownNote{"skipped", host, text})
+}
+
+// Warn adds a warning.
+func (p *OwnPlan) Warn(text string) {
+	p.Notes = append(p.Notes, ownNote{Kind: "warning", Text: text})
+}
+
+// EndDryRun ends a command in place of its question. p has steps, which the command has already shown to people.
+func (env *Env) EndDryRun(p OwnPlan) error {
+	p.Notes = terminal.List(p.Notes)
+	p.ByName = terminal.List(p.ByName)
+	if err := env.Print(p, env.ShowDryRunEnd); err != nil {
+		return err
+	}
+	return &exit.Error{Code: exit.Steps}
+}
+
+// ShowDryRunEnd prints the line that stands in place of the question.
+func (env *Env) ShowDryRunEnd() {
+	fmt.Fprintln(env.Out, "Nothing was changed. To do it, leave out --dry-run.")
+}

@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/cli/clitest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
+	// These need more than a controller's plan, and have their own tests, in cli/hosts and test/e2e too.
+	ownPlan := map[string]bool{"hosts remove": true, "k3s snapshot rm": true, "recover": true, "selftest": true}
+	r := newRig(t)
+	r.Planned = named("plan", step("destroy/pve1/k3s-1", "a reason"))
+	r.Planned.ByName = []string{"k3s-1"}
+	plan := r.Run("plan", "-o", "json")
+	for _, c := range allCommands(wholeTree(t)) {
+		args := wordsOf(c)
+		name := strings.Join(args, " ")
+		asks := c.Flags().Lookup("yes") != nil
+		if asks && c.Flags().Lookup("dry-run") == nil {
+			t.Errorf("%s has --yes, but no --dry-run", name)
+		}
+		if !asks || ownPlan[name] {
+			continue
+		}
+		if c.ValidateArgs(nil) != nil {
+			args = append(args, "k3s-1")
+		}
+		if args[0] == "orphans" {
+			args = append(args, "--delete")
+		}
+		code := plan.Code
+		if name == "images prune" {
+			code = 0 // as released
+		}
+		got := r.Run(append(args, "--dry-run", "--yes", "-o", "json")...)
+		if got.Code != code || got.Out != plan.Out || r.Applied != nil {
+			t.Fatalf("%s: %+v, applied %v", name, got, r.Applied)
+		}
+	}
+}
+
+func TestADryRunHasTheExitCodesOfPlan(t *testing.T) {
+	healthy := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Guest: "k3s-2", Text: "up to date"}
+	refused := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Guest: "k3s-1", Text: "no quorum"}
+	later := titled("Reboot pve1", hostStep(homelabv1.Action_ACTION_REBOOT, "pve1"))
+	r := newRig(t)
+	for _, c := range []struct {
+		line string
+		plan *homelabv1.Plan
+		code int
+		says string
+	}{
+		{"hosts drain pve1", &homelabv1.Plan{Notes: []*homelabv1.Note{healthy}}, 0, "Nothing to do."},
+		{"hosts drain pve1", &homelabv1.Plan{Drain: &homelabv1.HostDrain{Host: "pve1"}}, 2, "stay off"},
+		{"update", &homelabv1.Plan{Next: &homelabv1.NextPart{Preview: later, Parts: []*homelabv1.Plan{later}}}, 2, "1 host to reboot"},
+		{"update", &homelabv1.Plan{Notes: []*homelabv1.Note{refused}}, 1, "no quorum"},
+		{"k3s restore before", &homelabv1.Plan{Notes: []*homelabv1.Note{refused, healthy}}, 3, "no quorum"},
+		{"k3s restore before --confirm homelab", forgetting(), 2, "Part 2 will install k3s again"},
+		{"apply --new-cluster --confirm homelab", forgetting(), 2, "Nothing was changed."},
+	} {
+		r.Planned = c.plan
+		got := r.Run(strings.Fields(c.line + " --yes --dry-run")...)
+		clitest.Wants(t, got, c.code, c.says)
+		if r.Applied != nil || strings.Contains(got.Out, "You can switch off") {
+			t.Fatalf("%s: applied %v\n%s", c.line, r.Applied, got.Out)
+		}
+	}
+}
+
+// The fake cannot delete snapshots, so an attempt would fail.
+func TestAPlanOfHlctlItselfHasOnlyFieldsOfPlan(t *testing.T) {
+	r := newRig(t)
+	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "old", Host: "pve1"}}}
+	got := r.Run("k3s", "snapshot", "rm", "old", "--yes", "--dry-run", "-o", "json")
+	clitest.Wants(t, got, 2, "delete-snapshot/pve1/old", "may be the last snapshot")
+	decoder := json.NewDecoder(strings.NewReader(got.Out))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(new(planDoc)); err != nil {
+		t.Error(err)
+	}
+}
+
+// movedDefault is a controller whose default Spec somebody else has changed.
+type movedDefault struct{ *clitest.Fake }
+
+func (movedDefault) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
+	if req.GetToConfirm() {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "name one with --spec")
+	}
+	return &controllerv1.PlanResponse{Plan: restoring()}, nil
+}
+
+func TestApplyAsksForTheSpecBeforeItShowsAPlan(t *testing.T) {
+	r := clitest.NewRig(t, rootCommand)
+	r.Configure(r.Serve("controller", movedDefault{r.Fake}))
+	got := r.Run("apply", "--yes")
+	clitest.Fails(t, got, "name one with --spec")
+	if got.Out != "" {
+		t.Error(got.Out)
+	}
+	clitest.Wants(t, r.Run("apply", "--dry-run"), 2, "first server")
+}

@@ -1,0 +1,46 @@
+package recovery
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+func (r *recovery) configureStep() command.Step {
+	return command.Step{Action: "configure", Reason: "a context and a certificate for this machine, in " + r.config}
+}
+
+// dryRunConfigure shows what configureOnly would do.
+func (r *recovery) dryRunConfigure(live []string) error {
+	step := r.configureStep()
+	if r.env.Format == "table" {
+		r.say("", "The controller of fleet %s answers at %s.", r.keys.root.Fleet(), human.Enumerate(live))
+		r.say("+ ", "%s", step.Reason)
+	}
+	var p command.OwnPlan
+	p.Add(step)
+	return r.env.EndDryRun(p)
+}
+
+// replacementPlan returns what showPlan shows, for scripts.
+func (r *recovery) replacementPlan(next successor) (p command.OwnPlan) {
+	p.Add(r.configureStep())
+	p.Add(command.Step{Action: "lock-out", Reason: "all earlier controllers are locked out for good"})
+	source := "without a backup"
+	if b := r.backups.chosen; b != nil {
+		source = fmt.Sprintf("with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
+	}
+	p.Add(command.Step{Action: "add-controller", Host: next.host, Object: next.name, Reason: "at " + next.address + ", " + source})
+	if next.enrols {
+		p.Add(command.Step{Action: "add-agent", Host: next.host, Reason: "it has no agent of the fleet"})
+	}
+	for _, host := range names(r.survey.silent()) {
+		p.Skip(host, "it does not answer, and may have a newer backup")
+	}
+	for _, text := range r.backups.skipped {
+		p.Skip("", text)
+	}
+	return p
+}
