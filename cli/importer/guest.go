@@ -6,12 +6,14 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/redact"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -56,6 +58,12 @@ func (g *Guest) write(n *names) {
 	if pool := others[spec.PoolOption]; pool != "" {
 		g.put("pool", text(pool))
 		delete(others, spec.PoolOption)
+	}
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		if strings.Contains(others[name], redact.Hidden) {
+			g.note("left out: options.%s: it holds a secret, which only an admin can import", name)
+			delete(others, name)
+		}
 	}
 	if o := options(others); o != nil {
 		g.put("options", o)

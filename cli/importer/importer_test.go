@@ -328,3 +328,12 @@ func TestAHostsSectionForABridgeNamesAllHosts(t *testing.T) {
 		t.Errorf("%v\n%s", faults, text)
 	}
 }
+
+func TestAHiddenSecretIsNotImportedAsItsValue(t *testing.T) {
+	vm := box()
+	vm.Hardware.Options["args"] = "-spice port=5900,password=***"
+	_, text, _ := imported(t, "", vm)
+	if strings.Contains(text, "***") || !strings.Contains(text, "left out: options.args: it holds a secret") {
+		t.Error(text)
+	}
+}
