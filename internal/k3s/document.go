@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // MaxManifests is the limit of a Spec's manifests in bytes, each and together, after their aliases are
@@ -42,6 +44,7 @@ func ReadManifest(text string) (Manifest, error) {
 		text = surrogate.ReplaceAllLiteralString(plainSlashes(text), `\ufffd`) // YAML has no such escape; the length stays the same
 	}
 	m, sizes := Manifest{Bytes: len(text)}, expansion{}
+	tags := yamlsyntax.NewTagFinder([]byte(text))
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var doc yaml.Node
 		switch err := decoder.Decode(&doc); {
@@ -56,6 +59,9 @@ func ReadManifest(text string) (Manifest, error) {
 		_, repeated := sizes.of(root)
 		if m.Bytes += repeated; m.Bytes-len(text) > MaxManifests {
 			return Manifest{}, ErrManifestSize
+		}
+		if dropped := tags.Dropped(root); len(dropped) > 0 && m.Doubt == nil {
+			m.Doubt = fmt.Errorf("line %d: YAML drops the ! at the start of %s: put the whole value in quotes", dropped[0].Node.Line, dropped[0].Path)
 		}
 		for _, o := range objectsOf(root) {
 			if m.Doubt == nil {

@@ -77,3 +77,18 @@ func TestOnlyObjectsThatDoNotExistMayFailToBeLabelled(t *testing.T) {
 		t.Error("kubectl was ended before the last object")
 	}
 }
+
+func TestAManifestThatLosesAnExclamationMarkIsDoubted(t *testing.T) {
+	const head = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+	for value, doubted := range map[string]bool{
+		"! test -e /a":             true,
+		"!hunter2":                 true,
+		"'! test -e /a'":           false,
+		"|\n    key: !secret wifi": false,
+	} {
+		m, err := ReadManifest(head + "---\n" + head + "data:\n  a: " + value)
+		if err != nil || (m.Doubt != nil) != doubted {
+			t.Errorf("%s: %v, %v", value, m.Doubt, err)
+		}
+	}
+}

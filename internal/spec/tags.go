@@ -19,7 +19,7 @@ func droppedTags(data []byte, root *yaml.Node) []yamlsyntax.DroppedTag {
 			used.Content = append(used.Content, e.key, e.value)
 		}
 	}
-	return yamlsyntax.DroppedTags(data, used)
+	return yamlsyntax.NewTagFinder(data).Dropped(used)
 }
 
 // checkInnerTags notes each ! that is lost in a value whose text is YAML itself.
@@ -32,7 +32,7 @@ func (r *reader) checkInnerTags(n *yaml.Node, path string) {
 	if root == nil {
 		return
 	}
-	for _, tag := range yamlsyntax.DroppedTags(text, root) {
+	for _, tag := range yamlsyntax.NewTagFinder(text).Dropped(root) {
 		r.misread = append(r.misread, r.newFault(n, path, "line %d: %s: %s", tag.Node.Line, tag.Path, droppedMark))
 	}
 }

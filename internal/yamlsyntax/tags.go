@@ -23,12 +23,24 @@ var realTags = []string{
 
 type position struct{ line, column int }
 
-// DroppedTags returns the tags below root that mean nothing. data is the text that root was parsed from.
-func DroppedTags(data []byte, root *yaml.Node) (all []DroppedTag) {
+// TagFinder finds the dropped tags in the documents of one text.
+type TagFinder struct {
+	lone map[position]bool // nil if the text has no !
+}
+
+// NewTagFinder takes the text that the documents are parsed from.
+func NewTagFinder(data []byte) TagFinder {
 	if !bytes.Contains(data, []byte("!")) {
+		return TagFinder{}
+	}
+	return TagFinder{loneMarks(data)}
+}
+
+// Dropped returns the tags below root that mean nothing.
+func (f TagFinder) Dropped(root *yaml.Node) (all []DroppedTag) {
+	if f.lone == nil {
 		return nil
 	}
-	lone := loneMarks(data)
 	seen := map[*yaml.Node]bool{}
 	var visit func(n *yaml.Node, path []string)
 	visit = func(n *yaml.Node, path []string) {
@@ -38,9 +50,9 @@ func DroppedTags(data []byte, root *yaml.Node) (all []DroppedTag) {
 		seen[n] = true
 		at := position{n.Line, n.Column}
 		unknown := n.Style&yaml.TaggedStyle != 0 && !slices.Contains(realTags, n.Tag)
-		if unknown || lone[at] {
+		if unknown || f.lone[at] {
 			all = append(all, DroppedTag{n, strings.TrimPrefix(strings.Join(path, ""), ".")})
-			delete(lone, at) // a mapping has the position of its first key
+			delete(f.lone, at) // a mapping has the position of its first key
 		}
 		for i, child := range n.Content {
 			if n.Kind == yaml.MappingNode {
