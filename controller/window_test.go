@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -78,4 +79,16 @@ func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
 	c.apply(t.Context(), text, "", true)
 	c.upkeep(t)
 	f.mustBeBehind()
+}
+
+func TestThePlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
+	t.Parallel()
+	_, c := maintainable(t, webSpec())
+	text := withOpenWindow(webSpec())
+	for _, isNew := range []bool{true, false} {
+		notes := fmt.Sprint(c.apply(t.Context(), text, "", true).plan.GetNotes())
+		if strings.Contains(notes, ", for 3 h") != isNew {
+			t.Errorf("new %v: %s", isNew, notes)
+		}
+	}
 }
