@@ -48,6 +48,6 @@ func TestAGuestThatCannotRenameItsInterfaceGetsItsAddresses(t *testing.T) {
 	l.do(1, startStep)
 	l.do(1, bootStep, moved)
 	l.do(1, homelabv1.Action_ACTION_VERIFY, moved, func(r *agentv1.RunRequest) {
-		r.Want.Verify = []string{`[ "$(cat /etc/resolv.conf)" = "nameserver 192.0.2.53" ]`, `[ "$(ls /var/lib/cloud/instances | wc -l)" -eq 1 ]`}
+		r.Want.Verify = []string{`[ "$(grep -v fe80 /etc/resolv.conf)" = "nameserver 192.0.2.53" ]`, `[ "$(ls /var/lib/cloud/instances | wc -l)" -eq 1 ]`}
 	})
 }

@@ -43,6 +43,8 @@ type User struct {
 	AuthorizedKeys []string
 	Shell          string
 	Home           string
+	PrimaryGroup   string
+	HasGroups      bool
 	System         bool
 	Default        bool
 }
@@ -298,12 +300,16 @@ func (c *Config) users(val *yaml.Node) error {
 			KeysDash []string  `yaml:"ssh-authorized-keys"`
 			Shell    string    `yaml:"shell"`
 			Home     string    `yaml:"homedir"`
+			Group    string    `yaml:"primary_group"`
+			Groups   yaml.Node `yaml:"groups"`
 			System   bool      `yaml:"system"`
 		}
 		if err := n.Decode(&m); err != nil {
 			return err
 		}
 		u := User{Name: m.Name, AuthorizedKeys: append(m.Keys, m.KeysDash...), Shell: m.Shell, Home: m.Home, System: m.System}
+		u.PrimaryGroup = m.Group
+		u.HasGroups = m.Groups.Value != "" || len(m.Groups.Content) > 0
 		if u.Name == "" || u.Name == "default" {
 			d := c.defaultUser()
 			d.AuthorizedKeys = u.AuthorizedKeys

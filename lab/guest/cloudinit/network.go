@@ -16,6 +16,7 @@ type Interface struct {
 	Name      string // with a MAC, what the NIC is renamed to; "" leaves its name
 	MAC       string // lower case, "" if the name alone says it
 	DHCP      bool
+	ByMAC     bool // its DHCP client id is its MAC
 	Addresses []netip.Prefix
 	Gateway   string
 	DNS       []string
@@ -154,6 +155,7 @@ func prefix(addr, mask string) (netip.Prefix, error) {
 
 type ethernet struct {
 	DHCP4     bool     `yaml:"dhcp4"`
+	ClientID  string   `yaml:"dhcp-identifier"`
 	Addresses []string `yaml:"addresses"`
 	Gateway4  string   `yaml:"gateway4"`
 	SetName   string   `yaml:"set-name"`
@@ -174,6 +176,7 @@ func version2(eths map[string]ethernet) ([]Interface, error) {
 	var out []Interface
 	for name, e := range eths {
 		n := Interface{Name: name, MAC: strings.ToLower(e.Match.MAC), DHCP: e.DHCP4, Gateway: e.Gateway4, DNS: e.Nameservers.Addresses, Search: e.Nameservers.Search}
+		n.ByMAC = e.ClientID == "mac"
 		if n.MAC != "" {
 			n.Name = e.SetName
 		}

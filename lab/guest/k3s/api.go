@@ -93,7 +93,7 @@ func (s *server) supervised(role string, fn http.HandlerFunc) http.HandlerFunc {
 		}
 		user, pass, _ := r.BasicAuth()
 		asServer := user == "server" && pass == s.pass
-		asNode := user == "node" && role == "" && (pass == s.agentPass || pass == s.pass)
+		asNode := user == "node" && role == "" && pass == s.agentPass
 		if !asServer && !asNode {
 			http.Error(w, "401 Unauthorized", http.StatusUnauthorized)
 			return

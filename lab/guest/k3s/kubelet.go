@@ -138,9 +138,7 @@ func (p *process) runAgent(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if t.user == "" {
-		t.user = "node"
-	}
+	t.user = "node" // whichever user the token names
 	u, err := url.Parse(raw)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/lab/guest/tree"
@@ -142,11 +143,31 @@ func makeCAs(v *tree.View) error {
 	return nil
 }
 
-// leaf signs a certificate into a file pair.
+// renewWithin is how long before its end a start of k3s renews a server's certificate.
+const renewWithin = 120 * 24 * time.Hour
+
+// keeps reports whether a start of k3s leaves a file pair as it is.
+func (a *authority) keeps(v *tree.View, file string, names []string) bool {
+	cert, _ := v.ReadFile(file + ".crt")
+	key, _ := v.ReadFile(file + ".key")
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return false
+	}
+	c := pair.Leaf
+	lacks := func(name string) bool { return c.VerifyHostname(name) != nil }
+	sameNames := len(c.DNSNames)+len(c.IPAddresses) == len(names) && !slices.ContainsFunc(names, lacks)
+	return sameNames && c.CheckSignatureFrom(a.cert) == nil && time.Until(c.NotAfter) > renewWithin
+}
+
+// leaf signs a certificate into a file pair, unless that is still good.
 func leaf(v *tree.View, ca, file, cn string, orgs, names []string) error {
 	a, err := loadCA(v, ca)
 	if err != nil {
 		return err
+	}
+	if a.keeps(v, file, names) {
+		return nil
 	}
 	cert, key, err := a.sign(cn, orgs, names)
 	if err != nil {

@@ -5,6 +5,7 @@
 package k3s
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -78,7 +79,7 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 		p.name += "-" + id
 	}
 	p.info("Starting k3s %s %s (%s)", role, p.version, commit)
-	return p, nil
+	return p, p.chooseResolvConf(cmp.Or(cfg.get("resolv-conf"), c.Env["K3S_RESOLV_CONF"]))
 }
 
 func (p *process) nodeID() (string, error) {

@@ -59,6 +59,9 @@ func (s *server) rotate(ctx context.Context, to string) error {
 	if r.Deleted == 0 {
 		return errOtherToken
 	}
+	if s.agentPass != s.pass {
+		s.cfg = config{"agent-token": {s.agentPass}}
+	}
 	s.pass = to
 	return errors.Join(s.saveBootstrap(ctx), s.writeTokens())
 }

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -113,7 +114,7 @@ func (p *process) serve(ctx context.Context) error {
 	p.info("Running kube-apiserver --advertise-address=%s", p.addr)
 	exited := make(chan error, 1)
 	wg.Go(func() {
-		k := &kubelet{process: p, member: name, servers: []string{p.addr}, token: secret{hash: hashCA(s.caPEM), user: "node", pass: s.pass}, own: true}
+		k := &kubelet{process: p, member: name, servers: []string{p.addr}, token: secret{hash: hashCA(s.caPEM), user: "node", pass: s.agentPass}, own: true}
 		if s.sqlite {
 			k.member = ""
 		}
@@ -295,20 +296,29 @@ func (s *server) writeTokens() error {
 	if s.caPEM, err = s.v.ReadFile(caFiles["ServerCA"]); err != nil {
 		return err
 	}
-	s.agentPass = s.pass
-	if t := s.cfg.get("agent-token"); t != "" {
-		s.agentPass = t
-	}
+	s.agentPass = cmp.Or(s.cfg.get("agent-token"), s.pass)
 	link := dataDir + "/server/node-token"
 	if err := s.v.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return errors.Join(
 		s.v.Put(tokenFile, []byte(formatToken(s.caPEM, "server", s.pass)+"\n"), 0o600),
-		s.v.Put(dataDir+"/server/agent-token", []byte(formatToken(s.caPEM, "node", s.agentPass)+"\n"), 0o600),
+		s.writeAgentToken(),
 		s.v.Symlink(tokenFile, link),
 		s.v.Put(passwdFile, []byte(s.pass+"\n"+s.agentPass+"\n"), 0o600),
 	)
+}
+
+// writeAgentToken writes the token for agents, which is a link to that for servers unless one is set.
+func (s *server) writeAgentToken() error {
+	const file = dataDir + "/server/agent-token"
+	if err := s.v.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if s.agentPass == s.pass {
+		return s.v.Symlink(tokenFile, file)
+	}
+	return s.v.Put(file, []byte(formatToken(s.caPEM, "node", s.agentPass)+"\n"), 0o600)
 }
 
 // bootstrap fetches the cluster's authorities from a server of it.

@@ -2,10 +2,13 @@ package system
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io/fs"
+	"strconv"
 	"strings"
 
+	"github.com/homeiac/homelab/lab/guest/cloudinit"
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
@@ -18,7 +21,8 @@ func modeOf(m uint32) fs.FileMode {
 }
 
 // addUser makes a user with a home; one that is there already is given as it is.
-func (o *OS) addUser(name, home string) (shell.User, error) {
+func (o *OS) addUser(want cloudinit.User) (shell.User, error) {
+	name := want.Name
 	if u, ok := shell.LookupUser(o.tree, name); ok {
 		return u, nil
 	}
@@ -34,19 +38,14 @@ func (o *OS) addUser(name, home string) (shell.User, error) {
 	for bytes.Contains(passwd, fmt.Appendf(nil, ":x:%d:", uid)) {
 		uid++
 	}
-	if home == "" {
-		home = "/home/" + name
-	}
-	u := shell.User{Name: name, UID: uid, GID: uid, Home: home}
-	passwd = fmt.Appendf(passwd, "%s:x:%d:%d::%s:/bin/bash\n", name, uid, uid, home)
-	if err := v.WriteFile("/etc/passwd", passwd, 0o644); err != nil {
-		return u, err
-	}
-	group, err := v.ReadFile("/etc/group")
+	gid, err := o.primaryGroup(want, uid)
 	if err != nil {
-		return u, err
+		return shell.User{}, err
 	}
-	if err := v.WriteFile("/etc/group", fmt.Appendf(group, "%s:x:%d:\n", name, uid), 0o644); err != nil {
+	home := cmp.Or(want.Home, "/home/"+name)
+	u := shell.User{Name: name, UID: uid, GID: gid, Home: home}
+	passwd = fmt.Appendf(passwd, "%s:x:%d:%d::%s:/bin/bash\n", name, uid, gid, home)
+	if err := v.WriteFile("/etc/passwd", passwd, 0o644); err != nil {
 		return u, err
 	}
 	if err := v.MkdirAll(home, 0o755); err != nil {
@@ -55,7 +54,28 @@ func (o *OS) addUser(name, home string) (shell.User, error) {
 	if err := v.Chmod(home, 0o750); err != nil {
 		return u, err
 	}
-	return u, v.Chown(home, uid, uid)
+	return u, v.Chown(home, uid, gid)
+}
+
+// primaryGroup finds a new user's group, or makes it with the number free. It fails where useradd does. cloud-init makes a
+// stated group first, but only for a user with further groups.
+func (o *OS) primaryGroup(u cloudinit.User, free int) (int, error) {
+	groups, err := o.FS().ReadFile("/etc/group")
+	if err != nil {
+		return 0, err
+	}
+	name := cmp.Or(u.PrimaryGroup, u.Name)
+	_, rest, exists := strings.Cut("\n"+string(groups), "\n"+name+":x:")
+	switch {
+	case exists && u.PrimaryGroup == "":
+		return 0, fmt.Errorf("useradd: group %s exists - if you want to add this user to that group, use -g", name)
+	case exists:
+		number, _, _ := strings.Cut(rest, ":")
+		return strconv.Atoi(number)
+	case u.PrimaryGroup != "" && !u.HasGroups:
+		return 0, fmt.Errorf("useradd: group '%s' does not exist", name)
+	}
+	return free, o.FS().WriteFile("/etc/group", fmt.Appendf(groups, "%s:x:%d:\n", name, free), 0o644)
 }
 
 // authorize adds public keys to a user's authorized_keys.

@@ -388,7 +388,7 @@ func (r *ciRun) users() error {
 	var errs []error
 	var rules strings.Builder
 	for _, u := range r.cfg.Users {
-		who, err := r.o.addUser(u.Name, u.Home)
+		who, err := r.o.addUser(u)
 		if err != nil {
 			errs = append(errs, err)
 			continue

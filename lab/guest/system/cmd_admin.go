@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/lab/guest/cloudinit"
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
@@ -108,7 +109,7 @@ func (o *OS) useradd(_ context.Context, c *shell.Call) int {
 	if c.User.UID != 0 {
 		return c.Fail("Permission denied.")
 	}
-	if _, err := o.addUser(c.Argv[len(c.Argv)-1], ""); err != nil {
+	if _, err := o.addUser(cloudinit.User{Name: c.Argv[len(c.Argv)-1]}); err != nil {
 		return c.Fail("%v", err)
 	}
 	return 0

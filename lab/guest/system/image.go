@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -89,7 +90,7 @@ var imageFiles = map[string]string{
 	"/etc/hostname":        "ubuntu\n",
 	"/etc/hosts":           "127.0.0.1 localhost\n",
 	"/etc/passwd":          "root:x:0:0:root:/root:/bin/bash\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n",
-	"/etc/group":           "root:x:0:\nadm:x:4:\nsudo:x:27:\nnogroup:x:65534:\n",
+	"/etc/group":           "root:x:0:\nadm:x:4:\nsudo:x:27:\noperator:x:37:\nstaff:x:50:\nadmin:x:110:\nnogroup:x:65534:\n",
 	"/etc/fstab":           "LABEL=cloudimg-rootfs / ext4 discard,commit=30,errors=remount-ro 0 1\n",
 	"/etc/ssh/sshd_config": "Include /etc/ssh/sshd_config.d/*.conf\nPasswordAuthentication no\n",
 	"/etc/machine-id":      "",
@@ -139,7 +140,9 @@ func (o *OS) writeProc() error {
 		if _, err := rand.Read(id); err != nil {
 			return err
 		}
-		if err := v.Put("/etc/machine-id", []byte(hex.EncodeToString(id)+"\n"), 0o444); err != nil {
+		// Under KVM, systemd takes the VM's uuid.
+		ofVM := strings.ToLower(strings.ReplaceAll(o.m.UUID, "-", ""))
+		if err := v.Put("/etc/machine-id", []byte(cmp.Or(ofVM, hex.EncodeToString(id))+"\n"), 0o444); err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,7 @@ func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
 			i.name = cmp.Or(c.Name, i.name)
 			i.addrs = append(i.addrs, c.Addresses...)
 			if c.DHCP && nic.Net.IsValid() {
-				a, err := o.lease(i.mac, nic.Net)
+				a, err := o.lease(o.clientID(i.mac, c), nic.Net)
 				if err != nil {
 					errs = append(errs, fmt.Errorf("%s: %w", i.name, err))
 					continue
@@ -77,7 +77,8 @@ func (o *OS) HasInterface(name string) bool {
 	return slices.ContainsFunc(o.ifaces, func(i iface) bool { return i.name == name })
 }
 
-// writeResolvConf shows the DNS servers and search domains of the network data.
+// writeResolvConf shows the DNS servers and search domains of the network data, and the link-local server that the
+// lab's router announces.
 func (o *OS) writeResolvConf(cfg []cloudinit.Interface) error {
 	var text string
 	add := func(line string) {
@@ -93,6 +94,7 @@ func (o *OS) writeResolvConf(cfg []cloudinit.Interface) error {
 			add("search " + strings.Join(c.Search, " ") + "\n")
 		}
 	}
+	add("nameserver fe80::1%2\n")
 	return o.FS().Put("/etc/resolv.conf", []byte(text), 0o644)
 }
 
@@ -102,15 +104,24 @@ const (
 	poolLast  = 199
 )
 
-// lease gives the address of a MAC from the lab's table DIR/dhcp.json, which
-// all guests of the lab share. A MAC keeps its address.
-func (o *OS) lease(mac string, network netip.Prefix) (netip.Prefix, error) {
+// clientID is what an interface calls itself in DHCP. By default, systemd-networkd makes that from the machine-id.
+func (o *OS) clientID(mac string, c cloudinit.Interface) string {
+	if c.ByMAC || o.m.likeRHEL() {
+		return mac
+	}
+	machine, _ := o.FS().ReadFile("/etc/machine-id")
+	return mac + "/" + strings.TrimSpace(string(machine))
+}
+
+// lease gives the address of a client id from the lab's table DIR/dhcp.json, which
+// all guests of the lab share. A client id keeps its address.
+func (o *OS) lease(client string, network netip.Prefix) (netip.Prefix, error) {
 	if o.m.LabDir == "" {
 		return netip.Prefix{}, errors.New("no DHCP server")
 	}
 	var given netip.Addr
 	err := changeLeases(o.m.LabDir, func(table map[string]string) error {
-		if a, err := netip.ParseAddr(table[mac]); err == nil && network.Contains(a) {
+		if a, err := netip.ParseAddr(table[client]); err == nil && network.Contains(a) {
 			given = a
 			return nil
 		}
@@ -122,7 +133,7 @@ func (o *OS) lease(mac string, network netip.Prefix) (netip.Prefix, error) {
 		for n := poolFirst; n <= poolLast; n++ {
 			base[3] = byte(n)
 			if given = netip.AddrFrom4(base); !used[given.String()] {
-				table[mac] = given.String()
+				table[client] = given.String()
 				return nil
 			}
 		}
@@ -131,20 +142,23 @@ func (o *OS) lease(mac string, network netip.Prefix) (netip.Prefix, error) {
 	return netip.PrefixFrom(given, network.Bits()), err
 }
 
-// SetLease gives a MAC another address, which its guest gets at its next start.
+// SetLease gives a MAC, and the client ids that it has used, another address. Its guest gets that at its next start.
 func SetLease(labDir, mac string, address netip.Addr) error {
+	mac = strings.ToLower(mac)
 	return changeLeases(labDir, func(table map[string]string) error {
-		for other, a := range table {
-			if a == address.String() && other != strings.ToLower(mac) {
-				return fmt.Errorf("%s has %s", other, a)
+		for client, a := range table {
+			if strings.HasPrefix(client, mac) {
+				table[client] = address.String()
+			} else if a == address.String() {
+				return fmt.Errorf("%s has %s", client, a)
 			}
 		}
-		table[strings.ToLower(mac)] = address.String()
+		table[mac] = address.String()
 		return nil
 	})
 }
 
-// changeLeases changes the table of leases, by MAC in lower case.
+// changeLeases changes the table of leases, by client id.
 func changeLeases(labDir string, change func(table map[string]string) error) error {
 	name := filepath.Join(labDir, "dhcp.json")
 	lock, err := os.OpenFile(name+".lock", os.O_CREATE|os.O_RDWR, 0o644)

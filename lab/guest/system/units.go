@@ -332,6 +332,10 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 			return false, code
 		}
 	}
+	// systemd reads the environment files again for each command.
+	if p.Env, err = f.environment(us.o.FS()); err != nil {
+		return false, 1
+	}
 	var once sync.Once
 	ready := func() {
 		once.Do(func() {
