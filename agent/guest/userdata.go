@@ -124,6 +124,7 @@ func (u UserData) Render() ([]byte, error) {
 	if u.Custom != nil {
 		u.Custom.Merge(&all, u.User)
 	}
+	nameLoginGroup(yamlnode.Get(&all, "users").Content[0])
 	return encode(&all)
 }
 

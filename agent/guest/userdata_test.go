@@ -1,7 +1,9 @@
 package guest_test
 
 import (
+	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/internal/cloudinit"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -76,6 +79,30 @@ func TestAnOldDisksServerIsHeldOnceForEachUndo(t *testing.T) {
 		}
 		if len(bootcmd) != 2 || !strings.Contains(bootcmd[0].(string), "!= "+id) || bootcmd[1] != "modprobe kvm" {
 			t.Errorf("bootcmd: %q", bootcmd)
+		}
+	}
+}
+
+func TestTheLoginUserGetsTheGroupOfItsName(t *testing.T) {
+	for _, c := range []struct{ user, own, want string }{
+		{"staff", "gecos: x", "staff staff"},
+		{"admin", "groups: []", "admin admin"},
+		{"admin", "groups: [docker]", "admin [docker]"},
+		{"admin", "primary-group: users", "users <nil>"},
+		{"admin", "uid: 1500", "admin admin"},
+		{"anna", "uid: 1500", "<nil> <nil>"},
+	} {
+		custom, err := cloudinit.ParseFromController(fmt.Sprintf("users: [{name: %s, %s}]", c.user, c.own), c.user)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := guest.UserData{User: c.user, Custom: custom}.Render()
+		var got struct{ Users []map[string]any }
+		if err := errors.Join(err, yaml.Unmarshal(text, &got)); err != nil {
+			t.Fatal(err)
+		}
+		if u := got.Users[0]; fmt.Sprintf("%v %v", u["primary_group"], u["groups"]) != c.want {
+			t.Errorf("%+v: %v", c, u)
 		}
 	}
 }

@@ -12,6 +12,8 @@ users:
     ssh_authorized_keys:
       - ssh-ed25519 AAAAme me@laptop
       - ssh-ed25519 AAAAagent hl-agent
+    primary_group: ubuntu
+    groups: ubuntu
 ssh_pwauth: false
 ssh_deletekeys: true
 ssh_keys:

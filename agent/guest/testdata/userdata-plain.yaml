@@ -11,6 +11,8 @@ users:
     sudo: ALL=(ALL) NOPASSWD:ALL
     ssh_authorized_keys:
       - ssh-ed25519 AAAAagent hl-agent
+    primary_group: debian
+    groups: debian
 ssh_pwauth: false
 ssh_deletekeys: true
 ssh_keys:
