@@ -28,6 +28,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.Host, o.AgentVersion, o.Steps, o.Fence = s.name, version.String(), steps, s.fence.seen()
 	o.TakesLargeManifests = true
 	o.Paused, o.FileRoots, o.PortsOpen, o.TakesCloudInit, o.KeepsDisks = s.paused() != "", s.files, s.ports(), true, true
+	o.DhcpByMac = true
 	o.FollowsQmStart, o.WritesNetworkData = true, true
 	o.MovesUnusedDisks, o.PlacesSnippets, o.HostKeys = true, true, s.guests.Keys.HostKeyNames()
 	o.TakesSshSettings, o.MountsDisks = true, true

@@ -15,6 +15,8 @@ import (
 type NetworkData struct {
 	Nics        []*homelabv1.Nic
 	DNS, Search []string
+	// DHCPByMAC makes the MAC the DHCP client id. Some servers miss a reservation with the default of systemd-networkd.
+	DHCPByMAC bool
 }
 
 // Render returns network data of version 2, which finds each interface by its MAC. All values are quoted, because
@@ -26,6 +28,9 @@ func (n NetworkData) Render() []byte {
 		// The key renames nothing. Without netplan, old versions of cloud-init take it for the interface's present name.
 		fmt.Fprintf(&b, "  eth%d:\n    match:\n      macaddress: %q\n", i, strings.ToLower(nic.GetMac()))
 		writeAddresses(&b, nic)
+		if n.DHCPByMAC && nic.GetAddress() == "" {
+			b.WriteString("    dhcp-identifier: mac\n")
+		}
 		if len(n.DNS)+len(n.Search) > 0 {
 			b.WriteString("    nameservers:\n" + listLine("      addresses", n.DNS) + listLine("      search", n.Search))
 		}

@@ -59,7 +59,13 @@ func firstNetworkData(want *homelabv1.GuestWant, hw *homelabv1.Hardware, snip sn
 	if !want.GetOwnNetworkData() {
 		return "", nil
 	}
-	return snip.network().volume, guest.NetworkData{Nics: hw.GetNics(), DNS: hw.GetDns(), Search: hw.GetSearch()}.Render()
+	return snip.network().volume, networkData(want, hw.GetNics(), hw.GetDns())
+}
+
+// networkData returns the text of a guest's network data. A system disk that an undo has brought back keeps its DHCP client id.
+func networkData(want *homelabv1.GuestWant, nics []*homelabv1.Nic, dns []string) []byte {
+	byMAC := mark.DHCPByMAC(cmp.Or(want.GetDiskUuid(), want.GetIdentity().GetUuid()))
+	return guest.NetworkData{Nics: nics, DNS: dns, Search: want.GetHardware().GetSearch(), DHCPByMAC: byMAC}.Render()
 }
 
 // updateNetworkData makes a VM's network data match the given interfaces of its configuration. It leaves alone a VM
@@ -76,7 +82,7 @@ func (s *site) updateNetworkData(want *homelabv1.GuestWant, vm *homelabv1.Virtua
 		return fmt.Errorf("write the network data of VM %d: %w", id.GetVmid(), err)
 	}
 	nics = configuredNics(nics, hw.GetNics())
-	return s.snippetOn(st, name).write(guest.NetworkData{Nics: nics, DNS: resolversFor(o.GetDnsServers(), hw.GetDns(), nics), Search: hw.GetSearch()}.Render(), e)
+	return s.snippetOn(st, name).write(networkData(want, nics, resolversFor(o.GetDnsServers(), hw.GetDns(), nics)), e)
 }
 
 // configuredNics returns the interfaces of a VM that its guest sets up. A configuration does not show DHCP, so the

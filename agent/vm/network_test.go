@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 func TestAGuestWithAStaticAddressAlwaysGetsAResolver(t *testing.T) {
@@ -36,5 +37,19 @@ func TestOnlyAWantedInterfaceGetsDHCP(t *testing.T) {
 	}
 	if got != "ipv6=2001:db8::20/64 dhcp= static=192.0.2.9/24 " {
 		t.Error(got)
+	}
+}
+
+func TestASystemDiskKeepsItsDHCPClientID(t *testing.T) {
+	const earlier = "5f0c1d52-7a3e-4b8a-9c11-0d2e3f4a5b6c"
+	byMAC := mark.WithDHCPByMAC(earlier)
+	for _, c := range []struct {
+		vm, disk, address string
+		want              bool
+	}{{byMAC, "", "", true}, {earlier, "", "", false}, {byMAC, earlier, "", false}, {earlier, byMAC, "", true}, {byMAC, "", "192.0.2.5/24", false}} {
+		want := &homelabv1.GuestWant{Identity: &homelabv1.Identity{Uuid: c.vm}, DiskUuid: c.disk}
+		if text := string(networkData(want, []*homelabv1.Nic{{Address: c.address}}, nil)); strings.Contains(text, "dhcp-identifier: mac") != c.want {
+			t.Errorf("%+v:\n%s", c, text)
+		}
 	}
 }

@@ -26,8 +26,6 @@ type creator struct {
 	images   *images
 	memory   map[string]int64          // in bytes, by guest
 	lost     map[string]*assess.LostVM // by guest
-	// olderAgents is true if some host could not start a VM with our network data after a migration.
-	olderAgents bool
 }
 
 func newCreator(r *run, guests *guestRecords, progress *progress, images *images) *creator {
@@ -37,11 +35,15 @@ func newCreator(r *run, guests *guestRecords, progress *progress, images *images
 			lost[g.Name] = g.Lost
 		}
 	}
-	older := slices.ContainsFunc(r.sp.HostNames(), func(name string) bool {
-		o := r.state.Hosts[name].Observation
-		return o != nil && !o.GetWritesNetworkData()
+	return &creator{run: r, guests: guests, progress: progress, images: images, memory: st.MemorySizes(), lost: lost}
+}
+
+// allAgents reports whether each host that a VM could migrate to has an ability, as far as the hosts were seen.
+func (c *creator) allAgents(can func(*homelabv1.Observation) bool) bool {
+	return !slices.ContainsFunc(c.run.sp.HostNames(), func(name string) bool {
+		o := c.run.state.Hosts[name].Observation
+		return o != nil && !can(o)
 	})
-	return &creator{run: r, guests: guests, progress: progress, images: images, memory: st.MemorySizes(), lost: lost, olderAgents: older}
 }
 
 // prepare stores the record of a guest before its VM is created, and returns it. Every further attempt then creates the
@@ -51,9 +53,13 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.Begi
 	if g == nil {
 		return old, errdefs.Errorf(errdefs.ErrInvalid, "guest %s is not in the Spec", s.GetGuest())
 	}
+	ownNetworkData := c.getsOwnNetworkData(g, old)
+	if ownNetworkData && c.allAgents((*homelabv1.Observation).GetDhcpByMac) {
+		b.UUID = mark.WithDHCPByMAC(b.UUID)
+	}
 	b.UUID = cmp.Or(c.progress.newUUIDs.get(g.Name), b.UUID)
 	b.VM = records.NewVM{
-		OwnNetworkData: c.getsOwnNetworkData(g, old), MemoryBytes: c.memory[g.Name],
+		OwnNetworkData: ownNetworkData, MemoryBytes: c.memory[g.Name],
 		ImageSHA256: c.images.digestOf(s), CDROMSHA256: c.images.cdromDigest(s.GetHost(), g, old),
 	}
 	if lost := c.lost[g.Name]; lost != nil {
@@ -78,7 +84,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.Begi
 // getsOwnNetworkData reports whether a guest's next VM gets our network data. That renames no interface, and something in the
 // cluster may rely on eth0. So a guest that had Proxmox's data keeps it, until a person asks for its recreation.
 func (c *creator) getsOwnNetworkData(g *spec.Guest, rec records.Guest) bool {
-	if c.olderAgents || c.run.sp.NeedsEthNames(g) {
+	if !c.allAgents((*homelabv1.Observation).GetWritesNetworkData) || c.run.sp.NeedsEthNames(g) {
 		return false
 	}
 	old := fleet.VMOf(c.run.state.Hosts[rec.Host], rec)
