@@ -3,8 +3,10 @@ package cli
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
@@ -21,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/textfile"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -54,6 +58,7 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 				}
 				return mergeKubeconfig(env.Terminal, resp.GetKubeconfig(), status)
 			}
+			defer sayExpiry(env.Terminal, env.ErrOut, resp.GetKubeconfig())
 			if env.Format == "json" {
 				v, err := readKubeconfig(resp.GetKubeconfig())
 				if err != nil {
@@ -136,7 +141,24 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	if server := serverLine.FindSubmatch(text); server != nil {
 		fmt.Fprintln(term.Out, term.Wrap(serverText(string(server[1]), status), 0))
 	}
+	sayExpiry(term, term.Out, text)
 	return nil
+}
+
+// sayExpiry says when the certificate in a kubeconfig expires. That is a year after k3s issued it, however late it is fetched.
+func sayExpiry(term *terminal.Terminal, to io.Writer, kubeconfig []byte) {
+	config, _ := readKubeconfig(kubeconfig)
+	encoded, _ := entryOf(config, "user", "")["client-certificate-data"].(string)
+	certificate, _ := base64.StdEncoding.DecodeString(encoded)
+	end := k3s.EarliestExpiry(certificate)
+	if end.IsZero() {
+		return
+	}
+	text := "This kubeconfig expires on %s. A restart of its server in the 90 days before that renews it; then run this again."
+	if !end.After(term.Now()) {
+		text = "This kubeconfig expired on %s. A restart of its server renews it; then run this again."
+	}
+	fmt.Fprintln(to, term.Wrap(fmt.Sprintf(text, end.Format(time.DateOnly)), 0))
 }
 
 // serverText describes the address in a kubeconfig. It suggests fetching a new kubeconfig only if the address is a

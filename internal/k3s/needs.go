@@ -1,16 +1,14 @@
 package k3s
 
 import (
-	"crypto/x509"
 	_ "embed"
-	"encoding/pem"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// needChecks checks the guest's disk space, clock and k3s certificate. If a k3s unit is installed
+// needChecks checks the guest's disk space, clock and k3s certificates. If a k3s unit is installed
 // but inactive, it also prints the unit's restart count and log.
 //
 //go:embed scripts/needs.sh
@@ -23,7 +21,7 @@ type Needs struct {
 	DiskPercent int
 	Disk        string
 	Time        time.Time // the guest's clock
-	ValidUntil  time.Time // expiry of the k3s certificates
+	ValidUntil  time.Time // the earliest expiry of the k3s certificates
 	// Stopped is true if a k3s unit is installed but not active. Restarts counts systemd's
 	// automatic restarts since the last manual start. Log is the end of the unit's journal.
 	Stopped  bool
@@ -47,12 +45,8 @@ func readNeeds(sections map[string]Section) Needs {
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		n.Time = time.Unix(seconds, 0)
 	}
-	text, _ = read(sections, "certificate", 0)
-	if block, _ := pem.Decode([]byte(text)); block != nil {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-			n.ValidUntil = c.NotAfter
-		}
-	}
+	text, _ = read(sections, "certificate", 0, 1) // not every version of k3s has all files
+	n.ValidUntil = EarliestExpiry([]byte(text))
 	text, reason := read(sections, "restarts", 0)
 	n.Stopped = reason == ""
 	n.Restarts, _ = strconv.Atoi(text)

@@ -46,3 +46,22 @@ func TestWhatK3sNeedsIsRead(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestTheEarliestCertificateCounts(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	until := func(year int, ca bool) string {
+		c := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Date(year, 1, 2, 0, 0, 0, 0, time.UTC), IsCA: ca, BasicConstraintsValid: true}
+		der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	}
+	text := until(2030, false) + until(2027, true) + "cat: client-supervisor.crt: No such file or directory\n" + until(2028, false) + until(2029, false)
+	if got := readNeeds(map[string]Section{"certificate": {Text: text, Exit: 1}}).ValidUntil; got.Year() != 2028 {
+		t.Errorf("valid until %v", got)
+	}
+}
