@@ -100,7 +100,8 @@ func (i *inside) answer(c sshtest.Command) int {
 		fmt.Fprintf(c.Stdout, "%s\n%s\n", i.hostname, i.machineID)
 	case ok && strings.HasPrefix(script, "tail "):
 		_, _ = io.WriteString(c.Stdout, "E: Unable to locate package qemu-guest-agent\n")
-	case ok && script == guest.LocalPath+"true", ok && script == k3s.HasShutdownHookScript(""):
+	case ok && script == guest.LocalPath+"true", ok && script == k3s.HasStartHooksScript(""):
+	case ok && script == k3s.AgentTokenScript:
 	case ok && strings.Contains(script, "k3s crictl"): // it has no containers
 	default:
 		_, _ = io.WriteString(c.Stderr, "not found\n")

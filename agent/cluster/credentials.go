@@ -46,6 +46,11 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("read "+file))
 	}
 	answer := &agentv1.CredentialsResponse{Secret: res.Stdout, At: timestamppb.New(s.Now())}
+	if file == k3s.ServerToken {
+		if answer.AgentToken, err = readAgentToken(ctx, sh); err != nil {
+			return nil, err
+		}
+	}
 	if req.GetExternalServer() != "" {
 		probe, err := sh.Run(ctx, k3s.ProbeScript, nil)
 		if err != nil {
@@ -58,6 +63,17 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 		answer.Nodes = nodesView(p.Nodes)
 	}
 	return answer, nil
+}
+
+func readAgentToken(ctx context.Context, sh *guest.Shell) ([]byte, error) {
+	res, err := sh.Run(ctx, k3s.AgentTokenScript, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := res.Check("read the agent token"); err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
+	}
+	return res.Stdout, nil
 }
 
 // openServer opens a shell on the requested server: one of our guests, or user@address in an

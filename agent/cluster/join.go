@@ -94,7 +94,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		return nil, err
 	}
 	if in {
-		guest.AddShutdownHook(ctx, j.sh, "", j.e)
+		guest.AddStartHooks(ctx, j.sh, "", j.e)
 	} else {
 		j.health.keepsVersion = false
 		if err := j.hostReady(); err != nil {

@@ -96,11 +96,14 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	if err := j.installer.extraFiles(ctx, losses.Files); err != nil {
 		return err
 	}
-	guest.AddShutdownHook(ctx, j.sh, j.role, j.e)
+	guest.AddStartHooks(ctx, j.sh, j.role, j.e)
 	if !token.IsZero() {
-		if err := j.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n")); err != nil {
+		if err := j.writeToken(ctx, token); err != nil {
 			return err
 		}
+	}
+	if err := j.acceptAgentToken(ctx); err != nil {
+		return err
 	}
 	return j.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script))
 }

@@ -105,7 +105,7 @@ func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 		}
 		done += ", and its clock is set"
 	}
-	guest.AddShutdownHook(ctx, sh, "", e)
+	guest.AddStartHooks(ctx, sh, "", e)
 	if err := change(ctx, sh, e, k3s.RestartScript, "restart", "restart"); err != nil {
 		return nil, err
 	}

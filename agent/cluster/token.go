@@ -77,7 +77,24 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 		return false, err
 	}
 	u.progress("writing the cluster's new token")
-	return true, u.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
+	return true, u.writeToken(ctx, token)
+}
+
+// writeToken gives a member the server token. If the cluster has an agent token, an agent gets that instead.
+func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
+	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
+		token = forAgents.Full()
+	}
+	return u.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
+}
+
+// acceptAgentToken gives a joining server the agent token of its cluster, if there is one. It would reject the agents otherwise.
+func (j *joining) acceptAgentToken(ctx context.Context) error {
+	forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken)
+	if !separate || j.role != k3s.Server {
+		return nil
+	}
+	return j.write(ctx, "token", k3s.AgentTokenConfigPath, 0o600, strings.NewReader(k3s.AgentTokenConfig(forAgents).Reveal()))
 }
 
 // startWithToken updates the token and restarts k3s on a member that cannot start with the token

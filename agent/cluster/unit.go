@@ -16,10 +16,12 @@ import (
 type k3sUnit struct {
 	*session
 	role k3s.Role // "" in the soak of a guest that is no member
+	// agentToken is the token that a server wants from agents; zero if the request has none.
+	agentToken k3s.Secret
 }
 
 func (s *Steps) newUnit(req *agentv1.RunRequest, e step.Emit, phase string) *k3sUnit {
-	return &k3sUnit{s.newSession(req, e, phase), roleOf(req.GetK3S())}
+	return &k3sUnit{s.newSession(req, e, phase), roleOf(req.GetK3S()), k3s.NewSecret(string(req.GetAgentToken()))}
 }
 
 // roleOf returns the wanted k3s role, or "" if there is none.

@@ -83,7 +83,7 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 	if _, err := u.renewToken(ctx, p, u.k3s.GetTokenId(), tokenOf(req)); err != nil {
 		return nil, err
 	}
-	guest.AddShutdownHook(ctx, u.sh, "", u.e)
+	guest.AddStartHooks(ctx, u.sh, "", u.e)
 	u.health.hadCNI = u.runsOwnCNI(ctx)
 	if !u.begun {
 		if err := u.run(ctx, "keep", k3s.SaveRollbackScript(u.role)); err != nil {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sh"
 )
 
@@ -113,7 +114,14 @@ func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) erro
 	if err != nil {
 		return err
 	}
-	return res.Check("set the DNS servers")
+	if err := res.Check("set the DNS servers"); err != nil {
+		return err
+	}
+	res, err = s.Run(ctx, k3s.PodDNSScript, nil)
+	if err != nil {
+		return err
+	}
+	return res.Check("set the DNS servers of pods")
 }
 
 // resolversScript configures systemd-resolved, or NetworkManager on guests without it.

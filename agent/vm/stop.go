@@ -116,7 +116,7 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	member := pods.Of(sh, e, "stopping")
 	script := k3s.GracefulStopScript
 	if want.GetK3S() {
-		guest.AddShutdownHook(ctx, sh, "", e)
+		guest.AddStartHooks(ctx, sh, "", e)
 		if member.OutlastShutdown(ctx) {
 			script = k3s.StopUnitsScript
 		}

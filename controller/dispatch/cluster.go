@@ -143,11 +143,11 @@ func (d *Dispatcher) RefreshCluster(ctx context.Context) {
 	if recorded || !ownCluster || r.cluster.Split != "" {
 		return
 	}
-	secret, server, err := d.tokens.read(ctx, "")
+	secrets, server, err := d.tokens.read(ctx, "")
 	if err != nil {
 		return
 	}
-	token, err := k3s.ParseToken(secret)
+	token, err := k3s.ParseToken(secrets.Server)
 	if err == nil && token.CAHash != "" {
 		err = d.joiner.cluster.refresh(ctx, server, token.CAHash)
 	}

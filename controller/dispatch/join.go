@@ -66,14 +66,14 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 
 // fillServer adds a server of the recorded cluster, and its token.
 func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
-	secret, server, err := j.tokens.await(ctx, s.GetGuest())
+	secrets, server, err := j.tokens.await(ctx, s.GetGuest())
 	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.optionalFor(s.GetGuest()) {
 		return nil // the other servers may be waiting for this member
 	}
 	if err != nil {
 		return err
 	}
-	token, err := k3s.ParseToken(secret)
+	token, err := k3s.ParseToken(secrets.Server)
 	if err != nil {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "join token: %w", err)
 	}
@@ -84,7 +84,8 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 	if token.CAHash != "" {
 		want.CaHash = token.CAHash
 	}
-	want.ServerUrl, req.Token = k3s.ServerURL(server.Address), []byte(secret.Reveal())
+	want.ServerUrl = k3s.ServerURL(server.Address)
+	secrets.AddTo(req)
 	if want.GetRole() == homelabv1.Role_ROLE_SERVER && server.Guest != "" {
 		if err := j.learners.removeStale(ctx, s, server); err != nil {
 			return fmt.Errorf("remove what an earlier join left: %w", err)

@@ -35,7 +35,7 @@ func (t *tokens) optionalFor(guest string) bool {
 
 // await reads the token for a joining guest. It retries until the timeout, because the agent on a server's host may
 // be restarting.
-func (t *tokens) await(ctx context.Context, joining string) (k3s.Secret, fleet.Server, error) {
+func (t *tokens) await(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
 	now := t.run.fleet.Now
 	until := now().Add(t.timeout)
 	for {
@@ -53,7 +53,7 @@ func (t *tokens) await(ctx context.Context, joining string) (k3s.Secret, fleet.S
 
 // read returns the token of the first healthy server that has it, else that of the Spec's existing cluster. It does
 // not ask the joining guest.
-func (t *tokens) read(ctx context.Context, joining string) (k3s.Secret, fleet.Server, error) {
+func (t *tokens) read(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
 	r, last := t.run, errNoServer
 	for _, sv := range t.servers.healthy(joining) {
 		secret, err := t.readFrom(ctx, sv)
@@ -65,19 +65,19 @@ func (t *tokens) read(ctx context.Context, joining string) (k3s.Secret, fleet.Se
 	if e := r.sp.K3s.Existing; e != nil {
 		resp, err := r.fleet.AskExternal(ctx, r.sp, r.state.Hosts)
 		if err == nil {
-			return k3s.NewSecret(string(resp.GetSecret())), fleet.Server{Address: e.Address}, nil
+			return fleet.TokensOf(resp), fleet.Server{Address: e.Address}, nil
 		}
 		last = fmt.Errorf("read the join token from %s: %w", fleet.ExternalServer(e), err)
 	}
-	return k3s.Secret{}, fleet.Server{}, last
+	return fleet.Tokens{}, fleet.Server{}, last
 }
 
 // readFrom reads the token from one server, and refuses a token from before a rotation. After k3s token rotate,
 // only the server on which it ran has the token that decrypts the cluster's keys.
-func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (k3s.Secret, error) {
-	token, err := t.run.fleet.Credentials(ctx, t.run.sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
-	if err == nil && k3s.TokenOutdated(k3s.TokenID(token), t.run.cluster.TokenID) {
-		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; %v",
+func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, error) {
+	token, err := t.run.fleet.Tokens(ctx, t.run.sp, sv)
+	if err == nil && k3s.TokenOutdated(k3s.TokenID(token.Server), t.run.cluster.TokenID) {
+		return fleet.Tokens{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; %v",
 			wayout.K3sStatus.See())
 	}
 	return token, err
@@ -97,7 +97,8 @@ func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	if err != nil {
 		return
 	}
-	if req.Token = []byte(token.Reveal()); changesToken {
+	token.AddTo(req)
+	if changesToken {
 		req.K3S.ServerUrl = k3s.ServerURL(from.Address)
 	}
 }

@@ -41,21 +41,42 @@ func (f *Fleet) Servers(sp *spec.Spec, names []string, guests map[string]records
 
 // Credentials reads a secret from a server guest.
 func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (k3s.Secret, error) {
+	resp, err := f.askServer(ctx, sp, sv, kind)
+	return k3s.NewSecret(string(resp.GetSecret())), err
+}
+
+// Tokens are what a server wants from joining servers and agents. Agent is zero from an older hl-agent.
+type Tokens struct{ Server, Agent k3s.Secret }
+
+// TokensOf returns the tokens in an agent's answer.
+func TokensOf(resp *agentv1.CredentialsResponse) Tokens {
+	return Tokens{Server: k3s.NewSecret(string(resp.GetSecret())), Agent: k3s.NewSecret(string(resp.GetAgentToken()))}
+}
+
+// AddTo puts the tokens into a request.
+func (t Tokens) AddTo(req *agentv1.RunRequest) {
+	req.Token = []byte(t.Server.Reveal())
+	req.AgentToken = []byte(t.Agent.Reveal())
+}
+
+// Tokens reads the join tokens from a server.
+func (f *Fleet) Tokens(ctx context.Context, sp *spec.Spec, sv Server) (Tokens, error) {
+	resp, err := f.askServer(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
+	return TokensOf(resp), err
+}
+
+func (f *Fleet) askServer(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (*agentv1.CredentialsResponse, error) {
 	want, err := f.Signer.GuestWant(sp, sv.Record)
 	if err != nil {
-		return k3s.Secret{}, err
+		return nil, err
 	}
 	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
 	if err != nil {
-		return k3s.Secret{}, err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, CredentialsTimeout)
 	defer cancel()
-	resp, err := client.Credentials(ctx, &agentv1.CredentialsRequest{Want: want, Kind: kind})
-	if err != nil {
-		return k3s.Secret{}, err
-	}
-	return k3s.NewSecret(string(resp.GetSecret())), nil
+	return client.Credentials(ctx, &agentv1.CredentialsRequest{Want: want, Kind: kind})
 }
 
 // AddressOf returns the address of a host's agent: from the gossip, else the last known.

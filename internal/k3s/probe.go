@@ -13,7 +13,7 @@ import (
 
 // files lists the files whose existence the probe checks. One ls checks them all: it prints a line
 // for each file that exists, and an error for each missing file.
-var files = []string{BinaryPath, EtcdMember, SQLite, AgentData, NodePass, Server.Uninstall(), Agent.Uninstall()}
+var files = []string{BinaryPath, EtcdMember, SQLite, AgentData, Server.Uninstall(), Agent.Uninstall()}
 
 var lookForFiles = lookFor("files", files)
 
@@ -89,7 +89,6 @@ type Probe struct {
 	// cluster-init, it must be known and false on every server.
 	ServerData      Reading[bool]
 	AgentData       Reading[bool]
-	NodePassword    Reading[bool]
 	ServerUninstall Reading[bool]
 	AgentUninstall  Reading[bool]
 	GuestAgent      GuestAgentInstall
@@ -97,7 +96,7 @@ type Probe struct {
 	Needs Needs
 	// Config is config.yaml without secrets; "" when nothing else is in it.
 	Config Reading[string]
-	// TokenID identifies the token in TokenPath; "" when it was not read.
+	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token.
 	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
 	Nodes Reading[[]Node]
@@ -135,7 +134,6 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.AgentUnit = readUnit(sections, "unit-agent")
 	p.ServerData = either(found[EtcdMember], found[SQLite])
 	p.AgentData = found[AgentData]
-	p.NodePassword = found[NodePass]
 	p.ServerUninstall = found[Server.Uninstall()]
 	p.AgentUninstall = found[Agent.Uninstall()]
 	p.Config = readConfig(sections)
@@ -146,7 +144,7 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Nodes, p.Volumes = readNodes(sections)
 	if _, reason := read(sections, "no-k3s", 0); reason == "" {
 		p.Version, p.ServerUnit, p.AgentUnit = known(""), known("inactive"), known("inactive")
-		p.ServerData, p.AgentData, p.NodePassword = known(false), known(false), known(false)
+		p.ServerData, p.AgentData = known(false), known(false)
 	}
 	return p, nil
 }

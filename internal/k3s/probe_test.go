@@ -36,7 +36,7 @@ func server(t *testing.T) *guest {
 		"systemctl is-active k3s":       {"active\n", 0},
 		"systemctl is-active k3s-agent": {"inactive\n", 4},
 		"sh":                            {"disable:\n- servicelb\n", 0}, // the config's filter
-		"ls": {BinaryPath + "\n" + EtcdMember + "\n" + AgentData + "\n" + NodePass + "\n/usr/local/bin/k3s-uninstall.sh\n" +
+		"ls": {BinaryPath + "\n" + EtcdMember + "\n" + AgentData + "\n/usr/local/bin/k3s-uninstall.sh\n" +
 			"ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory\n" +
 			"ls: /usr/local/bin/k3s-agent-uninstall.sh: No such file or directory\n", 2},
 		"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s": {"Warning: unavailable\n" + data(t, "nodes.json"), 0},
@@ -68,7 +68,7 @@ func TestAHealthyServerIsSeenWhole(t *testing.T) {
 		}),
 		Mounts:  known([]Mount{{Slot: "scsi1", Path: "/srv/a", Mounted: true}, {Slot: "scsi2", Path: "/srv/b"}}),
 		Version: known("v1.35.0+k3s1"), ServerUnit: known("active"), AgentUnit: known("inactive"),
-		ServerData: known(true), AgentData: known(true), NodePassword: known(true),
+		ServerData: known(true), AgentData: known(true),
 		ServerUninstall: known(true), AgentUninstall: known(false), Nodes: known(nodes), Volumes: known(Volumes{Claims: map[string]string{}}),
 		Config: known("disable:\n    - servicelb\n"),
 	}
@@ -87,8 +87,8 @@ func TestAFreshGuestIsKnownToHoldNothing(t *testing.T) {
 	g.commands["systemctl is-active k3s"] = reply{"inactive\n", 4}
 	g.commands["ls"] = reply{gone, 2}
 	got := probe(t, g)
-	if diff := cmp.Diff([]Reading[bool]{known(false), known(false), known(false), known(false), known(false)},
-		[]Reading[bool]{got.ServerData, got.AgentData, got.NodePassword, got.ServerUninstall, got.AgentUninstall}); diff != "" {
+	if diff := cmp.Diff([]Reading[bool]{known(false), known(false), known(false), known(false)},
+		[]Reading[bool]{got.ServerData, got.AgentData, got.ServerUninstall, got.AgentUninstall}); diff != "" {
 		t.Error(diff)
 	}
 	if got.Version != known("") || got.ServerUnit != known("inactive") {
@@ -301,7 +301,7 @@ func FuzzParseProbe(f *testing.F) {
 		check(p.ServerUnit.Known, p.ServerUnit.Reason)
 		check(p.AgentUnit.Known, p.AgentUnit.Reason)
 		check(p.Nodes.Known, p.Nodes.Reason)
-		for _, b := range []Reading[bool]{p.ServerData, p.AgentData, p.NodePassword, p.ServerUninstall, p.AgentUninstall} {
+		for _, b := range []Reading[bool]{p.ServerData, p.AgentData, p.ServerUninstall, p.AgentUninstall} {
 			check(b.Known, b.Reason)
 		}
 		if p.Version.Known && p.Version.Value != "" && !strings.HasPrefix(p.Version.Value, "v") {

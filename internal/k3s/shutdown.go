@@ -24,32 +24,6 @@ const LongestGrace = 5 * time.Minute
 // RuntimeUnit runs containerd while an agent ends pods without k3s.
 const RuntimeUnit = "hl-containerd"
 
-const shutdownHookPath = "/var/lib/hl/k3s-shutdown.sh"
-
-//go:embed scripts/shutdown-hook.sh
-var shutdownHookSh string
-
-//go:embed scripts/shutdown-setup.sh
-var shutdownSetupSh string
-
-// ShutdownHookScript adds the shutdown hook to the k3s units that exist, and restarts nothing. If a unit is about to be
-// installed, coming is its role; otherwise it is "".
-func ShutdownHookScript(coming Role) string { return shutdownSetup("write", coming) }
-
-// HasShutdownHookScript succeeds if ShutdownHookScript would change nothing. Otherwise it exits with HookDiffers.
-func HasShutdownHookScript(coming Role) string { return shutdownSetup("check", coming) }
-
-// HookDiffers is the exit code of HasShutdownHookScript for a hook that is missing or outdated.
-const HookDiffers = 3
-
-func shutdownSetup(mode string, coming Role) string {
-	unit := ""
-	if coming != "" {
-		unit = coming.Unit()
-	}
-	return scriptEnv + sh.WithArgs(shutdownSetupSh, mode, unit, shutdownHookPath, strings.TrimSpace(shutdownHookSh))
-}
-
 // GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other members less. It
 // leaves the units enabled.
 //

@@ -19,8 +19,8 @@ func TestTheShutdownHookYieldsToTheUsersSettings(t *testing.T) {
 	t.Parallel()
 	g := newLab(t).guest(1, "a").start().booted()
 	const folder, config = "/var/lib/rancher/k3s/agent/etc/kubelet.conf.d", "/etc/rancher/k3s/config.yaml"
-	g.asRoot(k3s.ShutdownHookScript(k3s.Server))
-	g.asRoot(k3s.HasShutdownHookScript(k3s.Server))
+	g.asRoot(k3s.StartHooksScript(k3s.Server))
+	g.asRoot(k3s.HasStartHooksScript(k3s.Server))
 	for name, c := range map[string]struct {
 		script string
 		ours   bool

@@ -87,8 +87,8 @@ func (c *container) getsTheHook() {
 	t := c.s.t
 	const process = "systemctl show -p MainPID k3s"
 	before := c.must(process)
-	c.must(k3s.ShutdownHookScript(""))
-	c.must(k3s.HasShutdownHookScript(""))
+	c.must(k3s.StartHooksScript(""))
+	c.must(k3s.HasStartHooksScript(""))
 	if now := c.must(process); now != before {
 		t.Errorf("k3s had %s, and has %s", before, now)
 	}

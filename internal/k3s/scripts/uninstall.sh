@@ -82,5 +82,6 @@ if finds_none stacked && finds_none mounted_below /var/lib/cni; then
 		section uninstall 120 unshare -m sh -c 'mkdir -p "$1" && mount -t tmpfs empty "$1" && exec "$2"' sh "$rancher" "$uninstall"
 		rm -rf /var/lib/hl/k3s-before
 		rm -f /var/lib/hl/k3s-shutdown.sh /etc/systemd/system/k3s*.service.d/hl-shutdown.conf /etc/systemd/logind.conf.d/zz-homelab.conf
+		rm -f /var/lib/hl/k3s-dns.sh /etc/systemd/system/k3s*.service.d/hl-dns.conf /var/lib/hl/k3s-resolv.conf /etc/default/hl-k3s-dns
 	fi
 fi

@@ -1,0 +1,37 @@
+package guest
+
+import (
+	"context"
+	"time"
+
+	"github.com/homeiac/homelab/agent/step"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// startHooksLimit is the timeout for checking and writing the start hooks.
+const startHooksLimit = 30 * time.Second
+
+// AddStartHooks gives a member the start hooks unless it has them; see k3s.StartHooksScript. They count from the
+// next start of k3s, so the steps that lead to such a start call this. A failure is only a warning, because k3s works
+// without them.
+func AddStartHooks(ctx context.Context, sh *Shell, coming k3s.Role, e step.Emit) {
+	ctx, cancel := context.WithTimeout(ctx, startHooksLimit)
+	defer cancel()
+	res, err := sh.Run(ctx, k3s.HasStartHooksScript(coming), nil)
+	switch {
+	case err != nil:
+	case res.Exit != k3s.HookDiffers:
+		err = res.Check("check its files")
+	default:
+		err = e.Call(step.CallGuest, []string{"config", "shutdown"}, func() (int, error) {
+			res, err := sh.Run(ctx, k3s.StartHooksScript(coming), nil)
+			if err == nil {
+				err = res.Check("write its files")
+			}
+			return res.Exit, err
+		})
+	}
+	if err != nil {
+		e.Warn("a shutdown may not end its pods in order, and they may get other DNS servers than the guest; its next restart tries to set that up again\n" + err.Error())
+	}
+}

@@ -1,0 +1,40 @@
+# From homelab. systemd runs this before each start of k3s. For one link-local or loopback DNS server, k3s
+# rejects a whole resolv.conf, and gives pods Google's servers. This gives it the other servers of that file.
+# A resolv-conf or K3S_RESOLV_CONF of your own wins.
+export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+for_pods=/var/lib/hl/k3s-resolv.conf
+environment=/etc/default/hl-k3s-dns
+sources='/etc/resolv.conf /run/systemd/resolve/resolv.conf'
+server='^[[:space:]]*nameserver[[:space:]]+'
+unusable=$server'((0|127|169\.254|22[4-9]|23[0-9])\.|(fe[89ab].|ff..):|::1?([[:space:]]|$)|[^[:space:]]*%)'
+
+has_own_variable() {
+	grep -hsv '^[[:space:]]*#' /etc/default/k3s* /etc/sysconfig/k3s* /etc/systemd/system/k3s*.service \
+		/etc/systemd/system/k3s*.service.env /etc/systemd/system/k3s*.service.d/*.conf | grep -q K3S_RESOLV_CONF
+}
+
+# A file that k3s accepts is linked, so that new pods follow its changes. It is named all the same, because
+# a router's announcement can arrive before k3s looks.
+choose() {
+	rm -f $for_pods.hl-new
+	for file in $sources; do
+		if grep -qsE "$server" "$file" && ! grep -qiE "$unusable" "$file"; then
+			ln -s "$file" $for_pods.hl-new
+			return
+		fi
+	done
+	for file in $sources; do
+		if grep -sviE "$unusable" "$file" | grep -qE "$server"; then
+			grep -viE "$unusable" "$file" >$for_pods.hl-new
+			return
+		fi
+	done
+	return 1
+}
+
+umask 022
+if ! has_own_variable && choose && mv -f $for_pods.hl-new $for_pods; then
+	echo "K3S_RESOLV_CONF=$for_pods" >$environment
+else
+	rm -f $environment
+fi
