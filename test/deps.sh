@@ -26,9 +26,7 @@ debian() {
 	DEBIAN_FRONTEND=noninteractive apt-get -qq install --no-install-recommends $missing >/dev/null
 }
 
-# make e2e-kubernetes needs only this: the guests' image, and the two versions that test/kubernetes/cluster_test.go names.
-if [ "${1:-}" = kubernetes ]; then
-	debian iproute2 iptables mmdebstrap mount openssh-client systemd-container
+guest_image() {
 	if [ ! -f "$deps/kubernetes-guest.tar" ]; then
 		echo "fetching a Debian with cloud-init and containerd"
 		mmdebstrap --quiet --mode=root --variant=apt --format=tar \
@@ -36,6 +34,12 @@ if [ "${1:-}" = kubernetes ]; then
 			--include=containerd,runc,containernetworking-plugins trixie "$deps/kubernetes-guest.part"
 		mv "$deps/kubernetes-guest.part" "$deps/kubernetes-guest.tar"
 	fi
+}
+
+# make e2e-kubernetes needs only this: the guests' image, and the two versions that test/kubernetes/cluster_test.go names.
+if [ "${1:-}" = kubernetes ]; then
+	debian iproute2 iptables mmdebstrap mount openssh-client systemd-container
+	guest_image
 	for version in 1.34.0 1.34.3; do
 		[ ! -x "$deps/kubernetes-$version/bin/kube-apiserver" ] || continue
 		needs micromamba
@@ -103,3 +107,5 @@ conda seaweedfs weed
 
 needs npm
 test/fetch-axe.sh
+
+[ "${1:-}" != release-check ] || guest_image
