@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -160,6 +161,18 @@ func Fill(ctx context.Context, to, from string, budget int64, progress func(done
 		err = fill(ctx, dst, src, format, budget, progress)
 	}
 	return errors.Join(err, dst.Close())
+}
+
+// Convert overwrites the file to with a qcow2 image of a volume. The file ends with the volume's last data.
+func Convert(ctx context.Context, to, from string) error {
+	_, size, err := Info(from)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(to, qcow2Header(size, ""), 0o644); err != nil {
+		return err
+	}
+	return Fill(ctx, to, from, math.MaxInt64, func(int64) {})
 }
 
 func fill(ctx context.Context, dst, src *os.File, format string, budget int64, progress func(int64)) error {

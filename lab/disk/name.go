@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// WithoutCloudInit is the name of an image whose guests never read their cloud-init drive.
+const WithoutCloudInit = "without-cloud-init"
+
 // ImageName returns the name that follows the Marker in a volume that was made from a named image, such as
 // ubuntu-26.04. It returns "" for any other volume.
 func ImageName(path string) string {

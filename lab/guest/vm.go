@@ -131,7 +131,7 @@ func (v *vm) machine() (system.Machine, error) {
 		}
 		m.NICs = append(m.NICs, sn)
 	}
-	if v.disk.cloudInit != "" {
+	if v.disk.cloudInit != "" && m.Image != disk.WithoutCloudInit {
 		ci, err := disk.ReadCloudInit(v.disk.cloudInit)
 		if err != nil && !errors.Is(err, disk.ErrNoCloudInit) {
 			return m, err

@@ -38,7 +38,7 @@ func (r *program) pveversion(args []string) error {
 // IsProgram says whether Main simulates a program of that name.
 func IsProgram(name string) bool {
 	switch name {
-	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
+	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "lvchange", "zfs", "qemu-img":
 		return true
 	}
 	return false

@@ -102,7 +102,7 @@ func link(target, path string) error {
 }
 
 func (h *Node) linkPrograms() error {
-	links := []string{"usr/bin/kvm", "usr/bin/pveversion", "usr/sbin/lab-arp", "usr/sbin/lvs", "usr/sbin/zfs"}
+	links := []string{"usr/bin/kvm", "usr/bin/pveversion", "usr/sbin/lab-arp", "usr/bin/qemu-img", "usr/sbin/lvs", "usr/sbin/lvchange", "usr/sbin/zfs"}
 	if !h.cfg.Perl {
 		links = append(links, programs...)
 	}

@@ -30,9 +30,34 @@ func (s *Storage) thinPool() string { return s.get("vgname") + "/" + s.get("thin
 
 func (v *Volume) lv() string { return v.Store.get("vgname") + "/" + v.Name }
 
-// Tools are the programs of LVM and ZFS that the lab simulates, by name.
+// Tools are the programs of LVM, ZFS and QEMU that the lab simulates, by name.
 func (r *Storages) Tools() map[string]func([]string) error {
-	return map[string]func([]string) error{"lvs": r.lvs, "zfs": r.zfs}
+	return map[string]func([]string) error{"lvs": r.lvs, "lvchange": r.lvchange, "zfs": r.zfs, "qemu-img": r.qemuImg}
+}
+
+// lvchange gives one volume its device, or takes it away.
+func (r *Storages) lvchange(args []string) error {
+	if len(args) == 0 {
+		return fail.NotSimulated("lvchange")
+	}
+	lv := args[len(args)-1]
+	device := r.Path("dev", lv)
+	inactive := filepath.Join(filepath.Dir(device), inactiveFolder, filepath.Base(device))
+	from, to := inactive, device
+	switch strings.Join(args[:len(args)-1], " ") {
+	case "-ay -K":
+	case "-an":
+		from, to = device, inactive
+	default:
+		return fail.NotSimulated("lvchange %s", strings.Join(args, " "))
+	}
+	if _, err := os.Stat(to); err == nil {
+		return nil
+	}
+	if errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.Rename(from, to)) != nil {
+		return fail.With(5, "  Failed to find logical volume %q", lv)
+	}
+	return nil
 }
 
 // lvs knows one list of columns.
