@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -151,11 +152,21 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	case err == nil:
 		_ = sh.Close() // wait for SSH, whose host key cloud-init is about to install
 	case errors.Is(err, errdefs.ErrDenied) && !patient:
-		return "", err
+		return "", fmt.Errorf("%w%s", err, b.templateHint())
 	case errors.Is(err, errdefs.ErrUnsupported) && time.Since(b.began) > time.Minute: // before that, SSH may still come up
 		return guest.Diagnose(b.want, vm, ssh, b.late(), 0) + "; " + guest.ExecBlocked, nil
 	}
 	return guest.Diagnose(b.want, vm, ssh, b.late(), b.hostCPU()), nil
+}
+
+// templateHint names the likely cause if a guest from somebody's template cannot be reached at its first boot. Only a
+// guest agent could prove it.
+func (b *booting) templateHint() string {
+	src := b.want.GetImage()
+	if !image.IsOfTemplate(src) || b.want.GetMachineId() != "" {
+		return ""
+	}
+	return "\nthe template of image " + src.GetName() + " probably has no cloud-init, or has it disabled; if so, rebuild it with cloud-init"
 }
 
 // late returns how much longer this boot has taken than the guest's last boot.
@@ -187,7 +198,7 @@ func (b *booting) awaitReached(ctx context.Context, e step.Emit, limit time.Dura
 			text += fmt.Sprintf("; to see its console: qm terminal %d", b.want.GetIdentity().GetVmid())
 		}
 		waited := time.Since(b.began)
-		return errdefs.Errorf(errdefs.ErrUnavailable, "not reachable within %s: %s", waited.Round(min(time.Second, limit)), text)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "not reachable within %s: %s%s", waited.Round(min(time.Second, limit)), text, b.templateHint())
 	}})
 }
 

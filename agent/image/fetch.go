@@ -38,6 +38,8 @@ type Job struct {
 	Peers []Peer
 	// WAN allows downloading the file from its source.
 	WAN bool
+	// Disk is the source in place of the URL, which then only labels the file. It may be nil.
+	Disk *Disk
 	// Refresh asks for the source's present file. A digest in Source was then read just now. Without
 	// one, the file is downloaded again even if a file from the same URL exists.
 	Refresh bool
@@ -53,7 +55,7 @@ type Job struct {
 
 // readsSource reports whether the file must be downloaded even if a local copy exists.
 func (j Job) readsSource() bool {
-	return j.Refresh && j.Source.GetSha256() == "" && j.Source.GetSha512() == ""
+	return (j.Refresh || j.Disk != nil) && j.Source.GetSha256() == "" && j.Source.GetSha512() == ""
 }
 
 // fetch holds the state of one Fetch call.
@@ -161,6 +163,9 @@ func (f *fetch) run(ctx context.Context) (Image, error) {
 		if img, ok, err := f.fromPeers(ctx); ok || err != nil {
 			return img, err
 		}
+	}
+	if f.Disk != nil {
+		return f.fromDisk(ctx)
 	}
 	if f.WAN {
 		return f.fromSources(ctx)

@@ -1,5 +1,5 @@
 // Package image stores verified disk images and ISO files on a host. It fetches them from local
-// files, over HTTP and from other hosts, verifies them, and records their digests next to them.
+// files and disks, over HTTP and from other hosts, verifies them, and records their digests next to them.
 // Other packages decide which image a guest needs, and when. The files of k3s's releases come the
 // same way (see Releases).
 //

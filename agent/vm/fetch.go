@@ -7,10 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
@@ -46,7 +48,7 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	text := "fetched image %s (%s, %s) from %s"
-	if img.Record.Proof() == homelabv1.Verification_VERIFICATION_NO {
+	if img.Record.Proof() == homelabv1.Verification_VERIFICATION_NO && !image.IsOfTemplate(src) {
 		text = "fetched image %s (%s, %s) from %s, not verified: the Spec gives no checksum"
 	}
 	format := img.Record.Format
@@ -64,6 +66,7 @@ func (s *Images) transfer(
 	digest, run := src.GetSha256()+src.GetSha512(), req.GetFence().GetRun()
 	job := image.Job{
 		Source: src, To: folder, WAN: req.GetWan(), Refresh: req.GetStep().GetNewest(), Check: check,
+		Disk:  s.templateDisk(req.GetStep().GetTemplateDisk(), e),
 		Peers: s.peersFor(req.GetImagePeers(), s.badPeers.of(run, digest)), Progress: reportProgress(e),
 		Wrong: func(peer, text string) {
 			if peer != "" {
@@ -81,12 +84,26 @@ func (s *Images) transfer(
 		img, _, from, err = s.Store.Fetch(ctx, job)
 		return 0, err
 	})
-	if err != nil && req.GetWan() && image.SourceFault(src, err) {
+	if err != nil && req.GetWan() && job.Disk == nil && image.SourceFault(src, err) {
 		e(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "fetching", Text: "its source does not have it", ImageFault: err.Error(),
 		})
 	}
 	return img, from, err
+}
+
+// templateDisk returns a template's disk as the source of an image, or nil if the step names none.
+func (s *Images) templateDisk(disk *homelabv1.TemplateDisk, e step.Emit) *image.Disk {
+	if disk == nil {
+		return nil
+	}
+	return &image.Disk{
+		Name: fmt.Sprintf("template %d", disk.GetVmid()), Bytes: disk.GetSizeBytes(),
+		Copy: func(ctx context.Context, path string, maxBytes int64) error {
+			_, err := driver.CopierOf(s.Driver).CopyTemplate(ctx, &driverv1.CopyTemplateRequest{Disk: disk, Path: path, MaxBytes: maxBytes}, driver.Report(e))
+			return err
+		},
+	}
 }
 
 // fetchK3s gets a file of a k3s release onto this host. The step ends with its run, because no plan would wait for it.
@@ -127,7 +144,8 @@ func (s *Images) roomForK3s(seen image.Seen) (int64, error) {
 
 // refresh reports whether the image must be downloaded again even if a copy exists.
 func refresh(req *agentv1.RunRequest) bool {
-	return req.GetStep().GetNewest() && req.GetImage().GetSha256() == "" && req.GetImage().GetSha512() == ""
+	again := req.GetStep().GetNewest() || req.GetStep().GetTemplateDisk() != nil
+	return again && req.GetImage().GetSha256() == "" && req.GetImage().GetSha512() == ""
 }
 
 func fetched(img image.Image, storage string, r *agentv1.StepResult) *agentv1.StepResult {

@@ -39,6 +39,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha pveparse.HAState,
 		vm.GuestAgent = fact.Unknownf("no guest agent configured") // not the same as an agent that does not answer
 	}
 	vm.Volumes, vm.Drives, vm.Snippets = dataVolumes(c), allDrives(c), c.Snippets()
+	vm.TemplateDisk = templateDisk(vmid, c)
 	vm.User = c.Main.Keys["ciuser"]
 	vm.OtherSettings = hardware.OtherSettings(c, vm.GetHardware())
 	for _, drive := range c.Main.Drives() {

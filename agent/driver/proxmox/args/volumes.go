@@ -11,6 +11,11 @@ func StorageStatus(storage string) Call {
 	return Call{Program: "pvesm", Args: []string{"status", "--storage", storage}}
 }
 
+// VolumePath prints the file, device or address under which QEMU opens a volume.
+func VolumePath(volid string) Call {
+	return Call{Program: "pvesm", Args: []string{"path", volid}}
+}
+
 // AllocSmall allocates a raw volume of the size of a cloud-init drive.
 func AllocSmall(storage string, vmid int32, name string) Call {
 	return Call{Program: "pvesm", Args: []string{"alloc", storage, strconv.Itoa(int(vmid)), name, Size(CloudInitBytes), "--format", "raw"}}

@@ -6,7 +6,7 @@ import (
 	"github.com/homeiac/homelab/internal/stall"
 )
 
-// Query runs a program in /usr/sbin that only reads and is not Proxmox's, such as lvs, and returns its standard output,
+// Query runs a program in /usr/sbin that changes no data and is not Proxmox's, such as lvs, and returns its standard output,
 // also after a failure. Such a program cannot be killed while it waits for a disk, so no second one starts while it hangs.
 func (r *Runner) Query(program string, argv ...string) (string, error) {
 	path := r.host.Path("usr/sbin", program)

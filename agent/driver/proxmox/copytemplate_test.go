@@ -1,0 +1,76 @@
+package proxmox_test
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	"github.com/homeiac/homelab/lab/disk"
+)
+
+// buildTemplate makes template 9000 as a person would, and returns the request for its copy.
+func (h *host) buildTemplate(storage string, options ...string) *driverv1.CopyTemplateRequest {
+	h.qm(append([]string{"create", "9000", "--scsi1", storage + ":0,import-from=/var/lib/vz/template/homelab/noble.raw"}, options...)...)
+	h.qm("template", "9000")
+	h.write("copy", "")
+	return &driverv1.CopyTemplateRequest{Disk: h.observed(h.driver()).GetVms()[0].GetTemplateDisk(), Path: "/copy", MaxBytes: 1 << 30}
+}
+
+func TestTheBootDiskOfATemplateIsCopiedFromEveryStorage(t *testing.T) {
+	for _, storage := range []string{"local", "local-zfs", "local-lvm"} {
+		h := newHost(t)
+		req := h.buildTemplate(storage, "--scsi0", storage+":1", "--efidisk0", storage+":1", "--ide2", storage+":cloudinit", "--boot", "order=ide2;scsi1")
+		h.check(nil, h.pve.Storages().Deactivate())
+		before := h.read(h.conf(9000))
+		h.check(h.driver().CopyTemplate(t.Context(), req, quiet))
+		if boots, _ := disk.HasGuest(h.path("copy")); !boots || !slices.Equal(req.GetDisk().GetOtherSlots(), []string{"scsi0"}) {
+			t.Errorf("%s: copied %v, which boots: %v", storage, req.GetDisk(), boots)
+		}
+		if _, err := os.Stat(h.path("dev/pve/base-9000-disk-2")); err == nil || h.read(h.conf(9000)) != before {
+			t.Errorf("%s: the template was changed, or stays active", storage)
+		}
+	}
+}
+
+func TestOnlyTheObservedBuildOfATemplateIsCopied(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	req := h.buildTemplate("local")
+	refused := func(words string) {
+		t.Helper()
+		_, err := d.CopyTemplate(t.Context(), req, quiet)
+		wantRefused(t, err, words)
+	}
+	h.qm("set", "9000", "--name", "renamed", "--description", "notes")
+	h.check(d.CopyTemplate(t.Context(), req, quiet))
+
+	h.write(h.conf(9000), strings.Replace(h.read(h.conf(9000)), "template: 1\n", "", 1))
+	refused("was replaced")
+	h.qm("destroy", "9000")
+	refused("was deleted")
+	rebuilt := h.buildTemplate("local")
+	refused("was replaced")
+
+	req = rebuilt
+	h.replaceQemuImg(fmt.Sprintf("echo 'vmgenid: 1' >>%s", h.path(h.conf(9000))))
+	refused("was replaced")
+}
+
+func TestTheCopyOfATemplateStopsAtItsLimit(t *testing.T) {
+	h := newHost(t)
+	req := h.buildTemplate("local")
+	req.MaxBytes = 1 << 20
+	// The limit is set just after the start, so this writes again and again.
+	h.replaceQemuImg(fmt.Sprintf("for i in $(seq 500); do head -c 2M /dev/zero >%s || kill -XFSZ $$; done", h.path("copy")))
+	_, err := h.driver().CopyTemplate(t.Context(), req, quiet)
+	wantRefused(t, err, "holds more than the 1 MiB")
+}
+
+func (h *host) replaceQemuImg(script string) {
+	path := h.path("usr/bin/qemu-img")
+	h.check(nil, os.Remove(path))
+	h.check(nil, os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
+}
