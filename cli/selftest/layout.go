@@ -172,7 +172,7 @@ func pinImages(d *document, fleet *controllerv1.StatusResponse) {
 		image, used := d.Images[file.GetName()]
 		complete := file.GetCurrent() && file.GetDoneBytes() == file.GetBytes()
 		if used && complete && d.Hosts[file.GetHost()] != nil {
-			d.Images[file.GetName()] = imageDoc{URL: image.URL, Mirrors: image.Mirrors, SHA256: file.GetSha256()}
+			d.Images[file.GetName()] = imageDoc{URL: image.URL, Mirrors: image.Mirrors, SHA256: file.GetSha256(), Template: image.Template, Host: image.Host}
 		}
 	}
 }

@@ -105,11 +105,13 @@ type networkDoc struct {
 }
 
 type imageDoc struct {
-	URL       string   `yaml:"url"`
+	URL       string   `yaml:"url,omitempty"`
 	Mirrors   []string `yaml:"mirrors,omitempty"`
 	Checksums string   `yaml:"checksums,omitempty"`
 	SHA256    string   `yaml:"sha256,omitempty"`
 	SHA512    string   `yaml:"sha512,omitempty"`
+	Template  int      `yaml:"template,omitempty"`
+	Host      string   `yaml:"host,omitempty"`
 }
 
 type defaultsDoc struct {
@@ -184,7 +186,7 @@ func (m Model) base(hosts []string) document {
 	}
 	for name, i := range sp.Images {
 		if i.Type == spec.ImageDisk && cmp.Or(like.Image, name) == name {
-			d.Images[name] = imageDoc{i.URL, i.Mirrors, i.Checksums, i.SHA256, i.SHA512}
+			d.Images[name] = imageDoc{i.URL, i.Mirrors, i.Checksums, i.SHA256, i.SHA512, i.Template, i.Host}
 		}
 	}
 	return d

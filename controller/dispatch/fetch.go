@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -55,6 +56,10 @@ func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image
 	if err != nil {
 		return err
 	}
+	if image.Template != 0 {
+		role.wan = s.GetTemplateDisk() != nil
+		role.digest.Build = t.build
+	}
 	src := fleet.ImageSource(image, role.digest)
 	if t.peersOnly {
 		src.Url, src.Mirrors = "", nil
@@ -69,12 +74,15 @@ func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 	r := f.run
 	digest := r.fleet.Want(r.sp, r.state).Present(image)
 	before := ""
-	old := s.GetImageSha256() != "" && s.GetImageSha256() != digest.SHA256
+	// The records still name the old build while a rebuilt template is copied, so only the key tells it apart.
+	old := imageKey(s) != image.Name || (s.GetImageSha256() != "" && s.GetImageSha256() != digest.SHA256)
 	switch {
 	case old:
 		digest = records.Image{SHA256: s.GetImageSha256(), Verification: homelabv1.Verification_VERIFICATION_NO}
 	case s.GetNewest():
 		before, digest = digest.SHA256, records.Image{}
+	case s.GetTemplateDisk() != nil && s.GetImageSha256() == "" && image.SHA512 == "":
+		digest = records.Image{}
 	}
 	var complete []string
 	for _, name := range r.sp.HostNames() {
@@ -84,6 +92,7 @@ func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 	}
 	t := newTransfer(image, digest, complete)
 	t.peersOnly, t.newest, t.before, t.now = old, s.GetNewest(), before, r.fleet.Now
+	t.build = cmp.Or(s.GetTemplateDisk().GetBuild(), digest.Build)
 	t.held = func(ctx context.Context, hosts []string) map[string]int64 { return f.bytesHeld(ctx, hosts, t) }
 	return t
 }
@@ -183,9 +192,10 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 	if rec.SHA256 == "" {
 		rec.SHA256 = digest
 	}
+	rec.Build = t.build // a host may have the same file from an earlier build
 	known := f.images.resolved.get(image.Name)
 	learnedSize := known.Bytes == 0 && rec.Bytes > 0
-	changed := known.SHA256 != digest || known.Source != rec.Source || learnedSize
+	changed := known.SHA256 != digest || known.Source != rec.Source || known.Build != rec.Build || learnedSize
 	if changed && !t.peersOnly {
 		if err := r.fleet.Store.Images.Put(ctx, r.lock, r.state.SpecID(), rec); err != nil {
 			return err

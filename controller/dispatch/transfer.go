@@ -21,6 +21,7 @@ type transfer struct {
 	peersOnly bool   // the source now serves another file, so only hosts can have this one
 	newest    bool   // the image's name is resolved again
 	before    string // with newest: the digest that the name resolved to before
+	build     string // of the template that the image is a copy of
 	reported  bool   // the new digest has been reported
 	// held asks hosts how many bytes of the image they have, and omits those that do not answer. It is called after
 	// the reader was lost.
@@ -165,6 +166,9 @@ func (t *transfer) assign(ctx context.Context, host string) role {
 // needsReader reports whether a host depends on a download from the source: no other host has the whole file, or
 // copies from those hosts have failed repeatedly.
 func (t *transfer) needsReader(host string) bool {
+	if t.image.Template != 0 {
+		return false // the plan names the host that copies it
+	}
 	others := slices.DeleteFunc(slices.Clone(t.whole), func(h string) bool { return h == host })
 	return len(others) == 0 || t.copyFailures[host] > 1
 }

@@ -26,6 +26,7 @@ func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 			for _, held := range w.Hosts[host].Observation.GetImages() {
 				switch {
 				case !isFileOf(held, i, present):
+				case i.Host != "" && i.Host != host: // another host may have its own template with that VMID
 				case found != nil && found.GetSha256() != held.GetSha256():
 					ambiguous = true
 				default:
@@ -53,6 +54,8 @@ func isFileOf(held *homelabv1.ImageCopy, i *spec.Image, present records.Image) b
 		return held.GetSha256() == present.SHA256
 	case i.SHA512 != "":
 		return held.GetSha512() == i.SHA512
+	case i.Template != 0:
+		return records.BuildIn(i, held.GetUrl()) != ""
 	case i.Checksums != "" && !held.GetVerified():
 		return false
 	}
@@ -67,13 +70,14 @@ func ImageRecord(i *spec.Image, held *homelabv1.ImageCopy, now time.Time) record
 	return records.Image{
 		Name: i.Name, Source: records.SourceOf(i), SHA256: held.GetSha256(), SHA512: held.GetSha512(), Bytes: held.GetBytes(),
 		VirtualBytes: held.GetVirtualBytes(), UnpackedBytes: held.GetUnpackedBytes(), Verification: held.GetVerification(), At: now.UTC(),
+		Build: records.BuildIn(i, held.GetUrl()),
 	}
 }
 
 // ImageSource returns the URLs of an image, with the digest that the file must have.
 func ImageSource(i *spec.Image, digest records.Image) *homelabv1.ImageSource {
 	src := &homelabv1.ImageSource{
-		Name: i.Name, Url: i.URL, Mirrors: i.Mirrors, ChecksumsUrl: i.Checksums, Type: homelabv1.ImageType_IMAGE_TYPE_DISK,
+		Name: i.Name, Url: records.URLOf(i, digest.Build), Mirrors: i.Mirrors, ChecksumsUrl: i.Checksums, Type: homelabv1.ImageType_IMAGE_TYPE_DISK,
 		Sha256: digest.SHA256, Sha512: digest.SHA512, Verification: digest.Verification, Bytes: digest.Bytes,
 	}
 	if src.GetSha512() == "" {

@@ -53,6 +53,9 @@ func appendStep(line []byte, s *homelabv1.Step) []byte {
 	if kernels := s.GetPackages().GetUnneededKernels(); len(kernels) > 0 {
 		line = append(append(line, asSet(kernels)...), 0)
 	}
+	if build := s.GetTemplateDisk().GetBuild(); build != "" {
+		line = append(append(line, build...), 0)
+	}
 	for _, number := range []int32{int32(s.GetAction()), s.GetVmid(), s.GetGeneration(), s.GetHolderVmid(), int32(s.GetClone()), s.GetTemplateVmid()} {
 		line = append(strconv.AppendInt(line, int64(number), 10), 0)
 	}

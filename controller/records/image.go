@@ -3,6 +3,7 @@ package records
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"time"
 
@@ -15,6 +16,8 @@ type Image struct {
 	// Name is the image's name in the Spec. Source is the hash of its entry at that time (SourceOf).
 	Name   string `json:"name"`
 	Source string `json:"source"`
+	// Build is that of the template that it was copied from. It is empty for a download.
+	Build string `json:"build,omitempty"`
 	// SHA256 and SHA512 are its digests in hex; SHA512 may be empty.
 	SHA256 string `json:"sha256"`
 	SHA512 string `json:"sha512,omitempty"`
@@ -31,8 +34,25 @@ type Image struct {
 // SourceOf hashes an image's type, URLs and digests, without user and password. An image with another source
 // is a different image, even under the same name.
 func SourceOf(i *spec.Image) string {
-	sum := sha256.Sum256([]byte(strings.Join([]string{string(i.Type), withoutUser(i.URL), withoutUser(i.Checksums), i.SHA256, i.SHA512}, "\n")))
+	sum := sha256.Sum256([]byte(strings.Join([]string{string(i.Type), withoutUser(URLOf(i, "")), withoutUser(i.Checksums), i.SHA256, i.SHA512}, "\n")))
 	return hex.EncodeToString(sum[:16])
+}
+
+// URLOf returns an image's URL. For a copy of a template, that only labels the file, so that it still tells its build
+// after the records are lost.
+func URLOf(i *spec.Image, build string) string {
+	if i.Template == 0 {
+		return i.URL
+	}
+	return fmt.Sprintf("template:%d/%s", i.Template, build)
+}
+
+// BuildIn returns the build of an image's template that a file's URL names, or "".
+func BuildIn(i *spec.Image, url string) string {
+	if build, ok := strings.CutPrefix(url, URLOf(i, "")); ok && i.Template != 0 {
+		return build
+	}
+	return ""
 }
 
 // Address returns an image's URL for records and messages. It omits user, password, fragment and the query,

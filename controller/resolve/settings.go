@@ -166,7 +166,7 @@ func (r *resolver) addImage(g *guest) {
 		return
 	}
 	i := r.image(g.Image)
-	r.result.Choices.Images[g.Image] = spec.ImageChoice{URL: i.URL, Checksums: i.Checksums, SHA256: i.SHA256, SHA512: i.SHA512}
+	r.result.Choices.Images[g.Image] = spec.ImageChoice{URL: i.URL, Checksums: i.Checksums, SHA256: i.SHA256, SHA512: i.SHA512, Template: i.Template, Host: i.Host}
 	if r.Last.Images[g.Image] == nil {
 		r.result.New = append(r.result.New, choice("images", g.Image, "url", i.URL, ""))
 	}

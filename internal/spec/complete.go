@@ -47,6 +47,8 @@ type ImageChoice struct {
 	Checksums string `json:"checksums,omitempty"`
 	SHA256    string `json:"sha256,omitempty"`
 	SHA512    string `json:"sha512,omitempty"`
+	Template  int    `json:"template,omitempty"`
+	Host      string `json:"host,omitempty"`
 }
 
 // GuestChoice holds the open keys of a guest.
@@ -91,6 +93,10 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		setText(n, "checksums", c.Checksums)
 		setText(n, "sha256", c.SHA256)
 		setText(n, "sha512", c.SHA512)
+		if c.Template != 0 {
+			setText(n, "template", strconv.Itoa(c.Template))
+			setText(n, "host", c.Host)
+		}
 		return n
 	})
 	var inherited *yaml.Node

@@ -17,6 +17,7 @@ type Form struct {
 	Least, Most int      // range of an integer
 	Each        string   // as in Key.Path: [] for a list of values, .* for a map of values
 	Required    bool
+	Instead     string // a key that can stand in place of this required one
 	Default     string // in YAML syntax
 	Example     string
 }
@@ -116,4 +117,9 @@ func (f Form) String() string {
 		return strings.TrimSuffix("by name: "+one, ": ")
 	}
 	return one
+}
+
+func (f Form) requiredWithout(key string) Form {
+	f.Instead = key
+	return f.required()
 }

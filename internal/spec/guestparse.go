@@ -165,7 +165,9 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	if v, ok := m.text("cdrom"); ok {
 		g.CDROM = v
 	}
-	if v, ok := word[Clone](m, "clone"); ok {
+	if n := m.by["clone"].value; m.has("clone") && templateHint(n.Value) != "" {
+		r.fault(n, m.at("clone"), "says how a disk is cloned, not from what%s", templateHint(n.Value))
+	} else if v, ok := word[Clone](m, "clone"); ok {
 		g.Clone = v
 	}
 	if v, ok := m.text("user"); ok {

@@ -72,6 +72,7 @@ var keyHints = []keyHint{
 	{"memory", words("memorymb"), aNumber, "memory: ${1}MiB"},
 	{"memory", words("memorygb"), aNumber, "memory: ${1}GiB"},
 	{"memory", words("memory(mb|gb)"), anything, "memory: SIZE, with a unit such as GiB"},
+	{"image", words("template|templateid|clonefrom"), aNumber, "image: NAME, and images: {NAME: {template: <value>}}" + atTheTop},
 	{"image", words("template"), words("true|false|yes|no"), "image: NAME, a key of images"},
 	{"image", words("template|os|isoimage"), aName, "image: <value>, a key of images"},
 	{"image", words("template|os|isoimage"), anything, "image: NAME, a key of images"},
@@ -183,6 +184,9 @@ func settingNamed(key string) string {
 // imageHint returns a suffix for the message about an unknown image: the images of the distribution that the name
 // begins with, or else the closest name.
 func imageHint(name string, known []string) string {
+	if text := templateHint(name); text != "" {
+		return text
+	}
 	family := folded(notInFamily.Split(name, 2)[0])
 	same := slices.DeleteFunc(slices.Clone(known), func(k string) bool { return family == "" || !strings.HasPrefix(k, family) })
 	for _, n := range catalogue.Images {
@@ -195,6 +199,18 @@ func imageHint(name string, known []string) string {
 		return near
 	}
 	return "; write " + either(same)
+}
+
+// namesTemplate matches a VMID, or the volume of a template.
+var namesTemplate = regexp.MustCompile(`^(?:.*[:/]base-)?([1-9]\d{2,8})(?:-disk-\d.*)?$`)
+
+// templateHint returns a suffix for the message about a value that seems to mean a Proxmox template, or "".
+func templateHint(value string) string {
+	m := namesTemplate.FindStringSubmatch(value)
+	if m == nil {
+		return ""
+	}
+	return "; for a Proxmox template, write images: {NAME: {template: " + m[1] + "}}, and image: NAME for the guest"
 }
 
 var notInFamily = regexp.MustCompile(`[^A-Za-z]`)

@@ -25,7 +25,7 @@ func readImage(r *reader, e entry, path string) *Image {
 	image := &Image{Name: e.key.Value, Type: ImageDisk}
 	if n := m.value("url"); n != nil {
 		image.URL = readURL(r, n, m.at("url"))
-	} else if !m.has("url") {
+	} else if !m.has("url") && !m.has("template") {
 		m.missing(e.key, "url", "")
 	}
 	if n := m.value("mirrors"); n != nil {
@@ -57,9 +57,30 @@ func readImage(r *reader, e entry, path string) *Image {
 			r.warn(n, m.at("checksums"), "checksums over http prove nothing, because others can change both files: use https")
 		}
 	}
+	readTemplate(m, image)
 	checkOneChecksum(m, e)
 	m.reportUnknownKeys()
 	return image
+}
+
+// readTemplate reads the keys of an image that is copied from a Proxmox template.
+func readTemplate(m *mapping, image *Image) {
+	image.Template, _ = m.integer("template")
+	image.Host, _ = m.text("host")
+	if !m.has("template") {
+		if m.has("host") {
+			m.r.fault(m.by["host"].key, m.at("host"), "names the host of a template, but the image has no template")
+		}
+		return
+	}
+	for _, key := range []string{"url", "mirrors", "checksums"} {
+		if m.has(key) {
+			m.r.fault(m.by[key].key, m.at(key), "conflicts with template (line %d): an image is either downloaded or copied from a template", m.by["template"].key.Line)
+		}
+	}
+	if image.Type == ImageISO {
+		m.r.fault(m.by["type"].key, m.at("type"), "a template gives a disk image, not an ISO file")
+	}
 }
 
 // checkOneChecksum allows at most one checksum source per image, because two could disagree. It warns if
@@ -76,7 +97,7 @@ func checkOneChecksum(m *mapping, e entry) {
 			m.r.fault(m.by[key].key, m.at(key), "conflicts with %s (line %d): keep only one of sha256, sha512 and checksums", first, m.by[first].key.Line)
 		}
 	}
-	if first == "" && m.node.Kind == yaml.MappingNode {
+	if first == "" && m.node.Kind == yaml.MappingNode && !m.has("template") {
 		m.r.warn(e.key, m.path, "has no checksum, so the first download is trusted (add sha256: DIGEST or checksums: URL)")
 	}
 }
@@ -102,7 +123,7 @@ func readURL(r *reader, n *yaml.Node, path string) string {
 		s = (&url.URL{Scheme: "file", Path: s}).String()
 	}
 	if reason := badURL(s); reason != "" {
-		r.fault(n, path, "%s %s", showURL(s), reason)
+		r.fault(n, path, "%s %s%s", showURL(s), reason, templateHint(s))
 		return ""
 	}
 	if redact.Value("url", s) != s {

@@ -74,7 +74,9 @@ var Keys = []Key{
 
 	{"images", section.byName(), "disk images and ISO files", "", ""},
 	{"images.*.type", oneOf(ImageDisk, ImageISO).withDefault("disk"), "what the image is for", Live, "for new guests"},
-	{"images.*.url", anyURL.required(), "where it is downloaded from", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},
+	{"images.*.url", anyURL.requiredWithout("template"), "where it is downloaded from, unless it has a `template`", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},
+	{"images.*.template", number(minVMID, maxVMID), "VMID of [a template of yours](guests.md#an-image-from-your-own-template), whose disk is copied", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},
+	{"images.*.host", text("key of `hosts`", "pve1", nil), "the host of that template, if several have one with its VMID", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},
 	{"images.*.mirrors", anyURL.list(), "further addresses of the same file", Live, ""},
 	{"images.*.checksums", anyURL, "list of checksums, such as SHA256SUMS", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},
 	{"images.*.sha256", digest(64), "checksum of the file", Live, "for new guests; for others with `hlctl guests recreate --outdated`"},

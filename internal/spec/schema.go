@@ -51,7 +51,9 @@ func objectSchema(above string, defaults bool) schema {
 		}
 		keys[key] = k.schema(defaults)
 		names = append(append(names, key), otherKeys[k.Path]...)
-		if k.Form.Required {
+		if other := k.Form.Instead; other != "" {
+			required = append(required, schema{"anyOf": []schema{requires(k.Path, key), requires(join(above, other), other)}})
+		} else if k.Form.Required {
 			required = append(required, requires(k.Path, key))
 		}
 	}

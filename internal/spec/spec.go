@@ -126,6 +126,9 @@ type Image struct {
 	Checksums string   // URL of a list of checksums
 	SHA256    string   // 64 lower-case hexadecimal digits
 	SHA512    string   // 128 lower-case hexadecimal digits
+	// Template is the VMID of the template whose disk is copied, in place of a URL. Host has it, and may be empty.
+	Template int    `json:",omitzero"`
+	Host     string `json:",omitzero"`
 }
 
 // ImageType distinguishes disk images from ISO files.

@@ -101,6 +101,7 @@ func (cp *Capacity) claimFor(g *Guest) {
 func (cp *Capacity) checkNewVM(g *Guest, freed account.Room, f *block.Reasons) int64 {
 	CheckBridges(cp.st, g, f)
 	CheckDevices(cp.st, g, f)
+	cp.checkOrigin(g, f)
 	if g.Host.Obs.GetPoolsKnown() != nil { // older agents leave the pool of a new VM to qm create
 		CheckPool(cp.st, g, f)
 	}

@@ -15,7 +15,8 @@ import (
 
 // From its first fetch on, an image's name stands for one digest in the whole fleet. A recreated guest gets
 // the image that it had, if any host still has that. All other guests get the name's current digest. If that build
-// is on no host any more, an image with a list of checksums moves on to the build in that list.
+// is on no host any more, an image with a list of checksums moves on to the build in that list. An image from a
+// template moves on as soon as the template is seen to be rebuilt.
 
 // Images answers which images and templates the hosts have, and which ones the guests need.
 type Images struct {
@@ -24,12 +25,17 @@ type Images struct {
 	gone    map[string]*ImageChoice         // by name: what replaces a current build that no host has
 	copies  map[string]*homelabv1.ImageCopy // by digest: the first complete copy on a host that answers
 	guests  map[[2]string]int               // the number of guests in the Spec, by host and image
+	origins map[string]Origin               // by name
 }
 
 func imagesOf(st *State) *Images {
 	im := &Images{st: st, current: map[string]*ImageChoice{}, gone: map[string]*ImageChoice{}, copies: map[string]*homelabv1.ImageCopy{}, guests: map[[2]string]int{}}
+	im.origins = map[string]Origin{}
 	for _, i := range st.Spec.Images {
-		im.current[i.Name] = &ImageChoice{Entry: i, Image: st.Want.Present(i)}
+		if i.Template != 0 {
+			im.origins[i.Name] = findOrigin(st, i)
+		}
+		im.current[i.Name] = currentBuild(i, st.Want.Present(i), im.origins[i.Name].VM.GetTemplateDisk())
 	}
 	for _, h := range st.Fleet.Order {
 		for _, c := range h.Obs.GetImages() {
@@ -50,6 +56,19 @@ func imagesOf(st *State) *Images {
 	}
 	return im
 }
+
+// currentBuild returns what an image's name stands for. disk is that of its template, or nil. A checksum in the Spec
+// holds the name to its build.
+func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.TemplateDisk) *ImageChoice {
+	stated := i.SHA256 != "" || i.SHA512 != ""
+	if disk == nil || stated || present.Build == disk.GetBuild() {
+		return &ImageChoice{Entry: i, Image: present}
+	}
+	return &ImageChoice{Entry: i, Image: records.Image{VirtualBytes: disk.GetSizeBytes()}, Rebuilt: present.Build != ""}
+}
+
+// Rebuilt reports whether an image's template is another one than the one that was last copied.
+func (im *Images) Rebuilt(i *spec.Image) bool { return im.current[i.Name].Rebuilt }
 
 // onNoHost reports whether it is certain that no host has a build, as a file or as a template.
 func (im *Images) onNoHost(c *ImageChoice) bool {
@@ -86,7 +105,7 @@ func (w Want) Present(i *spec.Image) records.Image {
 	return records.Image{SHA512: i.SHA512}
 }
 
-// Current returns the cached result of Want.Present.
+// Current is like Want.Present, but has no digest while a rebuilt template is still to be copied.
 func (im *Images) Current(i *spec.Image) records.Image { return im.current[i.Name].Image }
 
 // ImageChoice is the image that a guest is to be created from.
@@ -95,6 +114,7 @@ type ImageChoice struct {
 	records.Image        // SHA256 is empty while it is unknown
 	Old           bool   // this is not the name's current digest
 	Replaces      string // the name's current digest if no host has that build, so that the list of checksums is read again
+	Rebuilt       bool   // its template was rebuilt since the last copy
 	Why           string // why the guest does not get the image that it had; empty if it does
 }
 
@@ -144,15 +164,15 @@ func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
 // copyOf returns a complete copy of an image on any host that answers, or nil.
 func (im *Images) copyOf(sha256 string) *homelabv1.ImageCopy { return im.copies[sha256] }
 
-// Outdated reports whether the guest's VM was created from another digest than its image's current one. It
-// is false if either is unknown.
+// Outdated reports whether the guest's VM was created from another digest than its image's current one, or before
+// the image's template was rebuilt. It is false if that is unknown.
 func (im *Images) Outdated(g *Guest) bool {
 	image := im.st.Spec.Images[g.Want.Image]
 	if image == nil || g.VM == nil || g.Record.UUID != g.VM.GetUuid() || g.Record.ImageSHA256 == "" {
 		return false
 	}
 	now := im.Current(image).SHA256
-	return now != "" && now != g.Record.ImageSHA256
+	return im.Rebuilt(image) || (now != "" && now != g.Record.ImageSHA256)
 }
 
 // HasImage reports whether a host has a complete copy of the image, of the right type and on the right storage.

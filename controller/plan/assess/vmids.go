@@ -62,6 +62,9 @@ func takenVMIDs(st *State) map[int32]bool {
 	for vmid := range vmidsOfOthers(st.Want.Others, true) {
 		taken[vmid] = true
 	}
+	for _, vmid := range originVMIDs(st.Want) {
+		taken[vmid] = true
+	}
 	for vmid := range st.Work.intentAt {
 		taken[vmid] = true
 	}

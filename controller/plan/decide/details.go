@@ -137,9 +137,10 @@ type SnippetWork struct {
 // ImageWork describes a fetch or a template.
 type ImageWork struct {
 	*assess.ImageChoice
-	Missing, Newest bool   // of a fetch: the host lacks the current image; its source is read again
-	VMID            int32  // of a template
-	UUID            string // of an unfinished template
+	Disk            *homelabv1.TemplateDisk // of a fetch: the disk that the host copies, or nil
+	Missing, Newest bool                    // of a fetch: the host lacks the current image; its source is read again
+	VMID            int32                   // of a template
+	UUID            string                  // of an unfinished template
 }
 
 // Pruning describes an image file or a template that is removed.

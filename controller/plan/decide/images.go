@@ -52,6 +52,9 @@ func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 	if c == nil || assess.HasImage(h, c) {
 		return nil
 	}
+	if p.Images.NeedsCopy(c) && p.Images.Origin(c.Entry).VM != nil {
+		return []*Decision{fetchFromTemplate(p, h, ImageWork{ImageChoice: c}, Missing)}
+	}
 	key := c.FetchID(h.Name)
 	if p.shared[key] == nil {
 		reason, newest := h.Name+" does not have it yet", c.Replaces != ""
@@ -66,6 +69,28 @@ func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Missing: !c.Old && !newest, Newest: newest}}})
 	}
 	return []*Decision{p.shared[key]}
+}
+
+// fetchFromTemplate has the template's host copy its disk, once for all hosts, and brings that copy to h.
+func fetchFromTemplate(p *planner, h *inventory.Host, work ImageWork, cause Cause) *Decision {
+	once := func(to *inventory.Host, work ImageWork, reason string, needs ...*Decision) *Decision {
+		key := work.FetchID(to.Name)
+		if p.shared[key] == nil {
+			p.shared[key] = p.add(Decision{Kind: Fetch, Cause: cause, Reason: to.Name + " " + reason, Details: Details{Host: to, Image: &work, Needs: needs}})
+		}
+		return p.shared[key]
+	}
+	origin := p.Images.Origin(work.Entry)
+	copying := work
+	copying.Disk = origin.VM.GetTemplateDisk()
+	reason := fmt.Sprintf("copies disk %s of template %d%s", copying.Disk.GetSlot(), work.Entry.Template, assess.InBrackets(origin.VM.GetName()))
+	if p.Images.Rebuilt(work.Entry) {
+		reason += ", which was rebuilt"
+	}
+	if others := copying.Disk.GetOtherSlots(); len(others) > 0 {
+		reason += "; guests do not get its " + assess.List(others)
+	}
+	return once(h, work, "does not have that copy yet", once(origin.Host, copying, reason))
 }
 
 func buildGoneText(c *assess.ImageChoice) string {

@@ -62,6 +62,10 @@ func hostsFor(p *planner, image, only string) []*inventory.Host {
 }
 
 func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) {
+	wanted := c
+	if newest {
+		wanted = &assess.ImageChoice{Entry: c.Entry} // copies on other hosts do not count
+	}
 	storage := assess.ImageStorage(h.Want, c.Entry)
 	s := h.Storages[storage]
 	v := h.Blocked
@@ -86,15 +90,16 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 	default:
 		var f block.Reasons
 		assess.CheckContent(p.State, h, s, kind, &f)
-		if newest {
-			assess.CheckSource(p.State, h, &assess.ImageChoice{Entry: c.Entry}, &f) // copies on other hosts do not count
-		} else {
-			assess.CheckSource(p.State, h, c, &f)
-		}
+		assess.CheckSource(p.State, h, wanted, &f)
+		assess.CheckCopy(p.State, wanted, &f)
 		v = f.Reason()
 	}
 	if v.Blocks() {
 		p.noteHost(h.Name, v)
+		return
+	}
+	if p.Images.NeedsCopy(wanted) {
+		fetchFromTemplate(p, h, ImageWork{ImageChoice: wanted, Newest: newest}, Requested)
 		return
 	}
 	reason := requested
@@ -105,7 +110,7 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 		if c.SHA256 != "" {
 			reason += fmt.Sprintf("; now it is sha256 %s…", assess.Short(c.SHA256))
 		}
-		c = &assess.ImageChoice{Entry: c.Entry}
+		c = wanted
 	}
 	p.add(Decision{Kind: Fetch, Cause: Requested, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Newest: newest}}})
 }

@@ -91,7 +91,11 @@ func outdatedText(p *planner, g *assess.Guest, o assess.Outdated) string {
 	if !o.Image || otherName {
 		return changesText(o)
 	}
-	now := p.Images.Current(p.Spec.Images[g.Want.Image]).SHA256
+	image := p.Spec.Images[g.Want.Image]
+	if p.Images.Rebuilt(image) {
+		return joinNonEmpty(fmt.Sprintf("created before template %d was rebuilt", image.Template), changesText(o))
+	}
+	now := p.Images.Current(image).SHA256
 	return joinNonEmpty(fmt.Sprintf("created from an older image: sha256 %s…, %s is %s… now", assess.Short(g.Record.ImageSHA256), g.Want.Image, assess.Short(now)), changesText(o))
 }
 
@@ -132,7 +136,7 @@ func notFetched(p *planner, g *assess.Guest) block.Reason {
 func hasNewSource(p *planner, g *assess.Guest) bool {
 	image := p.Spec.Images[g.Want.Image]
 	sameName := g.Record.ImageSHA256 != "" && cmp.Or(g.Record.Image, g.Want.Image) == g.Want.Image
-	return image != nil && sameName && p.Images.Current(image).SHA256 == ""
+	return image != nil && sameName && p.Images.Current(image).SHA256 == "" && !p.Images.Rebuilt(image)
 }
 
 // mayRenew returns why an outdated guest must not be recreated. A system disk that may hold the only copy of something

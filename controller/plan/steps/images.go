@@ -14,6 +14,7 @@ func fetch(c *chain) {
 	s := c.add(&homelabv1.Step{
 		Id: i.FetchID(c.Host.Name), Action: homelabv1.Action_ACTION_FETCH, Host: c.Host.Name, Reason: c.Reason,
 		Image: i.Entry.Name, ImageSha256: i.SHA256, ImageType: homelabv1.ImageType_IMAGE_TYPE_DISK, Missing: i.Missing, Newest: i.Newest,
+		TemplateDisk: i.Disk,
 	})
 	if i.Entry.Type == spec.ImageISO {
 		s.ImageType = homelabv1.ImageType_IMAGE_TYPE_ISO

@@ -1,0 +1,71 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os"
+	"testing"
+
+	labdisk "github.com/homeiac/homelab/lab/disk"
+)
+
+// buildTemplate makes template 9000 on pve1, as a person would.
+func (l *lab) buildTemplate(content []byte) {
+	l.t.Helper()
+	if err := os.WriteFile(l.host("pve1", "packer.raw"), content, 0o644); err != nil {
+		l.t.Fatal(err)
+	}
+	l.qm("pve1", "create", "9000", "--name", "packer", "--scsi0", "local:0,import-from=/packer.raw")
+	l.qm("pve1", "template", "9000")
+}
+
+func TestAnImageFollowsItsTemplateAndOutlivesIt(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	older, newer := bootable(50, 8*mib), bootable(51, 8*mib)
+	images := doc{"golden": doc{"template": 9000}}
+	guests := doc{"a": doc{"host": "pve2", "image": "golden"}}
+	spec := l.imaged(images, guests)
+	l.buildTemplate(older)
+	before := l.keep("9000")
+	l.mustApply(spec, 0)
+	l.mustBeMadeOf("a", older)
+	l.mustBeAsBefore(before, "the copy", "9000")
+	l.mustChangeNothing(spec)
+
+	l.qm("pve1", "destroy", "9000")
+	l.buildTemplate(newer)
+	l.mustTell(l.mustChangeNothing(spec), "created from an older image: a")
+	l.mustDo(0, "guests", "recreate", "a", "--destroy", "a")
+	l.mustBeMadeOf("a", older)
+	l.mustDo(0, "guests", "recreate", "--outdated", "--destroy", "a")
+	l.mustBeMadeOf("a", newer)
+
+	// A build with the same content outdates nobody, once that is known.
+	l.qm("pve1", "destroy", "9000")
+	l.buildTemplate(newer)
+	l.mustDo(0, "images", "fetch")
+	l.mustTouchNothing(l.mustDo(0, "guests", "recreate", "--outdated"))
+
+	l.qm("pve1", "destroy", "9000")
+	guests["b"] = doc{"host": "pve2", "image": "golden", "clone": "full"}
+	l.mustApply(l.imaged(images, guests), 0)
+	l.mustBeMadeOf("b", newer)
+	l.mustBeHealthy("a", "b")
+	l.buildTemplate(newer) // our own template has left its VMID free
+}
+
+func TestATemplateWithoutCloudInitFailsWithThatCause(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	content := bootable(52, 8*mib)
+	copy(content[labdisk.MarkerOffset:], labdisk.Marker+labdisk.WithoutCloudInit+"\x00")
+	l.buildTemplate(content)
+	spec := l.imaged(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "15s"}}})
+	l.mustTell(l.mustApply(spec, 3), "probably has no cloud-init")
+
+	l.qm("pve1", "destroy", "9000")
+	l.buildTemplate(bootable(53, 8*mib))
+	l.mustDo(0, "guests", "recreate", "--outdated", "--destroy", "a")
+	l.mustBeHealthy("a")
+}
