@@ -3,6 +3,7 @@ package proxmox_test
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +30,7 @@ func TestTheBootDiskOfATemplateIsCopiedFromEveryStorage(t *testing.T) {
 		if boots, _ := disk.HasGuest(h.path("copy")); !boots || !slices.Equal(req.GetDisk().GetOtherSlots(), []string{"scsi0"}) {
 			t.Errorf("%s: copied %v, which boots: %v", storage, req.GetDisk(), boots)
 		}
-		if _, err := os.Stat(h.path("dev/pve/base-9000-disk-2")); err == nil || h.read(h.conf(9000)) != before {
+		if active, _ := filepath.Glob(h.path("dev/pve/base-*")); len(active) > 0 || h.read(h.conf(9000)) != before {
 			t.Errorf("%s: the template was changed, or stays active", storage)
 		}
 	}

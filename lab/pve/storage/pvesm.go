@@ -244,9 +244,9 @@ func (r *Storages) pvesmFree(p schema.Params) error {
 	return nil
 }
 
-// pvesmPath is pvesm path. The volume need not exist.
+// pvesmPath is pvesm path. The volume need not exist, and is not activated.
 func (r *Storages) pvesmPath(p schema.Params) error {
-	v, err := r.ParseVolume(p["volume"])
+	v, err := r.namedVolume(p["volume"])
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,14 @@ func (v *Volume) OnBase(name string) string {
 
 // ParseVolume takes a volume ID apart. It need not exist. Its callers use the volume, so it gets its device.
 func (r *Storages) ParseVolume(volid string) (*Volume, error) {
+	v, err := r.namedVolume(volid)
+	if err == nil {
+		r.activateLV(v.Store, v.Name)
+	}
+	return v, err
+}
+
+func (r *Storages) namedVolume(volid string) (*Volume, error) {
 	id, name := schema.SplitVolume(volid)
 	if id == "" {
 		return nil, fail.With(255, "unable to parse volume ID '%s'", volid)
@@ -47,11 +55,7 @@ func (r *Storages) ParseVolume(volid string) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.Parse(name)
-	if err == nil {
-		r.activateLV(s, v.Name)
-	}
-	return v, err
+	return s.Parse(name)
 }
 
 var (
