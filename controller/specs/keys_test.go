@@ -123,6 +123,8 @@ func TestAPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
 				needs = []string{"k3s.existing", "{server: me@192.0.2.9, hostKey: " + publicKey + "}"}
 			case strings.HasPrefix(k.Path, "k3s.endpoint."):
 				needs = []string{"k3s.endpoint.vip", "192.0.2.9"}
+			case k.Path == "images.*.template", k.Path == "images.*.host":
+				needs = []string{"images.*", "{template: 9000}"}
 			}
 			last := edited(t, needs...)
 			next := edited(t, append(needs, k.Path, newValue(k))...)
