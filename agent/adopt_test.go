@@ -19,7 +19,11 @@ import (
 func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	w := newWorld(t)
 	vm := running(w)
-	vm.Mark, vm.Digest, vm.GuestAgent, vm.Addresses, vm.Macs = "", "abc", fact.Yes(""), []string{"127.0.0.1"}, []string{"BC:24:11:00:00:09"}
+	vm.Mark = ""
+	vm.Digest = "abc"
+	vm.GuestAgent = fact.Yes("")
+	vm.Addresses = []string{"127.0.0.1"}
+	vm.Macs = []string{"BC:24:11:00:00:09"}
 	w.hyp.vms[201] = vm
 	srv := w.guestOS(func(c sshtest.Command) int { return 0 })
 	srv.Lock()
@@ -50,7 +54,8 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 		return &driverv1.ExecResponse{}, nil
 	}
 	req := w.request(adoptStep)
-	req.Want.Identity.Generation, req.Want.Identity.Mark = 0, "hl1:home:k3s-1:0:abcd"
+	req.Want.Identity.Generation = 0
+	req.Want.Identity.Mark = "hl1:home:k3s-1:0:abcd"
 	s, err := w.do(req)
 	if err != nil || !slices.Equal(s.calls(), []string{"qm set", "guest authorize"}) || !s.result.GetChanged() {
 		t.Fatalf("%v %v", s.calls(), err)
@@ -70,7 +75,8 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 		t.Errorf("again: %v %v", s.result, err)
 	}
 	srv.Lock()
-	srv.Authorized, deaf = []ssh.PublicKey{guesttest.Parse(t, key.Private).PublicKey()}, true
+	srv.Authorized = []ssh.PublicKey{guesttest.Parse(t, key.Private).PublicKey()}
+	deaf = true
 	srv.Unlock()
 	if s, err = w.do(req); err != nil || !strings.Contains(s.result.GetText(), "add this line to ~ubuntu/.ssh/authorized_keys in the guest: "+w.svc.guests.Keys.AgentLine()) {
 		t.Errorf("its SSH server looks elsewhere: %v %v", s.result, err)

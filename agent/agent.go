@@ -61,7 +61,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	}
 	service.trust = trust
 	others := &agents{credentials: creds, log: a.log}
-	service.images.Pull, service.cluster.Snapshots.Pull = others.Pull, others.PullSnapshot
+	service.images.Pull = others.Pull
+	service.cluster.Snapshots.Pull = others.PullSnapshot
 	address := net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.Port))
 	server, err := rpc.Listen(ctx, rpc.ServerConfig{Address: address, Credentials: creds, Allow: allow(), Audit: journal(a.log), Log: a.log},
 		func(r grpc.ServiceRegistrar) {
@@ -86,12 +87,14 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		RPCAddress: address, Version: version.String(), Seeds: a.cfg.Seeds, Keys: keys, Log: a.log,
 	})
 	if err != nil {
-		_, _ = server.Close(), scrapes.Close()
+		_ = server.Close()
+		_ = scrapes.Close()
 		return err
 	}
 	trust.setRing(peers.SetKeys)
 	service.neighbours = neighbours{net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.GossipPort)), peers.Peers}
-	life, whole := daemon.RecordStart(a.cfg.State, a.log), ctx
+	life := daemon.RecordStart(a.cfg.State, a.log)
+	whole := ctx
 	defer func() { life.RecordExit(whole, err) }()
 	a.log.Info("agent starts", "name", a.cfg.Name, "fleet", id.Fleet, "address", address, "version", version.String(), "because", life.StartReason)
 	supervisor := daemon.SystemdSupervisor(a.log)

@@ -33,7 +33,10 @@ func TestASnapshotWithoutItsTokenIsNotGivenToABackup(t *testing.T) {
 	w := newWorld(t)
 	newCluster(t, w, 1)
 	req := w.request(snapshotStep)
-	req.Through, req.Want, req.Step.Guest, req.Step.Through = w.want(), nil, "", "k3s-1"
+	req.Through = w.want()
+	req.Want = nil
+	req.Step.Guest = ""
+	req.Step.Through = "k3s-1"
 	s, err := w.do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +51,9 @@ func TestASnapshotWithoutItsTokenIsNotGivenToABackup(t *testing.T) {
 }
 
 func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
-	w, fleet, ctx := newWorld(t), newFleet(t), t.Context()
+	w := newWorld(t)
+	fleet := newFleet(t)
+	ctx := t.Context()
 	conn, err := rpc.Dial(rpc.Target{
 		Address: w.listen(fleet.of(pki.RoleAgent, "pve1")), Role: pki.RoleAgent, Name: "pve1",
 		Credentials: fleet.of(pki.RoleController, "c1"), Log: slog.New(slog.DiscardHandler),

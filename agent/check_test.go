@@ -17,7 +17,8 @@ import (
 func TestWhatAnUpgradeLacksIsSaidBeforeItBegins(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = running(w)
-	in, free := goodInside(), "9000000"
+	in := goodInside()
+	free := "9000000"
 	w.guestOS(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script != k3s.RoomScript("") {
 			return in.answer(c)

@@ -29,7 +29,10 @@ func wasMember(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
 
 func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 	t.Parallel()
-	alone := func(r *agentv1.RunRequest) { r.Token, r.K3S.ServerUrl = nil, "" }
+	alone := func(r *agentv1.RunRequest) {
+		r.Token = nil
+		r.K3S.ServerUrl = ""
+	}
 	for name, tc := range map[string]struct {
 		unit string
 		turn func(*agentv1.RunRequest)
@@ -43,7 +46,8 @@ func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			g, req := wasMember(t, w)
-			g.unit, g.journal = tc.unit, "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
+			g.unit = tc.unit
+			g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
 			req.Want.JoinTimeout = durationpb.New(runsOut)
 			tc.turn(req)
 			_, err := w.do(req)
@@ -88,13 +92,15 @@ func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			g, req := wasMember(t, w)
-			if g.files[markerPath] = w.want().GetIdentity().GetMark() + tc.mark + "\n"; tc.mark == "" {
+			g.files[markerPath] = w.want().GetIdentity().GetMark() + tc.mark + "\n"
+			if tc.mark == "" {
 				g.files[markerPath] = ""
 			}
 			g.files[k3s.ConfigPath] = "node-ip: " + tc.has
 			req.K3S.CaHash = k3s.CAHash([]byte(caText))
 			if tc.alone {
-				req.Token, req.K3S.ServerUrl = nil, ""
+				req.Token = nil
+				req.K3S.ServerUrl = ""
 			}
 			if _, err := w.do(req); err != nil {
 				t.Fatal(err)
@@ -110,7 +116,8 @@ func TestARenamedMemberIsStillOnlyWaitedFor(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	g, req := wasMember(t, w)
-	g.unit, g.files[markerPath] = "activating", "hl1:home:old:1:"+strings.Repeat("ab", 16)+" server member\n"
+	g.unit = "activating"
+	g.files[markerPath] = "hl1:home:old:1:" + strings.Repeat("ab", 16) + " server member\n"
 	req.Want.JoinTimeout = durationpb.New(runsOut)
 	if _, err := w.do(req); err == nil || len(g.scripts) > 0 {
 		t.Errorf("%v, scripts %v", err, g.scripts)
@@ -121,7 +128,8 @@ func TestAServerThatOnlyItsGuestAgentReachesIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	g, req := wasMember(t, w)
-	w.svc.guests.SSHPort, w.hyp.vms[201].GuestAgent = 1, fact.Yes("")
+	w.svc.guests.SSHPort = 1
+	w.hyp.vms[201].GuestAgent = fact.Yes("")
 	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		var out, errs bytes.Buffer
 		exit := g.answer(sshtest.Command{Line: "sudo -n sh -c " + sh.Quote(req.GetArgv()[2]), Stdin: bytes.NewReader(req.GetStdin()), Stdout: &out, Stderr: &errs})

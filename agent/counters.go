@@ -32,7 +32,8 @@ func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 	for _, source := range []string{fromOrigin, fromHost} {
 		c.images.WithLabelValues(source)
 	}
-	s.running.called, s.images.Store.Received = c.called, c.received
+	s.running.called = c.called
+	s.images.Store.Received = c.received
 	return []prometheus.Collector{c.calls, c.images}
 }
 
@@ -41,7 +42,8 @@ func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 var programs = []string{"qm", "pvesm", "pvesh", "image", "snippet", "guest", "host", "etcd", "node"}
 
 func (c *counters) called(call *homelabv1.Call) {
-	program, result := call.GetProgram(), "ok"
+	program := call.GetProgram()
+	result := "ok"
 	if !slices.Contains(programs, program) {
 		program = "other"
 	}

@@ -127,7 +127,8 @@ func (c Config) needsEnrolment(file string, damage error) error {
 func checkPEM(data []byte) error {
 	blocks := 0
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		if blocks++; block.Type == "CERTIFICATE" {
+		blocks++
+		if block.Type == "CERTIFICATE" {
 			if _, err := x509.ParseCertificate(block.Bytes); err != nil {
 				return err
 			}

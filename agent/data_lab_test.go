@@ -44,7 +44,8 @@ func TestAGuestIsMadeAgainWithItsData(t *testing.T) {
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
 		l.do(1, a, func(r *agentv1.RunRequest) {
 			if a == createStep {
-				r.Want.Hardware.DataDisks, r.Want.CloudInit = disks, cloudInit
+				r.Want.Hardware.DataDisks = disks
+				r.Want.CloudInit = cloudInit
 			}
 		})
 	}
@@ -79,7 +80,8 @@ func TestAGuestIsMadeAgainWithItsData(t *testing.T) {
 		switch r.GetStep().GetAction() {
 		case createStep, attachStep, startStep, bootStep:
 			r.Want.CloudInit = cloudInit
-			r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+			r.Want.Identity.Generation = 2
+			r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 		}
 	}
 	if s := l.do(1, saveStep, next); !strings.Contains(string(s.result.GetLearned().GetConfig()), "scsi1: ") {
@@ -100,7 +102,8 @@ func TestAGuestIsMadeAgainWithItsData(t *testing.T) {
 		t.Errorf("the holder is still there: %v %v", vm, err)
 	}
 	if s := l.do(1, resetStep, next, func(r *agentv1.RunRequest) {
-		r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+		r.Want.Identity.Generation = 2
+		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	}); !s.result.GetChanged() {
 		t.Errorf("reset: %v", s.result)
 	}

@@ -63,7 +63,8 @@ func TestNothingIsDestroyedThatCouldNotBeMadeAgain(t *testing.T) {
 				req := w.recreate(destroyStep)
 				req.Purge = purge
 				tc.turn(w, req)
-				vm, volumes := proto.CloneOf(w.hyp.vms[201]), slices.Clone(w.hyp.volumes[201])
+				vm := proto.CloneOf(w.hyp.vms[201])
+				volumes := slices.Clone(w.hyp.volumes[201])
 				s, err := w.do(req)
 				if purge && !tc.purge {
 					if err != nil || w.hyp.vms[201] != nil {
@@ -87,7 +88,9 @@ func TestNothingIsDestroyedThatCouldNotBeMadeAgain(t *testing.T) {
 func TestMemoryOfTheVMThatGoesIsItsSuccessors(t *testing.T) {
 	w := newDataWorld(t)
 	w.withoutData()
-	w.hyp.guests, w.hyp.vms[201].Onboot, w.hyp.vms[201].MemoryBytes = 12<<30, true, 4<<30
+	w.hyp.guests = 12 << 30
+	w.hyp.vms[201].Onboot = true
+	w.hyp.vms[201].MemoryBytes = 4 << 30
 	if _, err := w.do(w.recreate(destroyStep)); err != nil {
 		t.Error(err)
 	}

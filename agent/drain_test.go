@@ -15,7 +15,8 @@ import (
 func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
-	c.nodes["k3s-2"], c.ready = "uid-k3s-2", "True"
+	c.nodes["k3s-2"] = "uid-k3s-2"
+	c.ready = "True"
 	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "drain") }
 	for _, tc := range []struct {
@@ -30,9 +31,12 @@ func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 		{name: "a restart", restarts: true, after: "homelab"},
 		{name: "a guest that a person named", ignores: true, after: "homelab"},
 	} {
-		c.cordonedBy, c.ran = tc.before, nil
+		c.cordonedBy = tc.before
+		c.ran = nil
 		req := w.through(drainStep, 2, c)
-		req.Step.Restarts, req.Step.IgnoresBudgets, req.DrainTimeout = tc.restarts, tc.ignores, durationpb.New(time.Nanosecond)
+		req.Step.Restarts = tc.restarts
+		req.Step.IgnoresBudgets = tc.ignores
+		req.DrainTimeout = durationpb.New(time.Nanosecond)
 		s, err := w.do(req)
 		if !errors.Is(err, tc.want) || err != nil && !strings.Contains(err.Error(), "--ignore-budgets k3s-2") || c.cordonedBy != tc.after {
 			t.Errorf("%s: %v; cordoned by %q", tc.name, err, c.cordonedBy)

@@ -87,7 +87,8 @@ func waits(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 func TestAnAgentThatEndsWaitsForWhatWorksOnAVMAndForNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInFlight(t, time.Minute, nil)
-		wait, qm := f.step(t.Context(), "boot", waits), f.step(t.Context(), "start", f.start)
+		wait := f.step(t.Context(), "boot", waits)
+		qm := f.step(t.Context(), "start", f.start)
 		synctest.Wait()
 		began := time.Now()
 		f.end()
@@ -180,7 +181,8 @@ type deafDriver struct{ asked int }
 func (d *deafDriver) WaitUp(ctx context.Context) error { return ctx.Err() }
 
 func (d *deafDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
-	if d.asked++; d.asked < 3 {
+	d.asked++
+	if d.asked < 3 {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the driver is down")
 	}
 	return &driverv1.ObserveResponse{VmsKnown: fact.Unknown("pmxcfs is gone")}, nil

@@ -186,7 +186,8 @@ func TestAnEnrolmentFillsInThePackagesConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	file, state := filepath.Join(dir, "agent.yaml"), filepath.Join(dir, "state")
+	file := filepath.Join(dir, "agent.yaml")
+	state := filepath.Join(dir, "state")
 	if err := os.WriteFile(file, packaged, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +225,9 @@ func TestAHostThatWasOffOverItsCertificatesEndRenewsItFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca, cert, key := filepath.Join(p.dir, "ca.crt"), filepath.Join(p.dir, "old.crt"), filepath.Join(p.dir, "old.key")
+	ca := filepath.Join(p.dir, "ca.crt")
+	cert := filepath.Join(p.dir, "old.crt")
+	key := filepath.Join(p.dir, "old.key")
 	if err := pair.Write(cert, key); err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,8 @@ func (h *hypervisor) Observe(context.Context, bool) (*driverv1.ObserveResponse, 
 	defer h.mu.Unlock()
 	r := &driverv1.ObserveResponse{VmsKnown: fact.Yes(""), ClusterVmidsKnown: fact.Yes(""), GuestsMemoryBytes: h.guests}
 	if h.unseen {
-		r.VmsKnown, r.ClusterVmidsKnown = fact.Unknown("pmxcfs is gone"), fact.Unknown("pmxcfs is gone")
+		r.VmsKnown = fact.Unknown("pmxcfs is gone")
+		r.ClusterVmidsKnown = fact.Unknown("pmxcfs is gone")
 		return r, nil
 	}
 	for _, vm := range h.vms {
@@ -97,7 +98,8 @@ func (h *hypervisor) Inspect(_ context.Context, vmid int32) (*driverv1.InspectRe
 		r.Volumes = append(r.Volumes, there)
 	}
 	if len(h.unlisted) > 0 {
-		r.VolumesKnown, r.Unlisted = fact.Unknown("some storages"), maps.Clone(h.unlisted)
+		r.VolumesKnown = fact.Unknown("some storages")
+		r.Unlisted = maps.Clone(h.unlisted)
 	}
 	return r, nil
 }
@@ -201,7 +203,8 @@ func newWorld(t *testing.T) *world {
 // imageFile is the content of a small disk image.
 func imageFile() []byte {
 	b := make([]byte, 4096)
-	b[510], b[511] = 0x55, 0xaa
+	b[510] = 0x55
+	b[511] = 0xaa
 	return b
 }
 
@@ -229,7 +232,8 @@ func (w *world) launch() {
 		defer close(over)
 		_ = svc.Work(ctx)
 	}()
-	w.svc, w.over = svc, over
+	w.svc = svc
+	w.over = over
 	w.stop = func() { cancel(); <-over }
 	w.t.Cleanup(w.stop)
 }
@@ -263,7 +267,11 @@ func (w *world) request(action homelabv1.Action) *agentv1.RunRequest {
 		Want:  want,
 	}
 	if action == homelabv1.Action_ACTION_FETCH {
-		req.Want, req.Image, req.ImagesStorage, req.Step.Guest, req.Step.Vmid = nil, want.Image, "local", "", 0
+		req.Want = nil
+		req.Image = want.Image
+		req.ImagesStorage = "local"
+		req.Step.Guest = ""
+		req.Step.Vmid = 0
 		req.Wan = true
 	}
 	return req

@@ -254,7 +254,8 @@ func (h *hypervisor) MoveDisk(_ context.Context, req *driverv1.MoveDiskRequest, 
 		return nil, err
 	}
 	h.called(report, "disk", "move", fmt.Sprint(from.GetVmid()), req.GetSlot())
-	old, volid := from.GetVolumes()[i].GetVolid(), h.allocate(to.GetVmid())
+	old := from.GetVolumes()[i].GetVolid()
+	volid := h.allocate(to.GetVmid())
 	if content, ok := h.data[old]; ok {
 		h.data[volid] = content
 	}

@@ -21,7 +21,8 @@ func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
 			w := newWorld(t)
 			newK3sGuest(t, w).install = func(g *k3sGuest) (string, string) {
 				comesUp(g)
-				g.restarts, g.nodeVers = 1, version
+				g.restarts = 1
+				g.nodeVers = version
 				return "", "0"
 			}
 			req := w.joinRequest(joinStep)
@@ -36,7 +37,8 @@ func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
 func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	g.restarts, g.crashes = 1, true
+	g.restarts = 1
+	g.crashes = true
 	g.journal = `level=fatal msg="kubelet exited: failed to parse kubelet flag: unknown flag: --max-pod"`
 	for _, a := range []homelabv1.Action{joinStep, homelabv1.Action_ACTION_SOAK} {
 		if _, err := w.do(w.joinRequest(a)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "correct kubelet-arg") {
@@ -49,7 +51,9 @@ func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
 func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	g.data, g.version, g.unit = true, release, "failed"
+	g.data = true
+	g.version = release
+	g.unit = "failed"
 	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server member\n"
 	g.files[k3s.ConfigPath] = "cluster-domain: home.arpa\n"
 	req := w.joinRequest(joinStep)

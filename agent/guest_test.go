@@ -185,7 +185,8 @@ func TestAGuestThatHasBootedOnceDoesNotWaitForCloudInit(t *testing.T) {
 	in.cloudInit = `{"status":"running"}`
 	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
 	req := w.request(bootStep)
-	req.Want.MachineId, req.Want.CloudInitTimeout = in.machineID, durationpb.New(runsOut)
+	req.Want.MachineId = in.machineID
+	req.Want.CloudInitTimeout = durationpb.New(runsOut)
 	if _, err := w.do(req); err != nil {
 		t.Error(err)
 	}
@@ -262,11 +263,13 @@ func TestALookTellsWhatIsInside(t *testing.T) {
 		t.Errorf("no server runs, so its lists are unknown: %v", l.GetK3S())
 	}
 	in.hostname = "ubuntu"
-	if l = look(); !fact.IsNo(l.GetBooted()) {
+	l = look()
+	if !fact.IsNo(l.GetBooted()) {
 		t.Errorf("booted %v", l.GetBooted())
 	}
 	srv.Stop()
-	if l = look(); !fact.IsNo(l.GetSsh()) || !fact.IsUnknown(l.GetBooted()) || !fact.IsUnknown(l.GetK3S().GetServerData()) || !strings.Contains(l.GetSsh().GetReason(), "refused") {
+	l = look()
+	if !fact.IsNo(l.GetSsh()) || !fact.IsUnknown(l.GetBooted()) || !fact.IsUnknown(l.GetK3S().GetServerData()) || !strings.Contains(l.GetSsh().GetReason(), "refused") {
 		t.Errorf("mute: %v", l)
 	}
 	// A foreign VM at that VMID is not looked into.
@@ -293,7 +296,8 @@ func TestAnObservationShowsTheAgentsOwnState(t *testing.T) {
 		t.Errorf("a task that runs is a worker: %v", o.GetIntents()[0])
 	}
 	w.hyp.unseen = true
-	if o = w.observe(false); !fact.IsUnknown(o.GetVmsKnown()) || !fact.IsUnknown(o.GetIntents()[0].GetWorker()) {
+	o = w.observe(false)
+	if !fact.IsUnknown(o.GetVmsKnown()) || !fact.IsUnknown(o.GetIntents()[0].GetWorker()) {
 		t.Errorf("unseen: %v %v", o.GetVmsKnown(), o.GetIntents())
 	}
 	if err := os.WriteFile(w.cfg.PauseFile, nil, 0o644); err != nil {
@@ -380,7 +384,8 @@ func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 	if _, err := w.svc.Credentials(t.Context(), req); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("no kind: %v", err)
 	}
-	req.Kind, req.Want.MachineId = agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN, "other"
+	req.Kind = agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN
+	req.Want.MachineId = "other"
 	if _, err := w.svc.Credentials(t.Context(), req); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("wrong machine: %v", err)
 	}
@@ -415,11 +420,13 @@ func TestAVerifyCommandIsRepeatedUntilItsTimeLimit(t *testing.T) {
 		return in.answer(c)
 	})
 	req := w.request(homelabv1.Action_ACTION_VERIFY)
-	req.Want.Verify, req.Want.VerifyTimeout = []string{"rebuilt"}, durationpb.New(time.Hour)
+	req.Want.Verify = []string{"rebuilt"}
+	req.Want.VerifyTimeout = durationpb.New(time.Hour)
 	if _, err := w.do(req); err != nil || attempts.Load() != 2 {
 		t.Errorf("after %d attempts: %v", attempts.Load(), err)
 	}
-	req.Want.Verify, req.Want.VerifyTimeout = []string{"never"}, durationpb.New(time.Nanosecond)
+	req.Want.Verify = []string{"never"}
+	req.Want.VerifyTimeout = durationpb.New(time.Nanosecond)
 	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "(timeouts.verify)") {
 		t.Errorf("got %v", err)
 	}

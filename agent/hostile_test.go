@@ -118,7 +118,8 @@ func TestAHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	dir := filepath.Dir(w.root)
-	before, n := tree(t, dir), 0
+	before := tree(t, dir)
+	n := 0
 	for action := range homelabv1.Action_name {
 		if action == 0 {
 			continue
@@ -262,7 +263,8 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			return (&peerService{service: w.svc}).Pull(m.(*agentv1.PullRequest), nil)
 		},
 	}
-	before, n := tree(t, dir), 0
+	before := tree(t, dir)
+	n := 0
 	for name, m := range requests(t) {
 		if name == "Run" || name == "Observe" {
 			continue
@@ -331,10 +333,15 @@ func (nopExec) Context() context.Context { return context.Background() }
 func TestWhatAGuestReallyIsMadeOfIsLetIn(t *testing.T) {
 	w := newWorld(t)
 	req := w.request(homelabv1.Action_ACTION_JOIN)
-	req.Want.Hardware.Pci, req.Want.Hardware.Usb = []string{"0000:b3:00.0,pcie=1", "mapping=gpu,mdev=nvidia-63"}, []string{"18d1:9302", "1-1.2,usb3=1"}
-	req.Want.Hardware.Hookscript, req.Want.Hardware.Machine, req.Want.Hardware.Tags = "local:snippets/hook.sh", "pc-q35-9.0+pve1", []string{"k3s", "a+b"}
-	req.Want.Hardware.Dns, req.Want.KnownAddresses = []string{"::1", "192.168.4.1"}, []string{"fe80::1", "10.0.0.1"}
-	req.Want.Hardware.Nics[0].Subnet, req.Want.Hardware.Nics[0].Gateway = "2001:db8::/64", "2001:db8::1"
+	req.Want.Hardware.Pci = []string{"0000:b3:00.0,pcie=1", "mapping=gpu,mdev=nvidia-63"}
+	req.Want.Hardware.Usb = []string{"18d1:9302", "1-1.2,usb3=1"}
+	req.Want.Hardware.Hookscript = "local:snippets/hook.sh"
+	req.Want.Hardware.Machine = "pc-q35-9.0+pve1"
+	req.Want.Hardware.Tags = []string{"k3s", "a+b"}
+	req.Want.Hardware.Dns = []string{"::1", "192.168.4.1"}
+	req.Want.KnownAddresses = []string{"fe80::1", "10.0.0.1"}
+	req.Want.Hardware.Nics[0].Subnet = "2001:db8::/64"
+	req.Want.Hardware.Nics[0].Gateway = "2001:db8::1"
 	req.Want.Verify = []string{"test -e /etc/x && echo \"$(id)\"\ntrue"}
 	req.Want.AuthorizedKeys = []string{`from="10.0.0.0/8" ssh-ed25519 AAAA me & you`}
 	req.Want.Image.Url = "https://user:p%40ss@cloud.example/a%20b/img?x=1&y=$z"

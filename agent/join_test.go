@@ -100,7 +100,9 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		_, _ = io.WriteString(c.Stdout, caText)
 	case strings.Contains(script, "section uninstall"):
 		g.scripts = append(g.scripts, "clean")
-		g.unit, g.version, g.data = "", "", false
+		g.unit = ""
+		g.version = ""
+		g.data = false
 		fmt.Fprint(c.Stdout, "@@hl begin uninstall\n\n@@hl end uninstall 0\n@@hl begin unit\nunknown\n@@hl end unit 4\n@@hl begin files\n")
 		for _, f := range []string{k3s.EtcdMember, k3s.SQLite, k3s.AgentData, k3s.NodePass} {
 			fmt.Fprintf(c.Stdout, "ls: cannot access '%s': No such file or directory\n", f)
@@ -185,7 +187,11 @@ func (g *k3sGuest) probe(w io.Writer) {
 
 // comesUp is an install that succeeds.
 func comesUp(g *k3sGuest) (string, string) {
-	g.unit, g.version, g.data, g.node, g.nodeVers = "active", release, true, "True", release
+	g.unit = "active"
+	g.version = release
+	g.data = true
+	g.node = "True"
+	g.nodeVers = release
 	return "[INFO]  systemd: Starting k3s", "0"
 }
 
@@ -331,13 +337,18 @@ func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
 		{"another machine", "its hostname is ubuntu and should be k3s-1", errdefs.ErrDenied, func(g *k3sGuest, _ *agentv1.RunRequest) { g.inside.hostname = "ubuntu" }},
 		{"address outside of the subnet", "has not booted: on network lan it has 127.0.0.1", errdefs.ErrRefused, func(_ *k3sGuest, r *agentv1.RunRequest) {
 			n := r.Want.Hardware.Nics[0]
-			n.Address, n.Subnet = "", "192.168.4.0/24"
+			n.Address = ""
+			n.Subnet = "192.168.4.0/24"
 			r.Want.KnownAddresses = []string{"127.0.0.1"}
 		}},
 		{"short token", "a short token names no CA", errdefs.ErrRefused, func(_ *k3sGuest, r *agentv1.RunRequest) { r.Token = []byte("secret") }},
 		{"another cluster's token", "the token belongs to another cluster", errdefs.ErrRefused, func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.CaHash = strings.Repeat("0", 64) }},
 		{"unpinned", "is not a k3s version", errdefs.ErrInvalid, func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Version = "stable" }},
-		{"an older k3s", "it has an older k3s (v1.20.0+k3s1)", errdefs.ErrRefused, func(g *k3sGuest, _ *agentv1.RunRequest) { g.version, g.data, g.unit = "v1.20.0+k3s1", true, "failed" }},
+		{"an older k3s", "it has an older k3s (v1.20.0+k3s1)", errdefs.ErrRefused, func(g *k3sGuest, _ *agentv1.RunRequest) {
+			g.version = "v1.20.0+k3s1"
+			g.data = true
+			g.unit = "failed"
+		}},
 		{"a member of another version", "it runs k3s v1.34.0+k3s1 and should run v1.35.0+k3s1", errdefs.ErrRefused, func(g *k3sGuest, _ *agentv1.RunRequest) {
 			comesUp(g)
 			g.nodeVers = "v1.34.0+k3s1"
@@ -383,7 +394,8 @@ func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
 		{"Error: failed to get CA certs: dial tcp: connection refused", "1", "the server it joins through does not answer", errdefs.ErrUnavailable},
 	} {
 		g.install = func(g *k3sGuest) (string, string) {
-			g.unit, g.version = "activating", release
+			g.unit = "activating"
+			g.version = release
 			return "level=fatal msg=\"" + tc.journal + "\"", tc.exit
 		}
 		_, err := w.do(w.joinRequest(joinStep))
@@ -405,7 +417,9 @@ func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server\n"
-	g.unit, g.version, g.data = "inactive", release, true
+	g.unit = "inactive"
+	g.version = release
+	g.data = true
 	g.install = func(g *k3sGuest) (string, string) {
 		if g.data {
 			g.unit = "failed"
@@ -461,7 +475,9 @@ func TestWhatWasAMemberIsNeverCleanedAway(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			g := newBareGuest(t, w)
-			g.data, g.version, g.unit = true, release, "failed"
+			g.data = true
+			g.version = release
+			g.unit = "failed"
 			g.files[markerPath] = tc.word + "\n"
 			g.install = func(g *k3sGuest) (string, string) {
 				g.unit = "activating"
@@ -483,7 +499,10 @@ func TestAnAgentOnAnOldDiskGetsTheVersionOfItsCluster(t *testing.T) {
 	w := newWorld(t)
 	g := newBareGuest(t, w)
 	comesUp(g)
-	g.agent, g.data, g.version, g.nodeVers = true, false, "v1.34.0+k3s1", "v1.34.0+k3s1"
+	g.agent = true
+	g.data = false
+	g.version = "v1.34.0+k3s1"
+	g.nodeVers = "v1.34.0+k3s1"
 	g.files[markerPath] = "the mark of an earlier VM agent member\n"
 	req := w.joinRequest(joinStep)
 	req.K3S.Role, req.K3S.CaHash = homelabv1.Role_ROLE_AGENT, k3s.CAHash([]byte(caText))

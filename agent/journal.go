@@ -22,9 +22,11 @@ func journal(log *slog.Logger) *rpc.Auditor {
 		facts := append([]any{"who", call.Caller.String(), "method", strings.ToLower(path.Base(call.Method))}, auditFields(call.Request)...)
 		log.InfoContext(ctx, "audit", append(facts, "result", "running")...)
 		return func(o rpc.Outcome) {
-			level, text := slog.LevelInfo, ""
+			level := slog.LevelInfo
+			text := ""
 			if o.Err != nil {
-				level, text = slog.LevelWarn, o.Err.Error()
+				level = slog.LevelWarn
+				text = o.Err.Error()
 			}
 			log.Log(ctx, level, "audit", append(facts, "result", rpc.KindName(o.Err), "text", text)...)
 		}, nil

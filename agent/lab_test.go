@@ -197,7 +197,10 @@ func (l *lab) try(n int, action homelabv1.Action, turn ...func(*agentv1.RunReque
 		Step: &homelabv1.Step{Id: action.String() + "/" + host, Action: action, Host: host, Guest: want.GetIdentity().GetGuest(), Vmid: want.GetIdentity().GetVmid()},
 	}
 	if action == fetchStep {
-		req.Want, req.Image, req.ImagesStorage, req.Wan = nil, want.GetImage(), "local", true
+		req.Want = nil
+		req.Image = want.GetImage()
+		req.ImagesStorage = "local"
+		req.Wan = true
 	}
 	if action == initStep || action == joinStep {
 		req.K3S = &homelabv1.K3SWant{
@@ -225,7 +228,8 @@ func (l *lab) through() func(*agentv1.RunRequest) {
 		l.t.Fatal(err)
 	}
 	return func(r *agentv1.RunRequest) {
-		r.Token, r.K3S.CaHash = secret.GetSecret(), token.CAHash
+		r.Token = secret.GetSecret()
+		r.K3S.CaHash = token.CAHash
 		r.K3S.ServerUrl = "https://" + l.subnet + ".101:6443"
 	}
 }
@@ -301,7 +305,8 @@ func TestFromNothingToACluster(t *testing.T) {
 	}
 	l.inGuest(3, "systemctl start ssh")
 	look := l.look(1)
-	nodes, etcd := look.GetK3S().GetNodes(), look.GetK3S().GetEtcd()
+	nodes := look.GetK3S().GetNodes()
+	etcd := look.GetK3S().GetEtcd()
 	if !fact.IsYes(nodes.GetKnown()) || len(nodes.GetNodes()) != 3 || slices.ContainsFunc(nodes.GetNodes(), func(n *homelabv1.Node) bool { return !fact.IsYes(n.GetReady()) }) {
 		t.Errorf("nodes %v", nodes)
 	}
@@ -342,7 +347,8 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 	l.do(1, initStep, func(r *agentv1.RunRequest) { r.K3S.TlsSans = []string{l.subnet + ".150"} })
 	through := l.through()
 	s, err := l.try(2, joinStep, through, func(r *agentv1.RunRequest) {
-		r.K3S.ServerUrl, r.Want.JoinTimeout = "https://"+balancer, durationpb.New(6*time.Second)
+		r.K3S.ServerUrl = "https://" + balancer
+		r.Want.JoinTimeout = durationpb.New(6 * time.Second)
 	})
 	if err == nil || !strings.Contains(err.Error(), "its unit was stopped") {
 		t.Fatalf("got %v", err)
@@ -358,7 +364,8 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 		t.Fatalf("members %v", members)
 	}
 	back := func(r *agentv1.RunRequest) {
-		r.Step.Id, r.Step.Guest = "takeback/pve1/k3s-2", "k3s-2"
+		r.Step.Id = "takeback/pve1/k3s-2"
+		r.Step.Guest = "k3s-2"
 		r.K3S = &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER, ServerUrl: "https://" + l.subnet + ".102:6443"}
 	}
 	if s := l.do(1, rollbackStep, back); !s.result.GetChanged() {

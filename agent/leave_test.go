@@ -121,7 +121,8 @@ func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 	for i, host := range hosts {
 		forward[host] = c.etcd[i].Client
 		name := fmt.Sprintf("k3s-%d", i+1)
-		c.nodes[name], c.secrets[k3s.NodePasswordSecret(name)] = "uid-"+name, true
+		c.nodes[name] = "uid-" + name
+		c.secrets[k3s.NodePasswordSecret(name)] = true
 	}
 	srv := w.guestOS(c.answer)
 	srv.Lock()
@@ -139,8 +140,13 @@ func (w *world) through(action homelabv1.Action, n int, c *k3sCluster) *agentv1.
 	req := w.request(action)
 	req.Through = w.want()
 	name := fmt.Sprintf("k3s-%d", n)
-	req.Step.Guest, req.Step.Id, req.Step.Through, req.Step.Vmid = name, fmt.Sprintf("%s/pve1/%s", action, name), "k3s-1", int32(200+n)
-	req.Want.Identity.Guest, req.Want.Identity.Vmid, req.Want.NodeName = name, int32(200+n), name
+	req.Step.Guest = name
+	req.Step.Id = fmt.Sprintf("%s/pve1/%s", action, name)
+	req.Step.Through = "k3s-1"
+	req.Step.Vmid = int32(200 + n)
+	req.Want.Identity.Guest = name
+	req.Want.Identity.Vmid = int32(200 + n)
+	req.Want.NodeName = name
 	req.Member = &homelabv1.MemberRef{
 		Node: name, NodeUid: "uid-" + name, Addresses: []string{fmt.Sprintf("127.79.0.%d", n)}, Needed: 2,
 		EtcdId: c.id(n), EtcdName: c.etcd[n-1].Name,
@@ -177,7 +183,8 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) || len(s.calls()) != 0 {
 			t.Errorf("got %v (%v), want %q", err, s.calls(), want)
 		}
-		if c.silent = false; !slices.Equal(c.members(), all) || len(c.nodes) != 3 || len(c.secrets) != 3 {
+		c.silent = false
+		if !slices.Equal(c.members(), all) || len(c.nodes) != 3 || len(c.secrets) != 3 {
 			t.Errorf("%s: changed: members %v, nodes %v, secrets %v", want, c.members(), c.nodes, c.secrets)
 		}
 	}

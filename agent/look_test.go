@@ -24,7 +24,8 @@ func TestASlowCheckHidesNoOther(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.hyp.vms[201] = running(w)
-	in, hangs := goodInside(), make(chan struct{})
+	in := goodInside()
+	hangs := make(chan struct{})
 	w.guestOS(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == k3s.SystemScript {
 			<-hangs
@@ -143,7 +144,8 @@ func TestABootThatBeganThroughTheGuestAgentGoesOnOverSSH(t *testing.T) {
 func TestAMissedAnswerOfQEMUEndsNoBoot(t *testing.T) {
 	w := newWorld(t)
 	vm := running(w)
-	vm.Power, vm.PowerReason = homelabv1.Power_POWER_UNSPECIFIED, "no answer in 300 ms"
+	vm.Power = homelabv1.Power_POWER_UNSPECIFIED
+	vm.PowerReason = "no answer in 300 ms"
 	w.hyp.vms[201] = vm
 	in := goodInside()
 	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
@@ -156,7 +158,8 @@ func TestTheControllerIsToldHowLongAGuestMayBoot(t *testing.T) {
 	w.hyp.vms[201] = running(w)
 	w.svc.guests.SSHPort = 1 // nothing answers there
 	want := w.want()
-	want.BootTimeout, want.CloudInitTimeout = nil, nil
+	want.BootTimeout = nil
+	want.CloudInitTimeout = nil
 	extra := func() time.Duration {
 		t.Helper()
 		o, err := w.svc.Observe(t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: want}}})

@@ -28,7 +28,8 @@ func TestOnlyAnUpdateThatNamesAnObjectTakesItOutOfAManifest(t *testing.T) {
 	}
 
 	g.scripts = nil
-	req.Step.Action, req.ListsDeletes = homelabv1.Action_ACTION_UPDATE, true
+	req.Step.Action = homelabv1.Action_ACTION_UPDATE
+	req.ListsDeletes = true
 	req.Step.Changes = []*homelabv1.Change{{Setting: "k3s.manifests.db", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
 	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "configmap/web") || len(g.scripts) > 0 {
 		t.Fatalf("an update that names nothing: %v, %q", err, g.scripts)

@@ -56,7 +56,8 @@ func unchangedMappings(smaps, file string) (all []mapping) {
 		var next mapping
 		var access string
 		if _, err := fmt.Sscanf(line, "%x-%x %s", &next.from, &next.to, &access); err == nil {
-			m, readOnly = next, strings.HasPrefix(access, "r-") && strings.HasSuffix(line, " "+file+"\n")
+			m = next
+			readOnly = strings.HasPrefix(access, "r-") && strings.HasSuffix(line, " "+file+"\n")
 		}
 		key, size, _ := strings.Cut(line, ":")
 		if (key == "Anonymous" || key == "Swap") && strings.TrimSpace(size) != "0 kB" {

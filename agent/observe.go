@@ -23,17 +23,33 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	s.images.Store.SetRate(req.GetImagesRate())
 	// List the steps first. A step that ends during the observation is then still listed as
 	// running, so its half-done work is not mistaken for its result.
-	steps, intents := s.running.list(), s.intents.List()
+	steps := s.running.list()
+	intents := s.intents.List()
 	o := s.host.Observe(s.now())
-	o.Host, o.AgentVersion, o.Steps, o.Fence = s.name, version.String(), steps, s.fence.seen()
+	o.Host = s.name
+	o.AgentVersion = version.String()
+	o.Steps = steps
+	o.Fence = s.fence.seen()
 	o.TakesLargeManifests = true
-	o.Paused, o.FileRoots, o.PortsOpen, o.TakesCloudInit, o.KeepsDisks = s.paused() != "", s.files, s.ports(), true, true
+	o.Paused = s.paused() != ""
+	o.FileRoots = s.files
+	o.PortsOpen = s.ports()
+	o.TakesCloudInit = true
+	o.KeepsDisks = true
 	o.DhcpByMac = true
-	o.FollowsQmStart, o.WritesNetworkData = true, true
-	o.MovesUnusedDisks, o.PlacesSnippets, o.HostKeys = true, true, s.guests.Keys.HostKeyNames()
-	o.TakesSshSettings, o.MountsDisks = true, true
-	o.Sweeps, o.TakesBack, o.SharesTemplates, o.ReportsNetworks = true, true, true, true
-	o.TriesStorages, o.ReplacesCloudInit = true, true
+	o.FollowsQmStart = true
+	o.WritesNetworkData = true
+	o.MovesUnusedDisks = true
+	o.PlacesSnippets = true
+	o.HostKeys = s.guests.Keys.HostKeyNames()
+	o.TakesSshSettings = true
+	o.MountsDisks = true
+	o.Sweeps = true
+	o.TakesBack = true
+	o.SharesTemplates = true
+	o.ReportsNetworks = true
+	o.TriesStorages = true
+	o.ReplacesCloudInit = true
 	o.Packages = s.machines.OfHost(o.GetBootId())
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
 	if err != nil {
@@ -42,14 +58,19 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 		}
 		reason := "the driver: " + err.Error()
 		o.Driver = fact.No(err.Error())
-		o.VmsKnown, o.ClusterVmidsKnown = fact.Unknown(reason), fact.Unknown(reason)
+		o.VmsKnown = fact.Unknown(reason)
+		o.ClusterVmidsKnown = fact.Unknown(reason)
 	} else {
 		o.Driver = fact.Yes("")
 		vm.MarkHalfBuilt(s.intents, seen)
-		o.MemoryUse.IdleBytes, o.AllowsContent = seen.GetIdleMemoryBytes(), seen.GetAllowsContent()
-		o.Vms, o.VmsKnown = seen.GetVms(), seen.GetVmsKnown()
-		o.ClusterVmids, o.ClusterVmidsKnown = seen.GetClusterVmids(), seen.GetClusterVmidsKnown()
-		o.LeftoverVmids, o.GuestsMemoryBytes = seen.GetLeftoverVmids(), seen.GetGuestsMemoryBytes()
+		o.MemoryUse.IdleBytes = seen.GetIdleMemoryBytes()
+		o.AllowsContent = seen.GetAllowsContent()
+		o.Vms = seen.GetVms()
+		o.VmsKnown = seen.GetVmsKnown()
+		o.ClusterVmids = seen.GetClusterVmids()
+		o.ClusterVmidsKnown = seen.GetClusterVmidsKnown()
+		o.LeftoverVmids = seen.GetLeftoverVmids()
+		o.GuestsMemoryBytes = seen.GetGuestsMemoryBytes()
 	}
 	for _, i := range intents {
 		i.Worker = s.worker(i, seen)

@@ -82,7 +82,8 @@ func (w *world) listen(creds *rpc.Credentials) string {
 
 func TestAnImageComesFromAnotherAgent(t *testing.T) {
 	p := newFleet(t)
-	one, two := newWorld(t), newWorld(t)
+	one := newWorld(t)
+	two := newWorld(t)
 	content := make([]byte, 3<<20)
 	copy(content, imageFile())
 	copy(content[1<<20:], "not a hole")
@@ -98,11 +99,15 @@ func TestAnImageComesFromAnotherAgent(t *testing.T) {
 	}
 	address := one.listen(p.of(pki.RoleAgent, "pve1"))
 
-	two.svc.name, two.svc.images.Name = "pve2", "pve2"
+	two.svc.name = "pve2"
+	two.svc.images.Name = "pve2"
 	two.svc.images.Pull = (&agents{credentials: p.of(pki.RoleAgent, "pve2"), log: slog.New(slog.DiscardHandler)}).Pull
 	req := two.request(homelabv1.Action_ACTION_FETCH)
-	req.Step.Host, req.Wan = "pve2", false
-	req.Image.Sha256, req.Image.Bytes, req.Image.Verification = sum, int64(len(content)), homelabv1.Verification_VERIFICATION_NO
+	req.Step.Host = "pve2"
+	req.Wan = false
+	req.Image.Sha256 = sum
+	req.Image.Bytes = int64(len(content))
+	req.Image.Verification = homelabv1.Verification_VERIFICATION_NO
 	req.ImagePeers = []*agentv1.ImagePeer{{Host: "pve1", Address: address}}
 	s, err := two.do(req)
 	if err != nil {
@@ -154,7 +159,8 @@ func TestALiarIsNotAskedAgainInThatRun(t *testing.T) {
 	liar := &remembered{text: string(imageFile())}
 	w.svc.images.Pull = liar.Pull
 	req := w.request(homelabv1.Action_ACTION_FETCH)
-	req.Wan, req.Image.Sha256 = false, strings.Repeat("0", 64)
+	req.Wan = false
+	req.Image.Sha256 = strings.Repeat("0", 64)
 	req.ImagePeers = []*agentv1.ImagePeer{{Host: "pve2", Address: "127.0.0.1:1"}}
 	s, err := w.do(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) || liar.asked != 1 {
@@ -178,7 +184,8 @@ func TestAnImageIsPruned(t *testing.T) {
 	w := newWorld(t)
 	sum := w.must(homelabv1.Action_ACTION_FETCH).result.GetLearned().GetImageSha256()
 	req := w.request(homelabv1.Action_ACTION_FETCH)
-	req.Step.Action, req.Step.Id = homelabv1.Action_ACTION_PRUNE, "prune/pve1/noble"
+	req.Step.Action = homelabv1.Action_ACTION_PRUNE
+	req.Step.Id = "prune/pve1/noble"
 	req.Image.Sha256 = sum
 	s, err := w.do(req)
 	if err != nil || !s.result.GetChanged() || !slices.Equal(s.calls(), []string{"image remove"}) {

@@ -50,7 +50,8 @@ func TestAGuestIsAskedBeforeItsPowerIsCut(t *testing.T) {
 				vm.GuestAgent = fact.Yes("")
 			}
 			w.hyp.hangs = tc.hangs
-			if w.hyp.vms[201] = vm; tc.power == homelabv1.Power_POWER_ABSENT {
+			w.hyp.vms[201] = vm
+			if tc.power == homelabv1.Power_POWER_ABSENT {
 				delete(w.hyp.vms, 201)
 			}
 			in := goodInside()
@@ -142,7 +143,8 @@ func TestAVMWhoseQEMUIsMuteIsStopped(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.hangs = true
 	w.hyp.vms[201] = running(w)
-	w.hyp.vms[201].Power, w.hyp.vms[201].Process = homelabv1.Power_POWER_UNSPECIFIED, fact.Yes("")
+	w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED
+	w.hyp.vms[201].Process = fact.Yes("")
 	w.guestOS(goodInside().answer).Stop()
 	s, err := w.do(w.request(stopStep))
 	if err != nil || !slices.Equal(w.hyp.stops, []string{"shutdown", "stop"}) || w.hyp.vms[201].GetPower() != homelabv1.Power_POWER_STOPPED {
@@ -186,9 +188,14 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond
 	g := newK3sGuest(t, w)
-	g.unit, g.version, g.data, g.node, g.nodeVers = "active", release, true, "True", release
+	g.unit = "active"
+	g.version = release
+	g.data = true
+	g.node = "True"
+	g.nodeVers = release
 	req := w.joinRequest(soak)
-	req.Token, req.Soak = nil, durationpb.New(300*time.Millisecond)
+	req.Token = nil
+	req.Soak = durationpb.New(300 * time.Millisecond)
 	s, err := w.do(req)
 	if err != nil || s.result.GetChanged() || len(s.calls()) != 0 || !strings.Contains(s.result.GetText(), "stayed healthy for 300ms") {
 		t.Fatalf("%v %v", s.result, err)
@@ -211,7 +218,8 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 			t.Errorf("%s: %v", tc.name, err)
 		}
 		g.mu.Lock()
-		if g.pki = kept; tc.back != nil {
+		g.pki = kept
+		if tc.back != nil {
 			tc.back()
 		}
 		g.mu.Unlock()
@@ -230,7 +238,11 @@ func TestASoakOutlastsASilentAPI(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 0
 	g := newK3sGuest(t, w)
-	g.unit, g.version, g.data, g.node, g.nodeVers = "active", release, true, "True", release
+	g.unit = "active"
+	g.version = release
+	g.data = true
+	g.node = "True"
+	g.nodeVers = release
 	g.silent = 2
 	if _, err := w.do(w.joinRequest(homelabv1.Action_ACTION_SOAK)); err != nil {
 		t.Fatal(err)
@@ -272,7 +284,8 @@ func (g *unitsGuest) answer(c sshtest.Command) int {
 	switch {
 	case script == k3s.UnitsScript:
 		var s guesttest.Sections
-		state, enabled := g.unit, "disabled"
+		state := g.unit
+		enabled := "disabled"
 		if state == "" {
 			state = "inactive"
 		}
@@ -335,7 +348,8 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	if s := w.must(halt); s.result.GetChanged() || len(s.calls()) != 0 {
 		t.Errorf("without k3s: %v", s.result)
 	}
-	g.unit, g.enabled = "active", true
+	g.unit = "active"
+	g.enabled = true
 	if s := w.must(halt); !s.result.GetChanged() || !slices.Equal(s.calls(), []string{"guest stop"}) || g.unit != "inactive" || g.enabled {
 		t.Errorf("%v %v", s.result, s.calls())
 	}
@@ -355,12 +369,18 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 	if s := w.must(clean); s.result.GetChanged() || len(s.calls()) != 0 {
 		t.Errorf("without k3s: %v", s.result)
 	}
-	g.unit, g.version, g.data, g.pass, g.uninstall, g.enabled = "active", release, true, true, true, true
+	g.unit = "active"
+	g.version = release
+	g.data = true
+	g.pass = true
+	g.uninstall = true
+	g.enabled = true
 	g.files[markerPath] = "x"
 	if s, err := w.do(w.request(clean)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "k3s is active or enabled") || len(s.calls()) != 0 || !g.data {
 		t.Errorf("one that runs: %v", err)
 	}
-	g.unit, g.enabled = "inactive", false
+	g.unit = "inactive"
+	g.enabled = false
 	if s := w.must(clean); !s.result.GetChanged() || g.data || g.files[markerPath] != "" {
 		t.Errorf("%v, %+v", s.result, g)
 	}
@@ -377,10 +397,13 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 	w := newWorld(t)
 	g := newUnitsGuest(t, newK3sGuest(t, w))
-	g.unit, g.version, g.uninstall = "failed", "v1.20.0+k3s1", true
+	g.unit = "failed"
+	g.version = "v1.20.0+k3s1"
+	g.uninstall = true
 	for name, turn := range map[string]func(bool){
 		"a pod's volume": func(on bool) {
-			if g.volumes = ""; on {
+			g.volumes = ""
+			if on {
 				g.volumes = "pvc-1\n"
 			}
 		},

@@ -36,7 +36,8 @@ func (s *Service) ProbeAddresses(ctx context.Context, req *agentv1.ProbeAddresse
 	for _, a := range addresses {
 		mac, used := answers[a]
 		if !used && slices.Contains(link.Own, a) {
-			mac, used = link.MAC, true
+			mac = link.MAC
+			used = true
 		}
 		if used {
 			resp.InUse = append(resp.InUse, &agentv1.AddressInUse{Address: a.String(), Mac: mac.String()})

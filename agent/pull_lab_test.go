@@ -32,7 +32,8 @@ func (l *lab) listen() (addresses []string) {
 		t.Fatal(err)
 	}
 	for _, s := range l.agents {
-		cert, key := filepath.Join(l.dir, s.name+".pem"), filepath.Join(l.dir, s.name+".key")
+		cert := filepath.Join(l.dir, s.name+".pem")
+		key := filepath.Join(l.dir, s.name+".key")
 		pair, err := ca.Issue(pki.Identity{Role: pki.RoleAgent, Name: s.name}, time.Hour, time.Now())
 		if err == nil {
 			err = pair.Write(cert, key)
@@ -90,7 +91,8 @@ func TestAnAgentTakesAnImageFromAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := l.do(2, fetchStep, known, func(r *agentv1.RunRequest) {
-		r.Wan, r.ImagePeers = false, []*agentv1.ImagePeer{{Host: "pve1", Address: addresses[0]}}
+		r.Wan = false
+		r.ImagePeers = []*agentv1.ImagePeer{{Host: "pve1", Address: addresses[0]}}
 	})
 	if got := s.result.GetText(); got != "fetched image lab (5 MiB, raw) from pve1" {
 		t.Errorf("result: %s", got)

@@ -82,7 +82,9 @@ func TestWhenAnotherMachineAnswersSSHTheGuestAgentIsTheWayIn(t *testing.T) {
 	}
 	// etcd has no other way than SSH, and says so.
 	req := w.request(snapshotStep)
-	req.Through, req.Want, req.Step.Guest = w.want(), nil, ""
+	req.Through = w.want()
+	req.Want = nil
+	req.Step.Guest = ""
 	if _, err := w.do(req); !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "etcd can only be reached over SSH") || !strings.Contains(err.Error(), "another machine answers there") {
 		t.Errorf("snapshot: %v", err)
 	}
@@ -161,7 +163,8 @@ func TestALookAtAServerTellsItsCertificateAndConfig(t *testing.T) {
 	if k.GetConfigYaml() != "tls-san:\n    - vip\n" {
 		t.Errorf("config %q", k.GetConfigYaml())
 	}
-	if k = w.observe(false).GetLooks()[0].GetK3S(); len(k.GetServingNames()) != 0 {
+	k = w.observe(false).GetLooks()[0].GetK3S()
+	if len(k.GetServingNames()) != 0 {
 		t.Errorf("names without the cluster: %q", k.GetServingNames())
 	}
 }

@@ -32,7 +32,8 @@ const (
 // reborn is the identity of guest k3s-1's next generation.
 func (w *world) reborn() *homelabv1.Identity {
 	id := w.want().GetIdentity()
-	id.Generation, id.Mark = 2, "hl1:home:k3s-1:2:bcde"
+	id.Generation = 2
+	id.Mark = "hl1:home:k3s-1:2:bcde"
 	return id
 }
 
@@ -107,7 +108,8 @@ func (w *world) checkData(when string) {
 
 // next is what the planner would do with guest k3s-1 as it is; none at the end.
 func (w *world) next() []*agentv1.RunRequest {
-	vm, intent := w.hyp.vms[201], w.svc.intents.Of(201)
+	vm := w.hyp.vms[201]
+	intent := w.svc.intents.Of(201)
 	reqs := func(actions ...homelabv1.Action) (out []*agentv1.RunRequest) {
 		for _, a := range actions {
 			out = append(out, w.recreate(a))
@@ -188,7 +190,8 @@ func TestWhatTheDestroyWouldRefuseIsRefusedBeforeTheStop(t *testing.T) {
 func TestAHookScriptThatIsGoneIsRefusedBeforeTheStop(t *testing.T) {
 	w := newDataWorld(t)
 	req := w.recreate(saveStep)
-	req.Want.Clone, req.Want.Hardware.Hookscript = homelabv1.CloneKind_CLONE_KIND_IMPORT, "local:snippets/gone.sh"
+	req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
+	req.Want.Hardware.Hookscript = "local:snippets/gone.sh"
 	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "gone.sh") {
 		t.Errorf("save: %v", err)
 	}
@@ -212,7 +215,8 @@ func TestARecreationThatIsCutOffConvergesAndLosesNoData(t *testing.T) {
 		var at []string
 		w.hyp.at = func(where string) error {
 			boundaries++
-			if at = append(at, where); slices.Contains(cuts, boundaries) {
+			at = append(at, where)
+			if slices.Contains(cuts, boundaries) {
 				return errKilled
 			}
 			return nil
@@ -287,7 +291,10 @@ func TestSomebodyElsesVMAtTheVMIDIsLeftAlone(t *testing.T) {
 	for _, destroying := range []bool{false, true} {
 		for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, rollbackStep, createStep, attachStep, startStep, resetStep, resumeStep, adoptStep} {
 			for name, turn := range map[string]func(*homelabv1.VirtualMachine){
-				"another":          func(vm *homelabv1.VirtualMachine) { vm.Uuid, vm.Mark = "other", "" },
+				"another": func(vm *homelabv1.VirtualMachine) {
+					vm.Uuid = "other"
+					vm.Mark = ""
+				},
 				"a clone of it":    func(vm *homelabv1.VirtualMachine) { vm.Uuid = "other" },
 				"another creation": func(vm *homelabv1.VirtualMachine) { vm.Mark = "hl1:home:k3s-1:7:abcd" },
 			} {
@@ -298,9 +305,12 @@ func TestSomebodyElsesVMAtTheVMIDIsLeftAlone(t *testing.T) {
 					}
 				}
 				turn(w.hyp.vms[201])
-				vm, volumes := proto.CloneOf(w.hyp.vms[201]), slices.Clone(w.hyp.volumes[201])
+				vm := proto.CloneOf(w.hyp.vms[201])
+				volumes := slices.Clone(w.hyp.volumes[201])
 				req := w.recreate(a)
-				req.Named, req.Purge, req.Force = true, true, true
+				req.Named = true
+				req.Purge = true
+				req.Force = true
 				s, err := w.do(req)
 				if err == nil && a != rollbackStep || err != nil && !errors.Is(err, errdefs.ErrRefused) {
 					t.Errorf("%s with %s: %v %v", a, name, s.result, err)
@@ -365,7 +375,8 @@ func TestAGuestOfAPackedImageThatCannotBeUnpackedIsNotTouched(t *testing.T) {
 	digest := fetched.result.GetLearned().GetImageSha256()
 	for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep} {
 		req := w.recreate(a)
-		req.Want.Image.Sha256, req.Want.Clone = digest, homelabv1.CloneKind_CLONE_KIND_IMPORT
+		req.Want.Image.Sha256 = digest
+		req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
 		s, err := w.do(req)
 		if a == stopStep || a == detachStep {
 			if err != nil {

@@ -23,7 +23,8 @@ func (l *lab) fetchRelease(n int) func(*agentv1.RunRequest) {
 		r.Image = &homelabv1.ImageSource{Name: "k3s", Url: filepath.Join(l.dir, "files/k3s-release"), Sha256: digest, Type: homelabv1.ImageType_IMAGE_TYPE_K3S}
 	})
 	return func(r *agentv1.RunRequest) {
-		r.K3S.Binary, r.K3S.Release = "", &homelabv1.K3SRelease{BinarySha256: digest}
+		r.K3S.Binary = ""
+		r.K3S.Release = &homelabv1.K3SRelease{BinarySha256: digest}
 	}
 }
 

@@ -31,7 +31,8 @@ func TestAnAgentThatIsThereBeforeItsNetworkAsksAgain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began, asked := time.Now(), 0
+				began := time.Now()
+				asked := 0
 				err := retryWithoutRoute(t.Context(), func(context.Context) error {
 					asked++
 					if asked > c.until {

@@ -26,7 +26,8 @@ func (l *lab) member(n int) *homelabv1.MemberRef {
 	}
 	for _, m := range k.GetEtcd().GetMembers() {
 		if strings.HasPrefix(m.GetName(), name+"-") {
-			ref.EtcdId, ref.EtcdName = m.GetId(), m.GetName()
+			ref.EtcdId = m.GetId()
+			ref.EtcdName = m.GetName()
 		}
 	}
 	if ref.GetNodeUid() == "" || ref.GetEtcdId() == "" {
@@ -39,7 +40,9 @@ func (l *lab) member(n int) *homelabv1.MemberRef {
 func (l *lab) about(n int, ref *homelabv1.MemberRef) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) {
 		r.Through, r.Want = l.guest(1), l.guest(n)
-		r.Step.Guest, r.Step.Through, r.Member = r.Want.GetIdentity().GetGuest(), "k3s-1", ref
+		r.Step.Guest = r.Want.GetIdentity().GetGuest()
+		r.Step.Through = "k3s-1"
+		r.Member = ref
 	}
 }
 
@@ -90,7 +93,8 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 	}
 	l.do(1, leaveStep, l.about(3, ref))
 	next := func(r *agentv1.RunRequest) {
-		r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+		r.Want.Identity.Generation = 2
+		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	}
 	l.do(3, destroyStep)
 	for _, a := range []homelabv1.Action{createStep, startStep, bootStep} {

@@ -72,12 +72,15 @@ func (f *runningSteps) run(ctx context.Context) error {
 	defer close(f.over)
 	beat, stop := f.supervisor.WatchdogTicks()
 	defer stop()
-	begun, ends, done := f.begun, ctx.Done(), make(chan struct{})
+	begun := f.begun
+	ends := ctx.Done()
+	done := make(chan struct{})
 	for {
 		select {
 		case <-ends:
 			close(f.ending)
-			begun, ends = nil, nil
+			begun = nil
+			ends = nil
 			go func() { steps.Wait(); close(done) }()
 		case <-done:
 			return nil
@@ -94,7 +97,8 @@ func (f *runningSteps) run(ctx context.Context) error {
 // shutdown, begin waits for the last step to end before it returns ErrUnavailable. Otherwise the
 // controller would retry at once, and give up before the agent has restarted.
 func (f *runningSteps) begin(ctx context.Context, key string, r *runningStep) error {
-	r.since, r.changed = time.Now(), make(chan struct{})
+	r.since = time.Now()
+	r.changed = make(chan struct{})
 	f.mu.Lock()
 	if other := f.byKey[key]; other != nil {
 		f.mu.Unlock()
@@ -170,7 +174,10 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 		if e.GetTime() == nil {
 			e.Time = timestamppb.Now()
 		}
-		e.Run, e.Step, e.Guest, e.Host = r.run, r.step.GetId(), r.step.GetGuest(), host
+		e.Run = r.run
+		e.Step = r.step.GetId()
+		e.Guest = r.step.GetGuest()
+		e.Host = host
 		if c := e.GetCall(); c != nil {
 			log.Info("call", "program", c.GetProgram(), "args", c.GetArgs(), "exit", c.GetExit(),
 				"took", c.GetTook().AsDuration(), "mutating", c.GetMutating(), "error", c.GetError())
@@ -200,7 +207,9 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ended, r.result, r.err = true, result, err
+	r.ended = true
+	r.result = result
+	r.err = err
 	r.wake()
 }
 
@@ -227,7 +236,11 @@ func (r *runningStep) wake() {
 func (r *runningStep) follow(ctx context.Context, send func(*homelabv1.Event) error) (*agentv1.StepResult, error) {
 	for n := 0; ; {
 		r.mu.Lock()
-		events, changed, ended, result, err := r.events[n:], r.changed, r.ended, r.result, r.err
+		events := r.events[n:]
+		changed := r.changed
+		ended := r.ended
+		result := r.result
+		err := r.err
 		r.mu.Unlock()
 		for _, e := range events {
 			if err := send(e); err != nil {

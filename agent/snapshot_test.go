@@ -32,7 +32,10 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 	}
 	c := newCluster(t, w, 1)
 	req := w.request(snapshotStep)
-	req.Through, req.Want, req.Step.Guest, req.Step.Through = w.want(), nil, "", "k3s-1"
+	req.Through = w.want()
+	req.Want = nil
+	req.Step.Guest = ""
+	req.Step.Through = "k3s-1"
 	s, err := w.do(req)
 	if err != nil {
 		t.Fatal(err)

@@ -97,7 +97,8 @@ func throughServer(req *agentv1.RunRequest) bool {
 
 // checkRun rejects a request that is invalid, or is meant for another host or fleet.
 func (s *Service) checkRun(req *agentv1.RunRequest) error {
-	step, id := req.GetStep(), req.GetWant().GetIdentity()
+	step := req.GetStep()
+	id := req.GetWant().GetIdentity()
 	if err := checkFields(req); err != nil {
 		return err
 	}
@@ -133,7 +134,8 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 
 // checkImageWork validates a step on an image or a template.
 func (s *Service) checkImageWork(req *agentv1.RunRequest) error {
-	step, template := req.GetStep(), req.GetTemplate()
+	step := req.GetStep()
+	template := req.GetTemplate()
 	switch {
 	case stagesK3s(req):
 		return s.checkIdentity(step, req.GetWant().GetIdentity())
@@ -169,7 +171,9 @@ func (s *Service) checkIdentity(step *homelabv1.Step, id *homelabv1.Identity) er
 // checkThrough validates a step that runs through a server. The target guest may have no VM, or
 // none that we ever knew, so its identity is checked only if the request has one.
 func (s *Service) checkThrough(req *agentv1.RunRequest) error {
-	step, server, id := req.GetStep(), req.GetThrough().GetIdentity(), req.GetWant().GetIdentity()
+	step := req.GetStep()
+	server := req.GetThrough().GetIdentity()
+	id := req.GetWant().GetIdentity()
 	if err := s.checkIdentity(step, server); err != nil {
 		return err
 	}
@@ -194,7 +198,8 @@ func (s *Service) checkThrough(req *agentv1.RunRequest) error {
 func holderName(guest string) string { return "holder@" + guest }
 
 func (s *Service) checkHolder(req *agentv1.RunRequest) error {
-	step, h := req.GetStep(), req.GetHolder()
+	step := req.GetStep()
+	h := req.GetHolder()
 	if err := s.checkIdentity(step, h); err != nil {
 		return err
 	}

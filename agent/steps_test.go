@@ -71,7 +71,8 @@ func TestAPausedHostChangesNothing(t *testing.T) {
 func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
 	w := newWorld(t)
 	w.must(fetchStep)
-	entered, leave := make(chan struct{}), make(chan struct{})
+	entered := make(chan struct{})
+	leave := make(chan struct{})
 	w.hyp.at = func(where string) error {
 		if where == "half-built" {
 			close(entered)

@@ -12,7 +12,8 @@ import (
 )
 
 func TestAnAgentDoesNothingForStrangersAndLivesOn(t *testing.T) {
-	p, w := newFleet(t), newWorld(t)
+	p := newFleet(t)
+	w := newWorld(t)
 	creds := p.of(pki.RoleAgent, "pve1")
 	s := rpctest.Server{
 		Address: w.listen(creds), Role: pki.RoleAgent, Fleet: "home",

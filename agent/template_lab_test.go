@@ -32,9 +32,12 @@ func labTemplate() *homelabv1.Identity {
 // asTemplate turns a step into one about the template of the guests' image.
 func (l *lab) asTemplate(r *agentv1.RunRequest) {
 	r.Template, r.Image, r.ImagesStorage, r.DisksStorage = labTemplate(), l.guest(1).GetImage(), "local", "local"
-	r.Step.Guest, r.Step.Vmid, r.Want = r.Template.GetGuest(), r.Template.GetVmid(), nil
+	r.Step.Guest = r.Template.GetGuest()
+	r.Step.Vmid = r.Template.GetVmid()
+	r.Want = nil
 	if r.GetStep().GetAction() == rollbackStep {
-		r.Want, r.Template = &homelabv1.GuestWant{Identity: r.Template}, nil
+		r.Want = &homelabv1.GuestWant{Identity: r.Template}
+		r.Template = nil
 	}
 }
 
@@ -142,18 +145,22 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	next := func(r *agentv1.RunRequest) {
 		linked(r)
 		if a := r.GetStep().GetAction(); a != stopStep && a != destroyStep {
-			r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+			r.Want.Identity.Generation = 2
+			r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 		}
 	}
 	for _, a := range []homelabv1.Action{stopStep, destroyStep, createStep, startStep, bootStep} {
 		l.do(1, a, next)
 	}
 	l.do(1, stopStep, next, func(r *agentv1.RunRequest) {
-		r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+		r.Want.Identity.Generation = 2
+		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	})
 	l.do(1, destroyStep, func(r *agentv1.RunRequest) {
-		r.Want.Identity.Generation, r.Want.Identity.Mark = 2, strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
-		r.Purge, r.Named = true, true
+		r.Want.Identity.Generation = 2
+		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
+		r.Purge = true
+		r.Named = true
 	})
 	if s := l.do(1, pruneStep, l.asTemplate); s.result.GetText() != "removed template 9000" {
 		t.Errorf("prune: %v", s.result)
@@ -175,11 +182,14 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 		t.Run(strings.ReplaceAll(point, " ", "-"), func(t *testing.T) {
 			l := newLab(t, 1)
 			l.do(1, fetchStep)
-			step, about := templateStep, l.asTemplate
+			step := templateStep
+			about := l.asTemplate
 			vmid := int32(9000)
 			if strings.HasPrefix(point, "clone") || strings.HasPrefix(point, "set") {
 				l.do(1, templateStep, l.asTemplate)
-				step, about, vmid = createStep, asClone(homelabv1.CloneKind_CLONE_KIND_LINKED), 201
+				step = createStep
+				about = asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
+				vmid = 201
 			}
 			before := l.holdings()
 			l.die(point)
@@ -302,7 +312,9 @@ func TestAnISOFileThatIsInADriveIsNotPruned(t *testing.T) {
 	copy(content[32769:], "CD001")
 	l.write("files/tools.iso", content)
 	iso := func(r *agentv1.RunRequest) {
-		r.Want, r.ImagesStorage, r.Wan = nil, "local", true
+		r.Want = nil
+		r.ImagesStorage = "local"
+		r.Wan = true
 		r.Image = &homelabv1.ImageSource{Name: "tools", Url: "file:" + filepath.Join(l.dir, "files/tools.iso"), Type: homelabv1.ImageType_IMAGE_TYPE_ISO}
 	}
 	sum := l.do(1, fetchStep, iso).result.GetLearned().GetImageSha256()

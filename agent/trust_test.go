@@ -50,7 +50,8 @@ func (p *fleetCA) list(number int64, serials ...string) []byte {
 }
 
 func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
-	p, w := newFleet(t), newWorld(t)
+	p := newFleet(t)
+	w := newWorld(t)
 	creds := p.of(pki.RoleAgent, "pve1")
 	tr, cfg := p.trusting(creds)
 	w.svc.trust = tr

@@ -27,7 +27,8 @@ func TestAnOldSystemDiskIsKeptAndComesBack(t *testing.T) {
 			Uuid: fmt.Sprintf("99999999-2222-4333-8444-%012d", generation), Mark: fmt.Sprintf("hl1:home:%s:%d:00112233445566778899aabbccddeeff", name, generation),
 		}
 	}
-	first, second := keeper(1, time.Now().Add(time.Hour)), keeper(2, time.Now().Add(-time.Hour))
+	first := keeper(1, time.Now().Add(time.Hour))
+	second := keeper(2, time.Now().Add(-time.Hour))
 	// as is the guest's VM in a generation with the system disk of another, and the VM that keeps one.
 	as := func(generation, diskOf int32, holder *homelabv1.Identity) func(*agentv1.RunRequest) {
 		return func(r *agentv1.RunRequest) {
@@ -35,7 +36,9 @@ func TestAnOldSystemDiskIsKeptAndComesBack(t *testing.T) {
 				return
 			}
 			r.Want.CloudInit = "runcmd: [cat /var/lib/cloud/data/instance-id >>/root/boots]\n"
-			r.Want.Identity.Generation, r.Want.DiskGeneration, r.Holder = generation, diskOf, holder
+			r.Want.Identity.Generation = generation
+			r.Want.DiskGeneration = diskOf
+			r.Holder = holder
 			r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", fmt.Sprintf(":%d:", generation), 1)
 			if holder == nil {
 				return

@@ -63,7 +63,11 @@ func confirming(p *homelabv1.Packages) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) { r.Step.Packages = p }
 }
 
-func onTheHost(r *agentv1.RunRequest) { r.Want, r.Step.Guest, r.Step.Vmid = nil, "", 0 }
+func onTheHost(r *agentv1.RunRequest) {
+	r.Want = nil
+	r.Step.Guest = ""
+	r.Step.Vmid = 0
+}
 
 func mustRefuse(t *testing.T, s *stream, err error, text string) {
 	t.Helper()
@@ -104,7 +108,8 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	if known := inspect().GetKnown(); !fact.IsNo(known) || !strings.Contains(known.GetReason(), "repository http://mirror.lab.example/debian fails") {
 		t.Errorf("with a repository that is down: %v", known)
 	}
-	mirror.Down, mirror.InstallFails = false, true
+	mirror.Down = false
+	mirror.InstallFails = true
 	l.offer("k3s-1", mirror)
 
 	s, err := l.try(1, install, confirming(&homelabv1.Packages{}))

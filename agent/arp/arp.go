@@ -107,7 +107,8 @@ func listen(l link, addresses []netip.Addr) (Answers, error) {
 	for _, a := range addresses {
 		asked[a] = true
 	}
-	answers, frame := Answers{}, make([]byte, shortestFrame)
+	answers := Answers{}
+	frame := make([]byte, shortestFrame)
 	for {
 		n, err := l.Read(frame)
 		if errors.Is(err, os.ErrDeadlineExceeded) {

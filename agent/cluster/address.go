@@ -27,14 +27,16 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	}
 	text := fmt.Sprintf("restarting k3s with its new address (it was %s)", lost)
 	if lost == "" {
-		own, text = nil, "restarting k3s, so that it uses another server"
+		own = nil
+		text = "restarting k3s, so that it uses another server"
 	}
 	through, err := j.newServer(ctx, server)
 	upToDate := lost == "" && !through.IsValid()
 	if err != nil || upToDate {
 		return err
 	}
-	if j.moved = lost != ""; !j.moved { // a connected member needs the new server address only at its next start
+	j.moved = lost != ""
+	if !j.moved { // a connected member needs the new server address only at its next start
 		missing, err := j.health.missing(ctx, false)
 		j.moved = err != nil || missing != ""
 	}
@@ -58,7 +60,8 @@ func currentAddresses(used []string, has []netip.Addr, p k3s.Probe) (own []netip
 		}
 		i := slices.IndexFunc(has, func(b netip.Addr) bool { return a.Is4() == b.Is4() && !b.IsLinkLocalUnicast() })
 		if i >= 0 && !slices.ContainsFunc(p.Addresses.Value, func(b k3s.Address) bool { return b.Prefix.Addr() == a }) {
-			a, lost = has[i], text
+			a = has[i]
+			lost = text
 		}
 		own = append(own, a)
 	}

@@ -52,7 +52,8 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err != nil {
 		return nil, err
 	}
-	r.Learned.HostKeys, r.Learned.MachineId = t.HostKeys, p.MachineID.Value
+	r.Learned.HostKeys = t.HostKeys
+	r.Learned.MachineId = p.MachineID.Value
 	r.Learned.Addresses = guest.Addresses(want, p.Addresses.Value)
 	return r, nil
 }
@@ -110,7 +111,8 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if b.sh != nil && b.sh.SSHError() == nil {
 		return "", nil
 	}
-	s, id := b.s, b.want.GetIdentity()
+	s := b.s
+	id := b.want.GetIdentity()
 	vm, err := s.Guests.VM(ctx, id)
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):

@@ -31,7 +31,8 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			faults = append(faults, err)
 		}
 	}
-	in, want := s.newSession(req, e, "checking"), req.GetK3S()
+	in := s.newSession(req, e, "checking")
+	want := req.GetK3S()
 	if err := in.connect(ctx); err != nil {
 		return nil, err
 	}

@@ -159,7 +159,8 @@ func (m *etcdMember) fullest(ctx context.Context, sh *guest.Shell) (name string,
 	statuses := m.askAll(ctx, list.Members)
 	for _, member := range list.Members {
 		if space := fillQuota(statuses[member.ID].space, p.Config); space != nil && (least == nil || k3s.Fuller(space, least)) {
-			name, least = member.Name, space
+			name = member.Name
+			least = space
 		}
 	}
 	if least == nil {

@@ -95,7 +95,8 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 	if err != nil || !r.GetChanged() || !slices.Equal(calls, []string{"etcd remove-learner"}) {
 		t.Errorf("%v %v %v", r, calls, err)
 	}
-	if v = etcdView(t.Context(), sh); len(v.GetMembers()) != 1 {
+	v = etcdView(t.Context(), sh)
+	if len(v.GetMembers()) != 1 {
 		t.Errorf("afterwards: %v", v)
 	}
 	if r, err = s.RemoveLearner(t.Context(), req, emit); err != nil || r.GetChanged() {

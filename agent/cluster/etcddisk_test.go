@@ -20,7 +20,8 @@ func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
 		// observe looks every 30 s for ten minutes, and counts the connections.
 		observe := func(serve func(net.Conn)) (dials int) {
 			dial := func(context.Context, string, string) (net.Conn, error) {
-				if dials++; serve == nil {
+				dials++
+				if serve == nil {
 					return nil, errors.New("connection refused")
 				}
 				ours, theirs := net.Pipe()
@@ -29,7 +30,8 @@ func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
 			}
 			for range 20 {
 				began := time.Now()
-				if disks.refresh(t.Context(), "uuid", dial, began); time.Since(began) > 0 {
+				disks.refresh(t.Context(), "uuid", dial, began)
+				if time.Since(began) > 0 {
 					t.Error("the look has waited")
 				}
 				time.Sleep(30 * time.Second)

@@ -149,7 +149,10 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 
 func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 	const s, minute = time.Second, time.Minute
-	olderController := func(req *agentv1.RunRequest) { req.Workloads, req.ExtraTime = nil, nil }
+	olderController := func(req *agentv1.RunRequest) {
+		req.Workloads = nil
+		req.ExtraTime = nil
+	}
 	withB := func(req *agentv1.RunRequest) { req.Outage.Nodes = []string{"a", "b"} }
 	itself := func(req *agentv1.RunRequest) { req.Step.Through = "a" }
 	for name, tc := range map[string]struct {

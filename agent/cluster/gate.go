@@ -33,7 +33,9 @@ func (s *Steps) verifyCluster(ctx context.Context, req *agentv1.RunRequest, e st
 
 // awaitCommands runs a guest's verify commands until all succeed in one attempt. No attempt begins after its verify timeout.
 func (s *Steps) awaitCommands(ctx context.Context, req *agentv1.RunRequest, in *homelabv1.GuestWant, e step.Emit) (*agentv1.StepResult, error) {
-	limit, began, waits := in.GetVerifyTimeout().AsDuration(), time.Now(), false
+	limit := in.GetVerifyTimeout().AsDuration()
+	began := time.Now()
+	waits := false
 	err := e.Wait(ctx, step.Waiting{
 		Phase: "verifying", Limit: action.Deadline(req), Pause: min(verifyPause, limit/4),
 		Check: func(ctx context.Context) (bool, string, error) {

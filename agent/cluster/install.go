@@ -63,7 +63,8 @@ func (i *installer) extraFiles(ctx context.Context, stay []string) error {
 	paths := slices.Clone(stay)
 	for _, f := range filesToWrite(i.k3s, stay) {
 		var err error
-		if paths = append(paths, f.GetPath()); f.GetSource() != "" {
+		paths = append(paths, f.GetPath())
+		if f.GetSource() != "" {
 			err = i.copyFile(ctx, "config", f.GetSource(), f.GetPath(), 0o600)
 		} else {
 			err = i.write(ctx, "config", f.GetPath(), 0o600, strings.NewReader(f.GetText()))

@@ -136,7 +136,8 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		text += ", a voter"
 	}
 	r := step.Done(!in || j.moved, "%s", text)
-	r.Learned.Addresses, r.Learned.MachineId = guest.Addresses(j.want, p.Addresses.Value), p.MachineID.Value
+	r.Learned.Addresses = guest.Addresses(j.want, p.Addresses.Value)
+	r.Learned.MachineId = p.MachineID.Value
 	r.Learned.EtcdMember = j.health.etcdName
 	if r.Learned.CaHash, err = j.caHash(ctx); err != nil {
 		return nil, err
@@ -165,7 +166,8 @@ func namesNoCluster(req *agentv1.RunRequest) bool {
 
 // checkK3sRequest refuses a request with which k3s cannot be installed safely. init is true if it starts a cluster.
 func checkK3sRequest(req *agentv1.RunRequest, init bool) error {
-	want, role := req.GetK3S(), roleOf(req.GetK3S())
+	want := req.GetK3S()
+	role := roleOf(req.GetK3S())
 	if role == "" {
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s names no role", req.GetStep().GetId())
 	}

@@ -182,7 +182,8 @@ func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 		if c := k3s.ParseStopped(res.Stdout, true); !c.Cleaned {
 			return res.Exit, notRemoved(j.guestName(), c)
 		}
-		j.marker.began, j.marker.learner = false, false
+		j.marker.began = false
+		j.marker.learner = false
 		return 0, nil
 	})
 }

@@ -95,7 +95,8 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 		return b, errdefs.Errorf(errdefs.ErrUnavailable, "the members of etcd are unknown, so none is removed: %s", v.GetKnown().GetReason())
 	}
 	for _, m := range v.GetMembers() {
-		name, at := k3s.EtcdMemberOf(m.GetName(), ref.GetNode()), peersAt(m, ref.GetAddresses())
+		name := k3s.EtcdMemberOf(m.GetName(), ref.GetNode())
+		at := peersAt(m, ref.GetAddresses())
 		switch {
 		case ref.GetEtcdId() != "" && m.GetId() == strings.ToLower(ref.GetEtcdId()):
 			b.leaving = m
@@ -155,7 +156,9 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	if err != nil {
 		return nil, "", err
 	}
-	goes, voters, healthy := b.leaving, b.voters, b.healthy
+	goes = b.leaving
+	voters := b.voters
+	healthy := b.healthy
 	switch {
 	case goes != nil && goes.GetId() == v.GetSelfId():
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())

@@ -25,7 +25,8 @@ func TestWhoLeavesEtcd(t *testing.T) {
 	}
 	ill := func(m *homelabv1.EtcdMember) { m.Healthy = fact.No("it does not answer") }
 	learner := func(m *homelabv1.EtcdMember) { m.Learner = true }
-	one, two := member("1", "k3s-1-00000001", "10.0.0.1"), member("2", "k3s-2-00000002", "10.0.0.2")
+	one := member("1", "k3s-1-00000001", "10.0.0.1")
+	two := member("2", "k3s-2-00000002", "10.0.0.2")
 	ref := func(turn ...func(*homelabv1.MemberRef)) *homelabv1.MemberRef {
 		r := &homelabv1.MemberRef{Node: "k3s-3", EtcdId: "3", EtcdName: "k3s-3-00000003", Addresses: []string{"10.0.0.3"}, Needed: 2}
 		for _, f := range turn {
@@ -33,7 +34,10 @@ func TestWhoLeavesEtcd(t *testing.T) {
 		}
 		return r
 	}
-	unknown := func(r *homelabv1.MemberRef) { r.EtcdId, r.EtcdName = "", "" }
+	unknown := func(r *homelabv1.MemberRef) {
+		r.EtcdId = ""
+		r.EtcdName = ""
+	}
 	for _, tc := range []struct {
 		name    string
 		members []*homelabv1.EtcdMember
@@ -109,7 +113,9 @@ func TestOneOfTwoServersLeavesFirst(t *testing.T) {
 	member := func(id string, healthy *homelabv1.Fact) *homelabv1.EtcdMember {
 		return &homelabv1.EtcdMember{Id: id, Name: id + "-0a1b2c3d", Healthy: healthy}
 	}
-	a, b, c := member("a", fact.Yes("")), member("b", fact.Yes("")), member("c", fact.Yes(""))
+	a := member("a", fact.Yes(""))
+	b := member("b", fact.Yes(""))
+	c := member("c", fact.Yes(""))
 	learner := member("b", fact.Yes(""))
 	learner.Learner = true
 	for name, tc := range map[string]struct {
@@ -148,7 +154,8 @@ func TestARemovalWaitsUntilEtcdHasSettled(t *testing.T) {
 		"another error": {other, 5 * time.Second, 0, other.Error()},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			began, got := time.Now(), ""
+			began := time.Now()
+			got := ""
 			err := whenSettled(t.Context(), func(*homelabv1.Event) {}, func() error {
 				if time.Since(began) < c.lasts {
 					return c.refusal

@@ -70,7 +70,8 @@ func (l *Looker) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *
 
 // unseen marks all facts from inside the guest as unknown.
 func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *homelabv1.GuestLook {
-	l.CloudInit, l.Booted = fact.Unknown(reason), fact.Unknown(reason)
+	l.CloudInit = fact.Unknown(reason)
+	l.Booted = fact.Unknown(reason)
 	l.K3S = &homelabv1.K3SLook{
 		Looked: fact.Unknown(reason), ServerActive: fact.Unknown(reason), AgentActive: fact.Unknown(reason),
 		ServerData: fact.Unknown(reason), AgentData: fact.Unknown(reason),
@@ -106,7 +107,8 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 }
 
 func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
-	want, seen := req.GetWant(), l.begin(req, vm)
+	want := req.GetWant()
+	seen := l.begin(req, vm)
 	known := l.memory.get(want.GetIdentity())
 	t.HandshakeTimeout = known.limit()
 	connect, connected := context.WithTimeout(ctx, known.limit())
@@ -140,7 +142,8 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 	if !want.GetK3S() && !req.GetCluster() {
 		ofK3s = k3s.K3sIfAnyScript
 	}
-	began, limit := time.Now(), known.limit()
+	began := time.Now()
+	limit := known.limit()
 	asked.Go(func() {
 		inK3s = check(ctx, sh, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()), limit)
 		k3sTook = time.Since(began)
@@ -172,7 +175,10 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 		// about the guest.
 		why := "another machine answers: its machine-id is " + p.MachineID.Value + " and should be " + id
 		unseen(seen, req, why)
-		seen.MachineId, seen.Ssh, seen.Booted, seen.SshWhy = p.MachineID.Value, fact.No(why), fact.No(why), anotherMachine
+		seen.MachineId = p.MachineID.Value
+		seen.Ssh = fact.No(why)
+		seen.Booted = fact.No(why)
+		seen.SshWhy = anotherMachine
 		return seen
 	}
 	if known.cloudInit != nil {
@@ -208,9 +214,11 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 	}
 	if req.GetCluster() {
 		seen.K3S.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)
-		seen.K3S.Etcd, etcd.Space = etcd, fillQuota(etcd.GetSpace(), p.Config)
+		seen.K3S.Etcd = etcd
+		etcd.Space = fillQuota(etcd.GetSpace(), p.Config)
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
-		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
+		seen.K3S.ServingNames = names
+		seen.K3S.Manifests = manifests
 		if p.ServerData.Value {
 			l.etcdDisks.refresh(ctx, diskKey(vm), sh.Conn().DialContext, l.Now())
 		}
@@ -230,7 +238,8 @@ func lookAtFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookReques
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if found, err := mount.Look(ctx, sh, folders); err == nil {
-		seen.FoldersWithFiles, seen.MovingFolders = found.WithFiles, found.Moving
+		seen.FoldersWithFiles = found.WithFiles
+		seen.MovingFolders = found.Moving
 	}
 }
 
@@ -299,7 +308,8 @@ func servingNames(ctx context.Context, sh *guest.Shell) []string {
 
 // fillLook converts the probe's readings to facts.
 func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
-	l.Hostname, l.MachineId = p.Hostname.Value, p.MachineID.Value
+	l.Hostname = p.Hostname.Value
+	l.MachineId = p.MachineID.Value
 	for _, a := range p.Addresses.Value {
 		l.Addresses = append(l.Addresses, a.Prefix.String())
 	}
@@ -386,8 +396,10 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 
 // withVolumes adds the local volumes. Older controllers read only the claims of each Node.
 func withVolumes(v *homelabv1.NodesView, volumes k3s.Reading[k3s.Volumes]) *homelabv1.NodesView {
-	if v.VolumesKnown = fact.Unknown(volumes.Reason); volumes.Known {
-		v.VolumesKnown, v.ListsLocalVolumes = fact.Yes(""), true
+	v.VolumesKnown = fact.Unknown(volumes.Reason)
+	if volumes.Known {
+		v.VolumesKnown = fact.Yes("")
+		v.ListsLocalVolumes = true
 	}
 	v.Claims = volumes.Value.Claims
 	for _, local := range volumes.Value.Local {

@@ -45,7 +45,8 @@ func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*h
 	if err == nil {
 		err = res.Check("read the manifests")
 	}
-	if sums := string(res.Stdout); err == nil && sums != seen.sums {
+	sums := string(res.Stdout)
+	if err == nil && sums != seen.sums {
 		var placed k3s.Placed
 		if placed, err = placedManifests(ctx, sh); err == nil {
 			seen = seenManifests{sums, placed.Manifests()}

@@ -98,7 +98,8 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 	if i < 0 {
 		return "its Node is not registered yet", nil
 	}
-	c.lacksCNI, c.version = nodes[i].LacksCNI, nodes[i].Version
+	c.lacksCNI = nodes[i].LacksCNI
+	c.version = nodes[i].Version
 	switch n := nodes[i]; {
 	case !n.Works(c.mayLackCNI()):
 		return "its Node is not Ready: " + n.ReadyReason, nil
@@ -128,14 +129,16 @@ func (c *memberCheck) nodeText() string {
 
 func (c *memberCheck) countStart(life k3s.Process) {
 	if life.Started.After(c.started) {
-		c.started, c.starts = life.Started, c.starts+1
+		c.started = life.Started
+		c.starts++
 	}
 }
 
 // newProcess returns "" once k3s has started after restartedAt.
 func (c *memberCheck) newProcess(ctx context.Context) (missing string, err error) {
 	life, err := c.process(ctx)
-	if c.countStart(life); life.Started.Before(c.restartedAt) {
+	c.countStart(life)
+	if life.Started.Before(c.restartedAt) {
 		missing = "k3s has not started again yet"
 	}
 	return missing, err
@@ -181,7 +184,8 @@ var errKeepsEnding = errors.New("k3s ends again and again")
 // await waits until the guest is a healthy member. Unless it is patient, it fails early if k3s keeps crashing.
 func (c *memberCheck) await(ctx context.Context, limit time.Duration, patient bool) error {
 	again := false
-	c.started, c.starts = time.Time{}, 0
+	c.started = time.Time{}
+	c.starts = 0
 	return c.e.Wait(ctx, step.Waiting{
 		Phase: c.phase, Limit: limit,
 		Check: func(ctx context.Context) (bool, string, error) {

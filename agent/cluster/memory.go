@@ -39,7 +39,9 @@ func (m *memory) get(id *homelabv1.Identity) remembered {
 	defer m.mu.Unlock()
 	l := m.of[id.GetUuid()]
 	if l.generation != id.GetGeneration() {
-		l.generation, l.cloudInit = id.GetGeneration(), nil // keep the timings: the hardware is the same
+		// Keep the timings: the hardware is the same.
+		l.generation = id.GetGeneration()
+		l.cloudInit = nil
 	}
 	return l
 }

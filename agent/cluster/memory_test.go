@@ -37,7 +37,8 @@ func TestTheLimitOfACheckFollowsWhatTheGuestNeeded(t *testing.T) {
 }
 
 func TestABusyOrSlowGuestMayBootLonger(t *testing.T) {
-	usual, own := &homelabv1.GuestWant{BootTimeout: durationpb.New(action.DefaultBoot)}, &homelabv1.GuestWant{BootTimeout: durationpb.New(30 * time.Second)}
+	usual := &homelabv1.GuestWant{BootTimeout: durationpb.New(action.DefaultBoot)}
+	own := &homelabv1.GuestWant{BootTimeout: durationpb.New(30 * time.Second)}
 	for _, tc := range []struct {
 		name   string
 		want   *homelabv1.GuestWant

@@ -77,7 +77,8 @@ func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 func (r *releaseCopier) supply(ctx context.Context, do func(context.Context, releaseFile) error) error {
 	binary := r.binary()
 	err := do(ctx, binary)
-	if r.supplied = err == nil && binary.sha256 != ""; err != nil && ctx.Err() == nil {
+	r.supplied = err == nil && binary.sha256 != ""
+	if err != nil && ctx.Err() == nil {
 		r.e.Warnf("%s downloads k3s by itself, because it cannot get it from its host: %v", r.guestName(), err)
 	}
 	if err := do(ctx, r.images()); err != nil {
@@ -97,7 +98,8 @@ const imagesSpace = 3 << 30
 // without SSH, because the guest agent would take longer than the internet.
 func (r *releaseCopier) offerImages(ctx context.Context, do func(context.Context, releaseFile) error) error {
 	f := r.images()
-	if f.sha256 = r.k3s.GetRelease().GetOptionalImagesSha256(); f.sha256 == "" || r.sh.Conn() == nil {
+	f.sha256 = r.k3s.GetRelease().GetOptionalImagesSha256()
+	if f.sha256 == "" || r.sh.Conn() == nil {
 		return nil
 	}
 	room, err := r.room(ctx, "")

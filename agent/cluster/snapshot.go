@@ -22,7 +22,8 @@ import (
 // snapshot saves an etcd snapshot and the server token in this host's state folder. It changes
 // nothing in the cluster.
 func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	through, name := req.GetThrough(), req.GetSnapshot().GetName()
+	through := req.GetThrough()
+	name := req.GetSnapshot().GetName()
 	if err := s.CheckRoom(); err != nil {
 		return nil, err
 	}
@@ -54,7 +55,9 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if v, err := versionOf(ctx, sh, k3s.VersionScript); err == nil {
 		snap.K3SVersion = v.String()
 	}
-	if snap.Name, snap.Named = name, name != ""; !snap.GetNamed() {
+	snap.Name = name
+	snap.Named = name != ""
+	if !snap.GetNamed() {
 		prefix := "etcd-" + s.Fleet + "-" + snap.GetGuest()
 		if before := req.GetSnapshot().GetBefore(); before != "" {
 			prefix = "before-" + before

@@ -69,7 +69,8 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	if err := os.Truncate(filepath.Join(k.Dir, "sm.db"), 1); err != nil {
 		t.Fatal(err)
 	}
-	if list, _ = k.List(); len(list) != keptSnapshots-1 || list[0].GetName() != "sl" {
+	list, _ = k.List()
+	if len(list) != keptSnapshots-1 || list[0].GetName() != "sl" {
 		t.Errorf("a file that was cut is listed: %v", list)
 	}
 	if err := keep("z", whole("z")); err != nil {
@@ -84,7 +85,8 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 
 func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 	token := k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:hunter2")
-	from, to := &Snapshots{Dir: t.TempDir(), Host: "pve1"}, &Snapshots{Dir: t.TempDir(), Host: "pve2"}
+	from := &Snapshots{Dir: t.TempDir(), Host: "pve1"}
+	to := &Snapshots{Dir: t.TempDir(), Host: "pve2"}
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
 	data := rotatedTo(t, "hunter2")
 	if err := from.store(snap, strings.NewReader(data), token, 0); err != nil {
@@ -93,7 +95,8 @@ func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 	pulls := 0
 	to.Pull = func(_ context.Context, _ *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Secret, error) {
 		f, token, err := from.Open(req.GetSha256())
-		if pulls++; pulls == 1 { // cut off, and nobody says so
+		pulls++
+		if pulls == 1 { // cut off, and nobody says so
 			err = os.Truncate(snap.GetPath(), page)
 		}
 		return f, token, err
@@ -151,7 +154,8 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 
 func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 	k := &Snapshots{Dir: t.TempDir()}
-	home, trial := strings.Repeat("a", 64), strings.Repeat("b", 64)
+	home := strings.Repeat("a", 64)
+	trial := strings.Repeat("b", 64)
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name, cluster, ca string, most int) {
 		at = at.Add(time.Minute)

@@ -22,7 +22,8 @@ func (k *Snapshots) Heal(log *slog.Logger) error {
 	files, _ := fs.Glob(os.DirFS(k.Dir), "*.json") // the pattern is valid
 	for _, file := range files {
 		name := strings.TrimSuffix(file, ".json")
-		about, db := filepath.Join(k.Dir, file), filepath.Join(k.Dir, name+".db")
+		about := filepath.Join(k.Dir, file)
+		db := filepath.Join(k.Dir, name+".db")
 		if snap := k.find(name); snap != nil {
 			secret, _ := k.token(snap) // an unreadable token is empty
 			if caOf(secret) == "" {

@@ -68,7 +68,9 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, token k3s.Se
 	if err != nil {
 		return fmt.Errorf("etcd snapshot: %w", err)
 	}
-	snap.Path, snap.Bytes, snap.Sha256 = filepath.Join(k.Dir, snap.GetName()+".db"), bytes, sum
+	snap.Path = filepath.Join(k.Dir, snap.GetName()+".db")
+	snap.Bytes = bytes
+	snap.Sha256 = sum
 	snap.Cluster = cmp.Or(snap.GetCluster(), caOf(token))
 	about, err := protojson.MarshalOptions{Indent: "  "}.Marshal(snap)
 	if err != nil {
@@ -110,7 +112,11 @@ func readBack(file string) (bytes int64, sha string, err error) {
 // find returns the snapshot with the given name or SHA-256, or nil if this host does not have it.
 func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 	all, err := k.List()
-	if i := slices.IndexFunc(all, func(s *homelabv1.Snapshot) bool { return s.GetName() == key || s.GetSha256() == key }); err == nil && i >= 0 {
+	if err != nil {
+		return nil
+	}
+	i := slices.IndexFunc(all, func(s *homelabv1.Snapshot) bool { return s.GetName() == key || s.GetSha256() == key })
+	if i >= 0 {
 		return all[i]
 	}
 	return nil
@@ -221,7 +227,8 @@ func (k *Snapshots) List() ([]*homelabv1.Snapshot, error) {
 		if err != nil || one.GetName() != name || statErr != nil || st.Size() != one.GetBytes() {
 			continue
 		}
-		one.Host, one.Path = k.Host, filepath.Join(k.Dir, name+".db")
+		one.Host = k.Host
+		one.Path = filepath.Join(k.Dir, name+".db")
 		if one.GetCluster() == "" {
 			token, _ := k.token(one) // an unreadable token is empty
 			one.Cluster = caOf(token)

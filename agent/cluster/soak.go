@@ -24,7 +24,8 @@ const soakSlack = action.Slack * 3 / 4
 // soak verifies that a guest stays healthy for the whole soak time. It fails early if the guest
 // becomes unhealthy, so that the run does not touch the next guest.
 func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	need, c := req.GetSoak().AsDuration(), &memberCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S()}
+	need := req.GetSoak().AsDuration()
+	c := &memberCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S()}
 	defer c.close()
 	if err := c.soak(ctx, need, s.SoakGrace); err != nil {
 		return nil, err
@@ -39,7 +40,8 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 // cluster does not answer counts neither for the guest nor against it.
 func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error {
 	var healthySince, unhealthySince, checked time.Time
-	c.started, c.starts = time.Time{}, 0
+	c.started = time.Time{}
+	c.starts = 0
 	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + soakSlack, Check: func(ctx context.Context) (bool, string, error) {
 		why, err := c.unhealthy(ctx)
 		now := time.Now()
@@ -62,7 +64,8 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 				healthySince = healthySince.Add(sinceCheck)
 			}
 		case unhealthySince.IsZero():
-			healthySince, unhealthySince = time.Time{}, now
+			healthySince = time.Time{}
+			unhealthySince = now
 		case overdue:
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; %v", why, wayout.Why.See(c.guestName()))
 		}

@@ -43,7 +43,8 @@ func (h hostSources) findAll(ctx context.Context, host string) (bytes int64, fau
 	}
 	for _, src := range sources {
 		size, fault := h.find(ctx, src, host)
-		if bytes += size; fault != "" {
+		bytes += size
+		if fault != "" {
 			faults = append(faults, fault)
 		}
 	}

@@ -165,7 +165,8 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	wanted["tls-san"] = u.k3s.GetTlsSans()
 	// Apply only the changes that the plan showed. The Spec may also ask for settings that a
 	// running cluster cannot change.
-	user, drop := map[string]any{}, []string(nil)
+	user := map[string]any{}
+	drop := []string(nil)
 	for _, c := range req.GetStep().GetChanges() {
 		key, ok := strings.CutPrefix(c.GetSetting(), "k3s.config.")
 		switch value, there := wanted[key]; {
@@ -188,7 +189,8 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	files := slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool {
 		return k3s.IsFile(c.GetSetting()) || c.GetSetting() == k3s.TokenSetting
 	})
-	u.config, u.differs = config, files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
+	u.config = config
+	u.differs = files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
 	res, err := u.sh.Run(ctx, k3s.HasRollbackScript, nil)
 	u.begun = res.Exit == 0
 	return err
@@ -207,7 +209,8 @@ func startAfter(changes []*homelabv1.Change) k3s.Start {
 
 // install puts the new files in place, and restarts k3s.
 func (u *k3sUpdate) install(ctx context.Context, script []byte, start k3s.Start) error {
-	if u.installer.installed = u.has == u.k3s.GetVersion(); !u.installer.installed {
+	u.installer.installed = u.has == u.k3s.GetVersion()
+	if !u.installer.installed {
 		if err := u.installer.copyFiles(ctx); err != nil {
 			return err
 		}
@@ -262,8 +265,10 @@ func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 	// A binary that cannot even print its version has not touched the data.
 	release := err1 == nil && (sameData || errors.Is(err2, errNoVersion))
 	back := "it has its earlier version and settings again"
-	if u.k3s.Version = had.String(); !release {
-		back, u.k3s.Version = "it has its earlier settings again (the new k3s may have changed its data, so that stays)", ""
+	u.k3s.Version = had.String()
+	if !release {
+		back = "it has its earlier settings again (the new k3s may have changed its data, so that stays)"
+		u.k3s.Version = ""
 	}
 	u.progress("restoring the earlier k3s")
 	if err := u.run(ctx, "revert", k3s.RevertScript(u.role, release)); err != nil {

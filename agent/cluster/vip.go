@@ -95,7 +95,8 @@ func vipFact(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, slo
 // own address even if no other machine does, so only its failure counts.
 func fillVIP(l *homelabv1.K3SLook, vip string, answers *homelabv1.Fact, has k3s.Reading[[]k3s.Address]) {
 	l.HoldsVip = slices.ContainsFunc(has.Value, func(a k3s.Address) bool { return a.Prefix.Addr().String() == vip })
-	switch l.VipAnswers = answers; {
+	l.VipAnswers = answers
+	switch {
 	case !fact.IsYes(answers):
 	case !has.Known:
 		l.VipAnswers = fact.Unknown(has.Reason)

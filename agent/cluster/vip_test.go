@@ -57,7 +57,8 @@ func TestTheHolderOfTheSharedAddressOnlyProvesItsFailure(t *testing.T) {
 		{"192.0.2.51", fact.Yes(""), homelabv1.Truth_TRUTH_YES, false},
 	} {
 		var l homelabv1.K3SLook
-		if fillVIP(&l, c.vip, c.answers, has); l.GetVipAnswers().GetTruth() != c.want || l.GetHoldsVip() != c.holds {
+		fillVIP(&l, c.vip, c.answers, has)
+		if l.GetVipAnswers().GetTruth() != c.want || l.GetHoldsVip() != c.holds {
 			t.Errorf("%s, %v: %v", c.vip, c.answers, &l)
 		}
 	}

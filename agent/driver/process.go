@@ -179,7 +179,9 @@ func (p *Process) once(ctx context.Context) error {
 func (p *Process) set(c *connection, pid int, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.current, p.pid, p.down = c, pid, why
+	p.current = c
+	p.pid = pid
+	p.down = why
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
@@ -195,7 +197,8 @@ func (p *Process) PID() int {
 func (p *Process) WaitUp(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		up, changed := p.current != nil, p.changed
+		up := p.current != nil
+		changed := p.changed
 		p.mu.Unlock()
 		if up {
 			return nil

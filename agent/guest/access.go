@@ -19,7 +19,8 @@ import (
 // GainAccess reads a guest's System into l, and authorizes this agent's SSH key in the guest if the login fails. It
 // returns a sentence for people. The error says why the agent still cannot log in, and what to do.
 func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
-	id, agent := want.GetIdentity(), f.Agent(vm)
+	id := want.GetIdentity()
+	agent := f.Agent(vm)
 	again := wayout.Adopt.To("then", id.GetGuest())
 	if agent == nil {
 		return "", wayout.Errorf("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it; %v", again)
@@ -28,9 +29,12 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	if err != nil {
 		return "", wayout.Errorf("it cannot be checked: guest agent: %w; %v", err, again)
 	}
-	l.HostKeys, l.MachineId = s.HostKeys, s.MachineID
+	l.HostKeys = s.HostKeys
+	l.MachineId = s.MachineID
 	if want.GetTakesBack() {
-		l.NodeName, l.DiskUuid, l.DiskGeneration = s.Name, s.DiskUUID, s.DiskGeneration
+		l.NodeName = s.Name
+		l.DiskUuid = s.DiskUUID
+		l.DiskGeneration = s.DiskGeneration
 	}
 	if len(s.HostKeys) == 0 {
 		return "", wayout.Errorf("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it; %v", again)
@@ -43,8 +47,10 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 		ctx, cancel := context.WithTimeout(ctx, askLimit)
 		defer cancel()
 		res, err := OpenAgent(agent, id).Run(ctx, f.Keys.AuthorizeScript(user), nil)
-		if chosen := strings.TrimSpace(string(res.Stdout)); err == nil && res.Exit == 0 && chosen != "" {
-			l.User, user = chosen, chosen
+		chosen := strings.TrimSpace(string(res.Stdout))
+		if err == nil && res.Exit == 0 && chosen != "" {
+			l.User = chosen
+			user = chosen
 		}
 		return res.Exit, err
 	})
@@ -57,12 +63,15 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 // Corrected returns a copy of want with what GainAccess has found out.
 func Corrected(want *homelabv1.GuestWant, l *agentv1.Learned) *homelabv1.GuestWant {
 	c := proto.CloneOf(want)
-	c.User, c.MachineId, c.NodeName = cmp.Or(l.GetUser(), c.GetUser()), cmp.Or(l.GetMachineId(), c.GetMachineId()), cmp.Or(l.GetNodeName(), c.GetNodeName())
+	c.User = cmp.Or(l.GetUser(), c.GetUser())
+	c.MachineId = cmp.Or(l.GetMachineId(), c.GetMachineId())
+	c.NodeName = cmp.Or(l.GetNodeName(), c.GetNodeName())
 	if len(l.GetHostKeys()) > 0 {
 		c.HostKeys = l.GetHostKeys()
 	}
 	if l.GetDiskUuid() != "" {
-		c.DiskUuid, c.DiskGeneration = l.GetDiskUuid(), l.GetDiskGeneration()
+		c.DiskUuid = l.GetDiskUuid()
+		c.DiskGeneration = l.GetDiskGeneration()
 	}
 	return c
 }

@@ -17,7 +17,8 @@ func TestAKeyIsAddedOnceToWhatIsThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	home, bin := t.TempDir(), t.TempDir()
+	home := t.TempDir()
+	bin := t.TempDir()
 	sudo := "#!/bin/sh\n[ \"$1\" = -n ] && shift\n[ \"$1\" = true ] && exit\n[ \"$3\" = anna ] || exit 1\nshift 3\nexec \"$@\"\n"
 	if err := os.WriteFile(filepath.Join(bin, "sudo"), []byte(sudo), 0o755); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,8 @@ func booted() k3s.Probe {
 }
 
 func wanting(n *homelabv1.Nic) *homelabv1.GuestWant {
-	n.Mac, n.Network = mac, "lan"
+	n.Mac = mac
+	n.Network = "lan"
 	return &homelabv1.GuestWant{NodeName: "k3s-1", Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{n}}}
 }
 
@@ -93,7 +94,8 @@ func TestAnAdoptedVMKeepsItsHostname(t *testing.T) {
 		booted     bool
 	}{{0, "", true}, {1, "", false}, {1, "u-0", true}} {
 		want := wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
-		want.Identity, want.DiskUuid = &homelabv1.Identity{Generation: c.generation}, c.disk
+		want.Identity = &homelabv1.Identity{Generation: c.generation}
+		want.DiskUuid = c.disk
 		if v := guest.Judge(want, p); v.Booted != c.booted {
 			t.Errorf("%+v: %+v", c, v)
 		}

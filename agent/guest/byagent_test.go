@@ -34,7 +34,8 @@ func inShell(t *testing.T) (*agent, string) {
 		}
 		r := &driverv1.ExecResponse{Stdout: bytes.ReplaceAll(out.Bytes(), []byte(run), []byte("/run")), Stderr: errs.Bytes(), Exit: int32(cmd.ProcessState.ExitCode())}
 		if len(r.GetStdout()) > 1<<20 {
-			r.Stdout, r.Truncated = r.GetStdout()[:1<<20], true
+			r.Stdout = r.GetStdout()[:1<<20]
+			r.Truncated = true
 		}
 		return r, nil
 	}}, run

@@ -27,7 +27,8 @@ const BusyHost = 0.9
 func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error, waited time.Duration, cpu float64) string {
 	var se *SSHError
 	_ = errors.As(ssh, &se)
-	at, why := CandidateAddresses(want, vm.GetAddresses()), Broken
+	at := CandidateAddresses(want, vm.GetAddresses())
+	why := Broken
 	for _, nic := range want.GetHardware().GetNics() {
 		if next, err := netip.ParsePrefix(nic.GetNextAddress()); err == nil {
 			at = append([]string{next.Addr().String()}, at...)

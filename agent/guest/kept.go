@@ -72,7 +72,8 @@ func (k *keptShells) run(ctx context.Context, script string) (Result, error) {
 		case ctx.Err() != nil:
 			return res, errdefs.Errorf(errdefs.ErrUnavailable, "ssh at %s: the command did not end in time: %w", k.conn.address, ctx.Err())
 		case fresh:
-			res.Exit, res.Stderr = max(shell.exit, 1), shell.stderr.Bytes() // sudo may have refused
+			res.Exit = max(shell.exit, 1)
+			res.Stderr = shell.stderr.Bytes() // sudo may have refused
 			return res, shell.err
 		}
 		// The idle shell was killed inside the guest, so try another.
@@ -94,12 +95,14 @@ func (k *keptShells) take(ctx context.Context) (shell *keptShell, fresh bool) {
 	stdin, scripts := io.Pipe()
 	output, stdout := io.Pipe()
 	shell = &keptShell{scripts: scripts, output: bufio.NewReader(output), end: rand.Text(), close: func() {
-		_, _ = scripts.Close(), output.Close()
+		_ = scripts.Close()
+		_ = output.Close()
 		cancel()
 	}}
 	go func() {
 		shell.exit, shell.err = k.conn.Exec(life, k.conn.sudo()+"sh -c "+sh.Quote(keptLoop)+" hl-agent "+shell.end, stdin, stdout, &shell.stderr)
-		_, _ = stdin.Close(), stdout.Close()
+		_ = stdin.Close()
+		_ = stdout.Close()
 	}()
 	return shell, true
 }

@@ -19,9 +19,11 @@ import (
 // keptOver returns a shell that stays open, on a server that answers with run.
 func keptOver(t *testing.T, run func(sshtest.Command) int) *Shell {
 	t.Helper()
-	srv, key := sshtest.Start(t), sshtest.NewKey(t)
+	srv := sshtest.Start(t)
+	key := sshtest.NewKey(t)
 	srv.Lock()
-	srv.Authorized, srv.Run = []ssh.PublicKey{key.PublicKey()}, run
+	srv.Authorized = []ssh.PublicKey{key.PublicKey()}
+	srv.Run = run
 	srv.Unlock()
 	conn, err := dialOne(t.Context(), Target{User: "root", Key: key}, []ssh.PublicKey{srv.HostKey()}, srv.At())
 	if err != nil {

@@ -43,7 +43,8 @@ func TestWhatTheImageHasNeedsNoInternet(t *testing.T) {
 			if err := yaml.Unmarshal(text, &doc); err != nil {
 				t.Fatal(err)
 			}
-			bin, log := t.TempDir(), filepath.Join(t.TempDir(), "log")
+			bin := t.TempDir()
+			log := filepath.Join(t.TempDir(), "log")
 			program := "#!/bin/sh\necho \"${0##*/} $*\" | /usr/bin/sed 's/ $//' >>" + log + "\ncase \"${0##*/} $*\" in\n"
 			for _, call := range tc.fails {
 				program += "'" + call + "') exit 1 ;;\n"

@@ -87,7 +87,8 @@ func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
 			continue
 		case has(wanted, key) >= 0:
 			i := has(wanted, key)
-			wanted, keys = slices.Delete(wanted, i, i+1), slices.Delete(slices.Clone(keys), i, i+1)
+			wanted = slices.Delete(wanted, i, i+1)
+			keys = slices.Delete(slices.Clone(keys), i, i+1)
 		}
 		outside.WriteString(line + "\n")
 	}
@@ -103,7 +104,8 @@ func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
 // SetResolvers sets the guest's DNS servers and search domains, in a separate configuration file.
 // The servers override those from the guest's creation, which stay in use if servers is empty.
 func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) error {
-	resolved, manager := "[Resolve]\n", ""
+	resolved := "[Resolve]\n"
+	manager := ""
 	if len(servers) > 0 {
 		resolved += "DNS=" + strings.Join(servers, " ") + "\n"
 		manager = "[global-dns]\nsearches=" + strings.Join(domains, ",") + "\n[global-dns-domain-*]\nservers=" + strings.Join(servers, ",") + "\n"

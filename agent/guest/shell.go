@@ -218,7 +218,8 @@ const longLine = 1000
 func Tail(text []byte, n int) string {
 	var lines []string
 	for l := range strings.Lines(string(text)) {
-		if l = strings.TrimSpace(l); l != "" {
+		l = strings.TrimSpace(l)
+		if l != "" {
 			lines = append(lines, l[:min(len(l), longLine)])
 		}
 	}

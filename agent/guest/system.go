@@ -65,11 +65,15 @@ func parseSystem(output string, generation int32) (s System) {
 	if generation == 0 {
 		return s
 	}
-	instance, name, node := values["instance-id:"], values["hostname:"], values["node-name:"]
+	instance := values["instance-id:"]
+	name := values["hostname:"]
+	node := values["node-name:"]
 	// The VMs of older releases have Proxmox's instance-id, which is a hash.
 	if m := instanceID.FindStringSubmatch(instance); m != nil {
 		n, _ := strconv.ParseInt(m[2], 10, 32) // nine digits fit
-		s.DiskUUID, s.DiskGeneration, generation = m[1], int32(n), int32(n)
+		s.DiskUUID = m[1]
+		s.DiskGeneration = int32(n)
+		generation = int32(n)
 	}
 	createdByUs := instance != "" && generation > 0
 	nodeAgrees := node == "" || node == name

@@ -88,7 +88,8 @@ again.`,
 			if err != nil {
 				return err
 			}
-			q.Token, q.Out = text, cmd.OutOrStdout()
+			q.Token = text
+			q.Out = cmd.OutOrStdout()
 			return agent.Enrol(cmd.Context(), q)
 		},
 	}

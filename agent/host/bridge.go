@@ -27,7 +27,8 @@ func (h *Host) bridges() ([]*homelabv1.Bridge, *homelabv1.Fact) {
 	sdn, _ := os.ReadFile(h.Path(pveparse.VNetsFile)) // missing without SDN
 	configured := h.interfacesFiles()
 	// In sysfs, an Open vSwitch bridge looks like any other interface.
-	vnets, ovs := pveparse.VNets(sdn), pveparse.OVSBridges(configured)
+	vnets := pveparse.VNets(sdn)
+	ovs := pveparse.OVSBridges(configured)
 	routes, routesErr := h.routes()
 	networks := h.networks(routes, configured)
 	var out []*homelabv1.Bridge

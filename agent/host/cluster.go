@@ -14,7 +14,8 @@ func (h *Host) cluster(o *homelabv1.Observation) {
 	o.NodeName, _ = h.text("etc/hostname")
 	entries, err := os.ReadDir(h.Path("etc/pve"))
 	if err != nil {
-		o.PveCluster, o.Quorate = fact.Unknownf("%s", h.cause(err)), fact.Unknownf("%s", h.cause(err))
+		o.PveCluster = fact.Unknownf("%s", h.cause(err))
+		o.Quorate = fact.Unknownf("%s", h.cause(err))
 		return
 	}
 	if len(entries) == 0 {
@@ -24,15 +25,18 @@ func (h *Host) cluster(o *homelabv1.Observation) {
 	}
 	data, err := os.ReadFile(h.Path("etc/pve/.members"))
 	if err != nil {
-		o.PveCluster, o.Quorate = fact.Unknownf("%s", h.cause(err)), fact.Unknownf("%s", h.cause(err))
+		o.PveCluster = fact.Unknownf("%s", h.cause(err))
+		o.Quorate = fact.Unknownf("%s", h.cause(err))
 		return
 	}
 	m, err := pveparse.ReadMembers(data)
 	if err != nil {
-		o.PveCluster, o.Quorate = fact.Unknownf("/etc/pve: %v", err), fact.Unknownf("/etc/pve: %v", err)
+		o.PveCluster = fact.Unknownf("/etc/pve: %v", err)
+		o.Quorate = fact.Unknownf("/etc/pve: %v", err)
 		return
 	}
-	o.PveCluster, o.NodeName = fact.Yes(""), m.NodeName
+	o.PveCluster = fact.Yes("")
+	o.NodeName = m.NodeName
 	if m.Cluster == "" {
 		o.Quorate = fact.Yes("no PVE cluster")
 		// When corosync is down, .members looks like that of a standalone node.

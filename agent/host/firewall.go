@@ -68,18 +68,26 @@ type firewall struct {
 
 // judgePorts reports whether all ports are open, and names those that are not.
 func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
-	closed, some, byHost := map[string][]string{}, []string(nil), false
+	closed := map[string][]string{}
+	some := []string(nil)
+	byHost := false
 	for _, p := range ports {
 		switch open, host := f.open(p); open {
 		case homelabv1.Truth_TRUTH_NO:
-			closed[p.Proto], byHost = append(closed[p.Proto], strconv.Itoa(p.Number)), byHost || host
+			closed[p.Proto] = append(closed[p.Proto], strconv.Itoa(p.Number))
+			if host {
+				byHost = true
+			}
 		case homelabv1.Truth_TRUTH_UNKNOWN:
 			some = append(some, p.Proto+" "+strconv.Itoa(p.Number))
 		}
 	}
-	page, file := "Datacenter > Firewall", allRules // one datacenter rule covers all hosts
+	// One datacenter rule covers all hosts.
+	page := "Datacenter > Firewall"
+	file := allRules
 	if byHost {
-		page, file = "the host > Firewall", ownRules
+		page = "the host > Firewall"
+		file = ownRules
 	}
 	var what, rules []string
 	for _, proto := range []string{"tcp", "udp"} {

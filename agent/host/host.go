@@ -51,7 +51,8 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	h.cluster(o)
 	stat := h.stat()
 	if n, ok := stat.nodes[o.NodeName]; ok && now.Sub(n.at) < statStale {
-		o.CpuLoad, o.MemoryUsedBytes = n.cpu, n.memoryUsed
+		o.CpuLoad = n.cpu
+		o.MemoryUsedBytes = n.memoryUsed
 	}
 	o.Uptimes = stat.uptimes(now.Add(-time.Duration(o.UptimeSeconds+1) * time.Second)) // the uptime is rounded down
 	o.Mappings = h.mappings(o.NodeName)

@@ -144,7 +144,8 @@ func TestFreeSpaceIsWhatPvesmStatusCallsAvailable(t *testing.T) {
 	if err := unix.Statfs(h.Path("var/lib/vz"), &st); err != nil {
 		t.Fatal(err)
 	}
-	total, used := int64(st.Blocks)*st.Bsize, int64(st.Blocks-st.Bfree)*st.Bsize
+	total := int64(st.Blocks) * st.Bsize
+	used := int64(st.Blocks-st.Bfree) * st.Bsize
 	line := fmt.Sprintf("pve-storage-9.0/pve1/local:1795379507:%d:%d", total, used)
 	if err := os.WriteFile(h.Path("etc/pve/.rrd"), []byte(line), 0o600); err != nil {
 		t.Fatal(err)
@@ -195,7 +196,8 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 	if o.GetRootUsedPercent() <= 0 || o.GetRootUsedPercent() > 100 {
 		t.Errorf("root %v %%", o.GetRootUsedPercent())
 	}
-	o.RootUsedPercent, o.At = 0, nil
+	o.RootUsedPercent = 0
+	o.At = nil
 	const thin = homelabv1.Provisioning_PROVISIONING_THIN
 	const all, none = homelabv1.Assignment_ASSIGNMENT_ALL_NODES, homelabv1.Assignment_ASSIGNMENT_NONE
 	want := &homelabv1.Observation{

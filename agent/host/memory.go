@@ -18,7 +18,8 @@ func (h *Host) memory() (total int64, use *homelabv1.MemoryUse) {
 		use.AvailableBytes += kib["HugePages_Free:"] * kib["Hugepagesize:"] << 10
 	}
 	if cache := h.numbers("proc/spl/kstat/zfs/arcstats", 2); cache["size"] > emptyCache {
-		use.ZfsMinBytes, use.ZfsMaxBytes = cache["c_min"], cache["c_max"]
+		use.ZfsMinBytes = cache["c_min"]
+		use.ZfsMaxBytes = cache["c_max"]
 		use.AvailableBytes += max(cache["size"]-cache["c_min"], 0) // the kernel counts that as used too
 	}
 	return kib["MemTotal:"] << 10, use

@@ -67,12 +67,15 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		case age > statStale:
 			one.SpaceKnown = fact.Unknownf("pvestatd reported its size %s ago (systemctl status pvestatd)", age)
 		default:
-			one.TotalBytes, one.FreeBytes = seen.total, seen.total-seen.used-folder.reservedOf(seen.total)
+			one.TotalBytes = seen.total
+			one.FreeBytes = seen.total - seen.used - folder.reservedOf(seen.total)
 			one.SpaceKnown = fact.Yes(age.String() + " old")
 		}
 		one.Active = h.active(s, folder, o.GetNodeName(), st, now)
 		one.Hangs = folder.hangs
-		one.HookScripts, one.Snippets, one.HookScriptsKnown = folder.hookScripts, folder.snippets, folder.snippetsKnown
+		one.HookScripts = folder.hookScripts
+		one.Snippets = folder.snippets
+		one.HookScriptsKnown = folder.snippetsKnown
 		out = append(out, one)
 	}
 	return out, fact.Yes("")

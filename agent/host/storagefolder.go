@@ -51,7 +51,8 @@ func (h *Host) readFolder(s pveparse.StorageConfig) storageFolder {
 	}
 	var st unix.Statfs_t
 	if unix.Statfs(h.Path(s.Path), &st) == nil {
-		folder.total, folder.reserved = blockBytes(st.Blocks, st.Bsize), blockBytes(st.Bfree-st.Bavail, st.Bsize)
+		folder.total = blockBytes(st.Blocks, st.Bsize)
+		folder.reserved = blockBytes(st.Bfree-st.Bavail, st.Bsize)
 	}
 	if s.Holds("snippets") {
 		h.listSnippets(h.Path(s.Folder("snippets")), &folder)

@@ -76,11 +76,15 @@ func fromList(r io.Reader, file string) (Digests, error) {
 // readChecksum parses one line of a list. ok is false for other lines, such as comments and
 // signatures.
 func readChecksum(line string) (c checksum, ok bool) {
-	digest, known := "", true
+	digest := ""
+	known := true
 	if m := bsdLine.FindStringSubmatch(line); m != nil {
-		c.name, digest, known = m[2], m[3], sha2.MatchString(m[1])
+		c.name = m[2]
+		digest = m[3]
+		known = sha2.MatchString(m[1])
 	} else if m := gnuLine.FindStringSubmatch(line); m != nil {
-		c.name, digest = m[2], m[1]
+		c.name = m[2]
+		digest = m[1]
 	}
 	c.name = strings.TrimPrefix(c.name, "./")
 	switch {
@@ -98,7 +102,8 @@ func chooseName(names []string, file string) (string, bool) {
 	if len(names) == 1 {
 		return names[0], true
 	}
-	best, same := "", []string(nil)
+	best := ""
+	same := []string(nil)
 	for _, name := range names {
 		if path.Base(name) != path.Base(file) {
 			continue

@@ -10,7 +10,8 @@ import (
 // The lists are as distributions publish them.
 func TestListsOfChecksums(t *testing.T) {
 	a, b := strings.Repeat("a", 64), strings.Repeat("b", 64)
-	a512, b512 := strings.Repeat("a", 128), strings.Repeat("b", 128)
+	a512 := strings.Repeat("a", 128)
+	b512 := strings.Repeat("b", 128)
 	md5 := strings.Repeat("c", 32)
 	sha256 := image.Digests{SHA256: a}
 	for _, tc := range []struct {

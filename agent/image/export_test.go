@@ -15,13 +15,17 @@ func (s *Store) Proxy(proxy *url.URL) {
 // Hurry lets a Store wait less than a person would: for who sends nothing, for
 // peers that have nothing yet, and before it asks again.
 func (s *Store) Hurry(stall, patience time.Duration) *Store {
-	s.stall, s.patience, s.retry, s.every = stall, patience, time.Millisecond, 0
+	s.stall = stall
+	s.patience = patience
+	s.retry = time.Millisecond
+	s.every = 0
 	return s
 }
 
 // Dry lets a Store wait less for who has no more than is there.
 func (s *Store) Dry(dry, lull time.Duration) *Store {
-	s.stalledPartTimeout, s.lull = dry, lull
+	s.stalledPartTimeout = dry
+	s.lull = lull
 	return s
 }
 

@@ -75,7 +75,8 @@ func readHead(head []byte, size int64, iso bool) (Head, error) {
 	if err != nil {
 		return Head{}, err
 	}
-	h.Format, h.VirtualBytes = in.Format, in.VirtualBytes
+	h.Format = in.Format
+	h.VirtualBytes = in.VirtualBytes
 	return h, nil
 }
 
@@ -198,7 +199,8 @@ var errExternal = errdefs.Errorf(errdefs.ErrRefused, "it is a qcow2 image whose 
 func checkExtensions(head []byte, from int) error {
 	const dataFile, crypto = 0x44415441, 0x0537be77
 	for len(head) >= from+8 {
-		kind, size := binary.BigEndian.Uint32(head[from:]), int64(binary.BigEndian.Uint32(head[from+4:]))
+		kind := binary.BigEndian.Uint32(head[from:])
+		size := int64(binary.BigEndian.Uint32(head[from+4:]))
 		switch kind {
 		case 0:
 			return nil
@@ -242,6 +244,7 @@ func headOf(r io.ReaderAt, size int64, iso bool) (Head, error) {
 	if err != nil {
 		return h, err
 	}
-	h.Format, h.VirtualBytes = in.Format, in.VirtualBytes
+	h.Format = in.Format
+	h.VirtualBytes = in.VirtualBytes
 	return h, nil
 }

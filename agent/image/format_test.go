@@ -174,7 +174,8 @@ func TestACompressedImageIsKeptAsPublishedAndUnpackedWhileItIsUsed(t *testing.T)
 		"xz": func(t *testing.T) []byte { return with(t, "xz", content) }, "bz2": func(t *testing.T) []byte { return with(t, "bzip2", content) },
 	} {
 		t.Run(kind, func(t *testing.T) {
-			g, packed := newGround(t), pack(t)
+			g := newGround(t)
+			packed := pack(t)
 			src := from(serve(t, wan.New(packed)))
 			img, err := g.fetch(src)
 			if err != nil {

@@ -155,7 +155,8 @@ func answered(resp *http.Response, offset int64) (*incoming, error) {
 		if err != nil || from != offset || otherLength || pastTheEnd {
 			return nil, errOtherRange
 		}
-		in.from, in.total = from, total
+		in.from = from
+		in.total = total
 		return in, nil
 	case code == http.StatusRequestedRangeNotSatisfiable && offset > 0:
 		return nil, errOtherRange
@@ -297,7 +298,8 @@ func (l *countingConn) count(p []byte) {
 		}
 		l.header += int64(i) + 4
 		interim := bytes.HasPrefix(l.begin, []byte("HTTP/1.1 1")) // "103 Early Hints": another header follows
-		if l.begin = l.begin[i+4:]; !interim {
+		l.begin = l.begin[i+4:]
+		if !interim {
 			l.begin = nil
 			return
 		}

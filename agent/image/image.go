@@ -59,7 +59,8 @@ func (f Folder) files(iso bool) Folder {
 	if !iso {
 		return f
 	}
-	f.Host, f.Local = f.isoHost, f.isoLocal
+	f.Host = f.isoHost
+	f.Local = f.isoLocal
 	return f
 }
 

@@ -29,7 +29,8 @@ import (
 func raw(size int) []byte {
 	b := make([]byte, size)
 	copy(b[1024:], "content")
-	b[510], b[511] = 0x55, 0xaa
+	b[510] = 0x55
+	b[511] = 0xaa
 	return b
 }
 
@@ -248,7 +249,8 @@ func TestHTTP(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			s, _, to := store(t, nil)
 			src := tc.src
-			src.Name, src.Url = "noble", strings.Replace(srv.URL, "https://", "https://me:secret@", 1)+src.GetUrl()+"?sig=secret"
+			src.Name = "noble"
+			src.Url = strings.Replace(srv.URL, "https://", "https://me:secret@", 1) + src.GetUrl() + "?sig=secret"
 			img, _, err := fetch(t.Context(), s, src, to, -1, quiet)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Fatalf("got %v, want kind %q", err, tc.kind)
@@ -339,7 +341,8 @@ func TestHTTPSEndsAtHTTPOnlyWithADigest(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrRefused) || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v", err)
 	}
-	g, src := newGround(t), from(safe.URL+"/noble.img")
+	g := newGround(t)
+	src := from(safe.URL + "/noble.img")
 	_, err = g.fetch(src)
 	g.refused(err, "from https to http", "state the image's sha256")
 	src.Sha256 = sum(content)

@@ -98,7 +98,8 @@ func (s *Store) leave(local string) {
 	if c == nil {
 		return
 	}
-	if c.users--; c.users == 0 {
+	c.users--
+	if c.users == 0 {
 		delete(s.unpacked, local)
 		_ = os.Remove(local) // sweep tries again
 		if c.f != nil {
@@ -191,7 +192,8 @@ func (s *Store) Prove(ctx context.Context, img Image, most int64) (Image, error)
 		return img, err
 	}
 	defer z.Close()
-	buf, size := make([]byte, burst), int64(0)
+	buf := make([]byte, burst)
+	size := int64(0)
 	for {
 		if err := ctx.Err(); err != nil {
 			return img, err

@@ -63,14 +63,17 @@ func (e errElsewhere) Error() string { return "another host fetches to " + e.pat
 // awaitOtherHost waits while another host writes a part, and reports its progress. It fails if the part
 // stops growing.
 func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error {
-	size, last, wait := int64(-1), time.Now(), s.retry
+	size := int64(-1)
+	last := time.Now()
+	wait := s.retry
 	if !job.WAN {
 		wait *= 8 // let a host that may use the source take over first; others would only hold the part and wait
 	}
 	for lockedElsewhere(path) {
 		// The size that this host sees may be stale, on NFS by up to a minute.
 		if st, err := os.Stat(path); err == nil && st.Size() != size {
-			size, last = st.Size(), time.Now()
+			size = st.Size()
+			last = time.Now()
 			if job.Progress != nil {
 				job.Progress(Progress{Done: size, Total: job.Source.GetBytes(), From: "another host of its storage"})
 			}

@@ -141,7 +141,8 @@ func (s *Store) closePart(p *part, whole, keep bool) {
 	s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.over, p.whole = true, whole
+	p.over = true
+	p.whole = whole
 	p.wake()
 }
 
@@ -159,7 +160,11 @@ func (p *part) load(ctx context.Context) error {
 		p.fresh()
 		return p.f.Truncate(0)
 	}
-	p.done, p.origin, p.etag, p.from, p.pieces = side.Done, side.Origin, side.ETag, side.From, 1
+	p.done = side.Done
+	p.origin = side.Origin
+	p.etag = side.ETag
+	p.from = side.From
+	p.pieces = 1
 	if p.total == 0 {
 		p.total = side.Total
 	}
@@ -193,7 +198,8 @@ func (p *part) hash(b []byte) {
 }
 
 func (p *part) fresh() {
-	p.h256, p.h512 = sha256.New(), nil
+	p.h256 = sha256.New()
+	p.h512 = nil
 	if p.want.SHA512 != "" {
 		p.h512 = sha512.New()
 	}
@@ -209,7 +215,10 @@ func readSide(path string) (sidecar, bool) {
 func (p *part) restart() error {
 	p.settle()
 	p.fresh()
-	p.origin, p.etag, p.from, p.pieces = "", "", nil, 0
+	p.origin = ""
+	p.etag = ""
+	p.from = nil
+	p.pieces = 0
 	p.mu.Lock()
 	if p.done > 0 {
 		p.restarts++
@@ -278,8 +287,10 @@ func (p *part) checkpoint() {
 			return
 		}
 	}
-	side, saving := p.state(), make(chan struct{})
-	p.saved, p.saving = time.Now(), saving
+	side := p.state()
+	saving := make(chan struct{})
+	p.saved = time.Now()
+	p.saving = saving
 	go func() {
 		defer close(saving)
 		_ = p.write(side) // on failure, a resume starts from an earlier offset
@@ -346,7 +357,10 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 	s.mu.Unlock()
 	one := &homelabv1.ImagePart{Storage: f.Storage, Type: homelabv1.ImageType_IMAGE_TYPE_DISK}
 	if p != nil {
-		one.Name, one.Sha256, one.Sha512, one.Active = p.name, p.want.SHA256, p.want.SHA512, true
+		one.Name = p.name
+		one.Sha256 = p.want.SHA256
+		one.Sha512 = p.want.SHA512
+		one.Active = true
 		one.DoneBytes, one.Bytes = p.size()
 		if p.iso {
 			one.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
@@ -357,7 +371,11 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 	if !ok || side.Done == 0 {
 		return nil
 	}
-	one.Name, one.Sha256, one.Sha512, one.DoneBytes, one.Bytes = side.Name, side.SHA256, side.SHA512, side.Done, side.Total
+	one.Name = side.Name
+	one.Sha256 = side.SHA256
+	one.Sha512 = side.SHA512
+	one.DoneBytes = side.Done
+	one.Bytes = side.Total
 	one.Active = lockedElsewhere(path)
 	if side.Type == typeISO {
 		one.Type = homelabv1.ImageType_IMAGE_TYPE_ISO

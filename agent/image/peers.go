@@ -43,7 +43,8 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 	if f.WAN {
 		patience = 0
 	}
-	began, wait := time.Now(), f.s.retry/8
+	began := time.Now()
+	wait := f.s.retry / 8
 	last := began
 	for {
 		progress := false
@@ -70,7 +71,8 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 		if progress {
 			// After some progress, wait only briefly for a peer with more data. If there is none,
 			// the controller decides which host continues the download.
-			last, patience = time.Now(), min(patience, f.s.lull)
+			last = time.Now()
+			patience = min(patience, f.s.lull)
 			continue
 		}
 		left := slices.ContainsFunc(f.Peers, func(p Peer) bool { return !f.excluded[p.Name()] })
@@ -167,10 +169,13 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 	if err := f.p.restart(); err != nil {
 		return err
 	}
-	sum, should := got.SHA256, f.p.want.SHA256
+	sum := got.SHA256
+	should := f.p.want.SHA256
 	kind := "SHA-256"
 	if should == "" || sum == should {
-		kind, sum, should = "SHA-512", got.SHA512, f.p.want.SHA512
+		kind = "SHA-512"
+		sum = got.SHA512
+		should = f.p.want.SHA512
 	}
 	if len(from) > 1 {
 		f.singleSender = true

@@ -108,7 +108,8 @@ func known(content []byte) *homelabv1.ImageSource {
 
 func TestAFileComesFromAPeer(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2 := newGround(t), holder(t, "pve2", content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
 	from, _, err := g.pull(known(content), pve2)
 	if err != nil || from != "pve2" {
 		t.Fatal(from, err)
@@ -118,7 +119,8 @@ func TestAFileComesFromAPeer(t *testing.T) {
 
 func TestWithoutADigestNoPeerIsAsked(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2 := newGround(t), holder(t, "pve2", content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
 	src := known(content)
 	src.Sha256 = ""
 	if _, _, err := g.pull(src, pve2); !errors.Is(err, errdefs.ErrUnavailable) {
@@ -132,7 +134,8 @@ func TestWithoutADigestNoPeerIsAsked(t *testing.T) {
 // stopsHalfway has a source of megs bytes say that it sent half of them, and go on when it
 // is told to.
 func stopsHalfway(s *wan.Server) (half, goOn chan struct{}) {
-	half, goOn = make(chan struct{}), make(chan struct{})
+	half = make(chan struct{})
+	goOn = make(chan struct{})
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset == megs/2 {
 			close(half)
@@ -150,7 +153,9 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 	src := known(content)
 	src.Url = serve(t, s)
 	half, goOn := stopsHalfway(s)
-	first, second, third := newGround(t), newGround(t), newGround(t)
+	first := newGround(t)
+	second := newGround(t)
+	third := newGround(t)
 	var all sync.WaitGroup
 	all.Go(func() {
 		if _, err := first.fetch(src); err != nil {
@@ -193,7 +198,8 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 // may be a little later than itself.
 func TestTheFirstPeerHasAMomentToBegin(t *testing.T) {
 	content := noise(megs, 1)
-	late, has := &host{name: "pve2", g: newGround(t)}, holder(t, "pve3", content)
+	late := &host{name: "pve2", g: newGround(t)}
+	has := holder(t, "pve3", content)
 	begun := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(begun) })
 	late.asks = func() {
@@ -228,7 +234,8 @@ func TestWhenTheReaderDiesTheOneFurthestOnGoesOn(t *testing.T) {
 	s := wan.New(content)
 	src := known(content)
 	src.Url = serve(t, s)
-	first, second := newGround(t), newGround(t)
+	first := newGround(t)
+	second := newGround(t)
 	second.s = image.New(nil).Hurry(2e9, 0)
 	ctx, kill := context.WithCancel(t.Context())
 	s.Gate = func(offset int64, done <-chan struct{}) {
@@ -266,7 +273,9 @@ func TestWhenTheReaderDiesTheOneFurthestOnGoesOn(t *testing.T) {
 
 func TestAPeerThatBreaksOffIsFollowedByTheNext(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2, pve3 := newGround(t), holder(t, "pve2", content), holder(t, "pve3", content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
+	pve3 := holder(t, "pve3", content)
 	pve2.dies = megs / 2
 	from, _, err := g.pull(known(content), pve2, pve3)
 	if err != nil || from != "pve2, pve3" {
@@ -286,7 +295,9 @@ func flip(b []byte, offset int64) {
 
 func TestAPeerThatLiesIsNamedAndNotAskedAgain(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2, pve3 := newGround(t), holder(t, "pve2", content), holder(t, "pve3", content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
+	pve3 := holder(t, "pve3", content)
 	pve2.lies = flip
 	from, liars, err := g.pull(known(content), pve2, pve3)
 	if err != nil || from != "pve3" {
@@ -303,7 +314,10 @@ func TestAPeerThatLiesIsNamedAndNotAskedAgain(t *testing.T) {
 
 func TestALiarAmongSeveralIsFound(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2, pve3, pve4 := newGround(t), holder(t, "pve2", content), holder(t, "pve3", content), holder(t, "pve4", content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
+	pve3 := holder(t, "pve3", content)
+	pve4 := holder(t, "pve4", content)
 	pve2.dies = megs / 8
 	pve3.lies = flip
 	from, liars, err := g.pull(known(content), pve2, pve3, pve4)
@@ -318,7 +332,9 @@ func TestALiarAmongSeveralIsFound(t *testing.T) {
 
 func TestTheSourceMakesUpForALiar(t *testing.T) {
 	content := noise(megs, 1)
-	g, pve2, s := newGround(t), holder(t, "pve2", content), wan.New(content)
+	g := newGround(t)
+	pve2 := holder(t, "pve2", content)
+	s := wan.New(content)
 	pve2.lies = func(b []byte, _ int64) { copy(b, "<html>") }
 	src := known(content)
 	src.Url = serve(t, s)
@@ -378,7 +394,8 @@ func TestTwoHostsThatHaveTheSameDoNotWaitForEachOther(t *testing.T) {
 	whole := holder(t, "pve1", content)
 	whole.dies = 512 << 10
 	src := known(content)
-	one, two := &host{name: "pve2", g: newGround(t)}, &host{name: "pve3", g: newGround(t)}
+	one := &host{name: "pve2", g: newGround(t)}
+	two := &host{name: "pve3", g: newGround(t)}
 	for _, h := range []*host{one, two} {
 		h.g.s.Hurry(time.Minute, time.Minute).Dry(20*time.Millisecond, 20*time.Millisecond)
 	}
@@ -409,7 +426,8 @@ func TestWhatIsDroppedAsWrongIsKeptByNobody(t *testing.T) {
 		}
 	}
 	src.Url = serve(t, server)
-	reader, other := &host{name: "pve1", g: newGround(t)}, newGround(t)
+	reader := &host{name: "pve1", g: newGround(t)}
+	other := newGround(t)
 	var both sync.WaitGroup
 	both.Go(func() {
 		if _, err := reader.g.fetch(src); !errors.Is(err, errdefs.ErrRefused) {
@@ -441,7 +459,8 @@ func TestWhatIsDroppedAsWrongIsKeptByNobody(t *testing.T) {
 
 func TestWhoAsksBeforeTheSourceAnsweredIsToldHowLargeTheFileIs(t *testing.T) {
 	content := noise(megs, 1)
-	asked, answer := make(chan struct{}), make(chan struct{})
+	asked := make(chan struct{})
+	answer := make(chan struct{})
 	files := wan.New(content)
 	srv := wan.Start(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		close(asked)
@@ -449,8 +468,10 @@ func TestWhoAsksBeforeTheSourceAnsweredIsToldHowLargeTheFileIs(t *testing.T) {
 		files.ServeHTTP(w, r)
 	}))
 	defer srv.Close()
-	g, src := newGround(t), known(content)
-	src.Url, src.Bytes = srv.URL, 0
+	g := newGround(t)
+	src := known(content)
+	src.Url = srv.URL
+	src.Bytes = 0
 	fetched := make(chan error, 1)
 	go func() {
 		_, err := g.fetch(src)

@@ -21,7 +21,8 @@ func TestAHostSendsNoFasterThanItMay(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer file.Close()
-		began, sent := time.Now(), 0
+		began := time.Now()
+		sent := 0
 		var half time.Duration
 		buf := make([]byte, 64<<10)
 		for {
@@ -32,7 +33,8 @@ func TestAHostSendsNoFasterThanItMay(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if sent += n; sent == megs/2 {
+			sent += n
+			if sent == megs/2 {
 				half = time.Since(began)
 				pve2.g.s.SetRate(0)
 			}

@@ -172,7 +172,8 @@ func writeSparse(to *os.File, data []byte, at int64) error {
 	for len(data) > 0 {
 		b := data[:min(block, len(data))]
 		// Write consecutive non-zero blocks in one call.
-		if hole = zero(b); !hole {
+		hole = zero(b)
+		if !hole {
 			for len(b) < len(data) && !zero(data[len(b):min(len(b)+block, len(data))]) {
 				b = data[:min(len(b)+block, len(data))]
 			}
@@ -180,7 +181,8 @@ func writeSparse(to *os.File, data []byte, at int64) error {
 				return err
 			}
 		}
-		data, at = data[len(b):], at+int64(len(b))
+		data = data[len(b):]
+		at += int64(len(b))
 	}
 	if hole {
 		return to.Truncate(at)

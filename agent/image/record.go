@@ -74,7 +74,8 @@ func proofText(v homelabv1.Verification) string {
 
 // unpacked records the size of the completely unpacked file.
 func (r *Record) unpacked(size int64) {
-	r.Unpacked, r.Proved = size, true
+	r.Unpacked = size
+	r.Proved = true
 	if r.Format == formatRaw {
 		r.Virtual = size
 	}

@@ -65,7 +65,10 @@ func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Passing, er
 		if !p.over {
 			f, err := os.Open(p.path)
 			if err == nil {
-				out.f, out.p, out.began, out.Bytes = f, p, p.restarts, p.total
+				out.f = f
+				out.p = p
+				out.began = p.restarts
+				out.Bytes = p.total
 				return out, nil
 			}
 		}
@@ -74,7 +77,9 @@ func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Passing, er
 	if !ok {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "this host has no file with %s", want)
 	}
-	out.path, out.Bytes, out.Whole = img.local, img.Record.Bytes, true
+	out.path = img.local
+	out.Bytes = img.Record.Bytes
+	out.Whole = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f, err := os.Open(img.local)
@@ -156,7 +161,8 @@ func (t *Passing) Close() {
 
 // release drops a reference to a complete file. s.mu must be held.
 func (s *Store) release(path string) {
-	if s.using[path]--; s.using[path] <= 0 {
+	s.using[path]--
+	if s.using[path] <= 0 {
 		delete(s.using, path)
 	}
 }
@@ -169,7 +175,12 @@ func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		done, total, over, whole, now, moved := p.done, p.total, p.over, p.whole, p.restarts, p.moved
+		done := p.done
+		total := p.total
+		over := p.over
+		whole := p.whole
+		now := p.restarts
+		moved := p.moved
 		p.mu.Unlock()
 		switch {
 		case now != began:

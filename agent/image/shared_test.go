@@ -85,7 +85,8 @@ func TestAHostThatWaitedMakesTheFolderAgain(t *testing.T) {
 	pve1 := newGround(t)
 	pve2 := pve1.again()
 	var all sync.WaitGroup
-	asked, waits := make(chan struct{}), make(chan struct{})
+	asked := make(chan struct{})
+	waits := make(chan struct{})
 	all.Go(func() {
 		var once sync.Once
 		nobody := &host{name: "pve3", g: newGround(t), asks: func() {

@@ -79,7 +79,9 @@ func Masked(address string) string {
 	if err != nil {
 		return "an invalid URL"
 	}
-	u.User, u.RawQuery, u.Fragment = nil, "", ""
+	u.User = nil
+	u.RawQuery = ""
+	u.Fragment = ""
 	return u.String()
 }
 

@@ -80,7 +80,9 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 			return Image{}, err
 		}
 	}
-	furthest, again, once := int64(0), 0, false
+	furthest := int64(0)
+	again := 0
+	once := false
 	if f.mayResume(address) {
 		furthest, _ = f.p.size()
 	}
@@ -101,7 +103,9 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 			if !several || once {
 				return Image{}, &wrongDigest{differs}
 			}
-			furthest, again, once = 0, 0, true
+			furthest = 0
+			again = 0
+			once = true
 			continue
 		}
 		var final *statusError
@@ -109,9 +113,11 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 			return Image{}, f.dropRefused(err)
 		}
 		if done, _ := f.p.size(); done > furthest {
-			furthest, again = done, 0
+			furthest = done
+			again = 0
 		}
-		if again++; again >= maxAttemptsWithoutProgress {
+		again++
+		if again >= maxAttemptsWithoutProgress {
 			return Image{}, f.short(err)
 		}
 		if !sleep.For(ctx, f.s.retry) {
@@ -156,7 +162,8 @@ func (f *fetch) attempt(ctx context.Context, address string) error {
 		if err := f.p.restart(); err != nil {
 			return err
 		}
-		if done = 0; !f.p.want.Known() {
+		done = 0
+		if !f.p.want.Known() {
 			total = 0
 			f.p.setTotal(0)
 		}
@@ -182,7 +189,8 @@ func (f *fetch) attempt(ctx context.Context, address string) error {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "the file changed while it was read")
 		}
 	}
-	f.p.origin, f.p.etag = hashText(address), in.etag
+	f.p.origin = hashText(address)
+	f.p.etag = in.etag
 	f.p.pieces++
 	return f.take(ctx, in, ItsSource)
 }
@@ -254,7 +262,8 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 	ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	all := old + n
 	body := putBack(head[old:all], err, in.body)
-	failed, endedEarly := err != nil && !ended, ended && total > int64(all)
+	failed := err != nil && !ended
+	endedEarly := ended && total > int64(all)
 	if failed || endedEarly {
 		return body, int64(all), nil // the transfer broke off; the next attempt checks the head
 	}

@@ -23,7 +23,8 @@ func readVMDK(head []byte) (Head, error) {
 	}
 	const sector = 512
 	capacity := binary.LittleEndian.Uint64(head[12:])
-	offset, size := binary.LittleEndian.Uint64(head[28:]), binary.LittleEndian.Uint64(head[36:])
+	offset := binary.LittleEndian.Uint64(head[28:])
+	size := binary.LittleEndian.Uint64(head[36:])
 	if capacity > 1<<50 {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "its VMDK header says that the disk has %d sectors", capacity)
 	}
@@ -60,7 +61,8 @@ func namesParent(text []byte) bool {
 // checkDescription refuses a VMDK descriptor that references another file.
 func checkDescription(text []byte) error {
 	text, _, _ = bytes.Cut(text, []byte{0})
-	extents, kind := 0, ""
+	extents := 0
+	kind := ""
 	lines := bufio.NewScanner(bytes.NewReader(text))
 	lines.Buffer(nil, headBytes+1)
 	for lines.Scan() {

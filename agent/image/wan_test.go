@@ -106,7 +106,8 @@ func TestAServerThatDropsEachEighthServesTheFileOnce(t *testing.T) {
 		"with a strong ETag": func(s *wan.Server) *homelabv1.ImageSource { s.ETag = `"1"`; return new(homelabv1.ImageSource) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, s := newGround(t), wan.New(content)
+			g := newGround(t)
+			s := wan.New(content)
 			s.DropEvery = megs / 8
 			one := src(s)
 			one.Name, one.Url = "noble", serve(t, s)
@@ -123,8 +124,10 @@ func TestAServerThatDropsEachEighthServesTheFileOnce(t *testing.T) {
 
 func TestWithoutAStrongETagOrAChecksumNothingIsResumed(t *testing.T) {
 	for _, etag := range []string{"", `W/"1"`} {
-		g, s := newGround(t), wan.New(noise(megs, 1))
-		s.ETag, s.DropEvery = etag, megs/8
+		g := newGround(t)
+		s := wan.New(noise(megs, 1))
+		s.ETag = etag
+		s.DropEvery = megs / 8
 		_, err := g.fetch(from(serve(t, s)))
 		g.is(err, errdefs.ErrUnavailable, "512 KiB of 4 MiB")
 		g.clean()
@@ -140,13 +143,21 @@ func TestWithoutAStrongETagOrAChecksumNothingIsResumed(t *testing.T) {
 }
 
 func TestAFileThatChangesUnderItsETagIsBegunAnew(t *testing.T) {
-	g, old, content := newGround(t), noise(megs, 1), noise(megs, 2)
+	g := newGround(t)
+	old := noise(megs, 1)
+	content := noise(megs, 2)
 	s := wan.New(old)
-	s.ETag, s.EndsAt = `"1"`, megs/2
+	s.ETag = `"1"`
+	s.EndsAt = megs / 2
 	src := from(serve(t, s))
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset+wan.Step >= megs/2 {
-			s.Change(func(s *wan.Server) { s.Replace(content); s.ETag, s.EndsAt, s.Gate = `"2"`, 0, nil })
+			s.Change(func(s *wan.Server) {
+				s.Replace(content)
+				s.ETag = `"2"`
+				s.EndsAt = 0
+				s.Gate = nil
+			})
 		}
 	}
 	if _, err := g.fetch(src); err != nil {
@@ -160,7 +171,9 @@ func TestAFileThatChangesUnderItsETagIsBegunAnew(t *testing.T) {
 
 func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T) {
 	content := noise(megs, 1)
-	g, short, good := newGround(t), wan.New(content), wan.New(content)
+	g := newGround(t)
+	short := wan.New(content)
+	good := wan.New(content)
 	short.EndsAt = megs / 2
 	src := from(serve(t, short), serve(t, good))
 	if _, err := g.fetch(src); err != nil {
@@ -177,7 +190,8 @@ func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T
 	g.clean()
 
 	// With a checksum it does, and what was there stays for the next time.
-	g, again := newGround(t), wan.New(content)
+	g = newGround(t)
+	again := wan.New(content)
 	known := &homelabv1.ImageSource{Name: "noble", Url: src.GetUrl(), Sha256: sum(content)}
 	_, err = g.fetch(known)
 	g.is(err, errdefs.ErrUnavailable, "2 MiB of 4 MiB")
@@ -198,7 +212,8 @@ func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T
 func TestAServerThatGoesOnIsRefused(t *testing.T) {
 	content := noise(megs, 1)
 	for _, with := range []string{"", sum(content)} {
-		g, s := newGround(t), wan.New(content)
+		g := newGround(t)
+		s := wan.New(content)
 		s.GoesOn = 100
 		src := from(serve(t, s))
 		src.Sha256 = with
@@ -206,16 +221,19 @@ func TestAServerThatGoesOnIsRefused(t *testing.T) {
 		g.refused(err, "is longer than its stated length of 4194304 bytes")
 	}
 	// One that states no length goes on past the one that the step knows.
-	g, s := newGround(t), wan.New(noise(megs+100, 1))
+	g := newGround(t)
+	s := wan.New(noise(megs+100, 1))
 	s.NoLength = true
 	src := from(serve(t, s))
-	src.Sha256, src.Bytes = sum(content), megs
+	src.Sha256 = sum(content)
+	src.Bytes = megs
 	_, err := g.fetch(src)
 	g.refused(err, "is longer than its stated length of 4194304 bytes")
 }
 
 func TestAnHTMLPageIsRefused(t *testing.T) {
-	g, s := newGround(t), wan.New(noise(megs, 1))
+	g := newGround(t)
+	s := wan.New(noise(megs, 1))
 	s.HTML = true
 	src := from(serve(t, s))
 	_, err := g.fetch(src)
@@ -227,7 +245,9 @@ func TestAnHTMLPageIsRefused(t *testing.T) {
 
 func TestAWrongChecksumIsRefusedAndThatAddressNotAskedAgain(t *testing.T) {
 	content := noise(megs, 1)
-	g, bad, good := newGround(t), wan.New(noise(megs, 2)), wan.New(content)
+	g := newGround(t)
+	bad := wan.New(noise(megs, 2))
+	good := wan.New(content)
 	src := from(serve(t, bad))
 	src.Sha256 = sum(content)
 	_, err := g.fetch(src)
@@ -244,11 +264,16 @@ func TestAWrongChecksumIsRefusedAndThatAddressNotAskedAgain(t *testing.T) {
 
 func TestAPartOfAnotherFileIsDroppedBeforeTheServerIsJudged(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(noise(megs, 2))
+	g := newGround(t)
+	s := wan.New(noise(megs, 2))
 	s.EndsAt = megs / 2
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset+wan.Step >= megs/2 {
-			s.Change(func(s *wan.Server) { s.Replace(content); s.EndsAt, s.Gate = 0, nil })
+			s.Change(func(s *wan.Server) {
+				s.Replace(content)
+				s.EndsAt = 0
+				s.Gate = nil
+			})
 		}
 	}
 	src := from(serve(t, s))
@@ -261,9 +286,12 @@ func TestAPartOfAnotherFileIsDroppedBeforeTheServerIsJudged(t *testing.T) {
 
 func TestAnotherFileThanTheRecordedOneIsRefused(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(noise(megs/2, 2))
+	g := newGround(t)
+	s := wan.New(noise(megs/2, 2))
 	src := from(serve(t, s))
-	src.Sha256, src.Verification, src.Bytes = sum(content), homelabv1.Verification_VERIFICATION_NO, megs
+	src.Sha256 = sum(content)
+	src.Verification = homelabv1.Verification_VERIFICATION_NO
+	src.Bytes = megs
 	_, err := g.fetch(src)
 	g.refused(err, sum(content), sum(noise(megs/2, 2)), "hlctl images fetch noble --newest")
 }
@@ -271,7 +299,8 @@ func TestAnotherFileThanTheRecordedOneIsRefused(t *testing.T) {
 func TestNewestDoesNotAdviseItselfWhenTheFileDiffersFromItsList(t *testing.T) {
 	g := newGround(t)
 	src := from(serve(t, wan.New(noise(megs/2, 2))))
-	src.Sha256, src.Verification = sum(noise(megs/2, 1)), homelabv1.Verification_VERIFICATION_LIST
+	src.Sha256 = sum(noise(megs/2, 1))
+	src.Verification = homelabv1.Verification_VERIFICATION_LIST
 	_, err := g.fetch(src)
 	g.refused(err, "hlctl images fetch noble --newest")
 	_, _, _, err = g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Refresh: true})
@@ -283,8 +312,10 @@ func TestNewestDoesNotAdviseItselfWhenTheFileDiffersFromItsList(t *testing.T) {
 
 func TestAnswersOfServers(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
-	s.Status, s.Times = 503, 2
+	g := newGround(t)
+	s := wan.New(content)
+	s.Status = 503
+	s.Times = 2
 	src := from(serve(t, s))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
@@ -292,7 +323,8 @@ func TestAnswersOfServers(t *testing.T) {
 	g.holds(src, content)
 
 	for status, kind := range map[int]errdefs.Kind{404: errdefs.ErrNotFound, 403: errdefs.ErrUnavailable, 500: errdefs.ErrUnavailable} {
-		g, s := newGround(t), wan.New(content)
+		g := newGround(t)
+		s := wan.New(content)
 		s.Status = status
 		_, err := g.fetch(from(serve(t, s)))
 		g.is(err, kind)
@@ -304,8 +336,10 @@ func TestAnswersOfServers(t *testing.T) {
 
 	// All of them are named, and one that refused counts.
 	g = newGround(t)
-	missing, page := wan.New(nil), wan.New(nil)
-	missing.Status, page.HTML = 404, true
+	missing := wan.New(nil)
+	page := wan.New(nil)
+	missing.Status = 404
+	page.HTML = true
 	src = from(serve(t, missing), serve(t, page))
 	_, err := g.fetch(src)
 	g.refused(err, src.GetUrl(), "404", src.GetMirrors()[0], "an HTML page")
@@ -313,8 +347,10 @@ func TestAnswersOfServers(t *testing.T) {
 
 func TestUserAndPasswordAreSentAndNeverTold(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
-	s.User, s.Password = "me", "hush"
+	g := newGround(t)
+	s := wan.New(content)
+	s.User = "me"
+	s.Password = "hush"
 	url := strings.Replace(serve(t, s), "https://", "https://me:hush@", 1)
 	src := from(url)
 	img, err := g.fetch(src)
@@ -330,7 +366,9 @@ func TestUserAndPasswordAreSentAndNeverTold(t *testing.T) {
 
 func TestRedirectsAreFollowed(t *testing.T) {
 	content := noise(megs, 1)
-	g, s, away := newGround(t), wan.New(content), wan.New(nil)
+	g := newGround(t)
+	s := wan.New(content)
+	away := wan.New(nil)
 	away.Redirect = serve(t, s)
 	src := from(serve(t, away))
 	if _, err := g.fetch(src); err != nil {
@@ -341,7 +379,8 @@ func TestRedirectsAreFollowed(t *testing.T) {
 
 func TestAServerThatStandsStillEndsAnAttempt(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
+	g := newGround(t)
+	s := wan.New(content)
 	g.s.Hurry(2*time.Second, 0)
 	stood := false
 	s.ETag = `"1"`
@@ -393,7 +432,8 @@ func (g *ground) cutOff(src *homelabv1.ImageSource, s *wan.Server) {
 
 func TestAKilledFetchGoesOnFromItsPart(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
+	g := newGround(t)
+	s := wan.New(content)
 	src := from(serve(t, s))
 	src.Sha512 = ""
 	s.ETag = `"1"`
@@ -410,7 +450,8 @@ func TestAKilledFetchGoesOnFromItsPart(t *testing.T) {
 // TestWhatIsLeftOfAFetchIsRemovedWithTheDigest, also where there is no whole file.
 func TestWhatIsLeftOfAFetchIsRemovedWithTheDigest(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
+	g := newGround(t)
+	s := wan.New(content)
 	src := from(serve(t, s))
 	src.Sha256 = sum(content)
 	g.cutOff(src, s)
@@ -431,7 +472,8 @@ func TestWhatIsLeftOfAFetchIsRemovedWithTheDigest(t *testing.T) {
 // What a power cut leaves is what was synced before the sidecar was written.
 func TestAFetchThatWasNotEndedInOrderGoesOnFromItsSidecar(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
+	g := newGround(t)
+	s := wan.New(content)
 	src := from(serve(t, s))
 	src.Sha256 = sum(content)
 	goOn := make(chan struct{})
@@ -481,7 +523,8 @@ func TestAFetchThatWasNotEndedInOrderGoesOnFromItsSidecar(t *testing.T) {
 
 func TestAPartWithADamagedBeginningIsNotGoneOnFrom(t *testing.T) {
 	content := noise(megs, 1)
-	g, s := newGround(t), wan.New(content)
+	g := newGround(t)
+	s := wan.New(content)
 	src := from(serve(t, s))
 	src.Sha256 = sum(content)
 	g.cutOff(src, s)

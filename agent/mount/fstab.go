@@ -44,7 +44,9 @@ func parseFstab(text string) fstab {
 	for line := range strings.Lines(text) {
 		e := entry{text: strings.TrimSuffix(line, "\n")}
 		if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") {
-			if e.device, e.folder = f[0], path.Clean(f[1]); len(f) > 3 {
+			e.device = f[0]
+			e.folder = path.Clean(f[1])
+			if len(f) > 3 {
 				e.options = strings.Split(f[3], ",")
 			}
 		}

@@ -183,7 +183,8 @@ func (j *job) inspect(ctx context.Context) (disks []disk, refusals error) {
 		}
 		if folder == k3s.StorageDir && j.table.of(slot).folder == "" && !d.hasContent { // its files may wait beside it
 			_, withFiles, err := j.look(ctx, []string{folder})
-			if d.hasContent = len(withFiles) > 0; err != nil {
+			d.hasContent = len(withFiles) > 0
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -255,7 +256,8 @@ func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
 		j.did("%s is mounted at %s", d.slot, d.folder)
 		return d, nil
 	}
-	device, formats := diskslot.Device(d.slot), d.empty()
+	device := diskslot.Device(d.slot)
+	formats := d.empty()
 	d, err := j.format(ctx, d)
 	if err != nil {
 		return d, err

@@ -85,7 +85,8 @@ func TestAnythingUnclearIsRefusedBeforeAChange(t *testing.T) {
 }
 
 func TestMountsChange(t *testing.T) {
-	ours, old := line("/srv/data", "xfs", "defaults"), line("/old", "xfs", "defaults,noatime")
+	ours := line("/srv/data", "xfs", "defaults")
+	old := line("/old", "xfs", "defaults,noatime")
 	const here, there = "/dev/sdb /srv/data xfs\n", "/dev/sdb /old xfs\n"
 	for name, c := range map[string]struct {
 		fakeGuest

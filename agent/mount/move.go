@@ -84,7 +84,8 @@ func (j *job) begin(ctx context.Context, slot, folder string) (record, error) {
 // its connection.
 func (j *job) load(ctx context.Context, slot string) (r record, found bool, err error) {
 	records, _, err := j.look(ctx, nil)
-	if r, found = records[slot]; err == nil && found {
+	r, found = records[slot]
+	if err == nil && found {
 		_, err = j.onDisk(ctx, "detach", disk{}, r)
 	}
 	if err != nil {
@@ -131,7 +132,8 @@ func (j *job) discard(ctx context.Context, d disk, r *record) error {
 	if _, err := j.onDisk(ctx, "discard", d, *r); err != nil {
 		return err
 	}
-	r.Copying, r.Listing = false, ""
+	r.Copying = false
+	r.Listing = ""
 	return j.save(ctx, *r)
 }
 
@@ -221,8 +223,12 @@ func (j *job) roomRefusal(d disk, measured map[string]string) wayout.Text {
 		return n
 	}
 	const total, available = 1, 3 // columns of df
-	used, free, files := number("used", 0)<<10, number("free", available)<<10, number("count", 0)
-	inodes, freeInodes := number("inodes", total), number("inodes", available) // btrfs counts none
+	used := number("used", 0) << 10
+	free := number("free", available) << 10
+	files := number("count", 0)
+	// Btrfs counts none.
+	inodes := number("inodes", total)
+	freeInodes := number("inodes", available)
 	larger := fmt.Sprintf("\ngive the disk a larger size in guests.%s.dataDisks", j.name)
 	switch storage, thin := j.req.Thin[d.slot]; {
 	case !readable:

@@ -34,7 +34,8 @@ func inNamespaces(t *testing.T) bool {
 	cmd := exec.CommandContext(t.Context(), "unshare", "-mpf", "--mount-proc", "--kill-child", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-stride="+strconv.Itoa(*stride))
 	cmd.Env = append(os.Environ(), "HOMELAB_OWN_MOUNTS=1")
 	out, err := cmd.CombinedOutput()
-	if t.Logf("%s", out); err != nil {
+	t.Logf("%s", out)
+	if err != nil {
 		t.Fail()
 	}
 	return false
@@ -128,7 +129,10 @@ func (g *realGuest) Run(ctx context.Context, script string, stdin io.Reader) (gu
 	}
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, "sh", "-c", strings.ReplaceAll(script, "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-", g.dir+"/"))
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = stdin, &out, &errs, []string{"PATH=" + g.dir + "/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Stdin = stdin
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
+	cmd.Env = []string{"PATH=" + g.dir + "/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() < 0 {
 		g.dead = true
@@ -167,8 +171,10 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 		g.do(fmt.Sprintf("echo %d >left", point))
 		_, err := g.move()
 		killed := g.dead
-		if g.dead = false; killed {
-			if g.do("echo -1 >left"); point%2 == 0 {
+		g.dead = false
+		if killed {
+			g.do("echo -1 >left")
+			if point%2 == 0 {
 				g.reboot()
 				same(fmt.Sprint("after a boot at point ", point), want)
 			}

@@ -202,7 +202,8 @@ func (j *job) checkUnused(ctx context.Context, r record) error {
 	for _, pid := range u.pods {
 		u.obstacles = append(u.obstacles, "process "+pid)
 	}
-	if by := slices.Concat(u.obstacles, u.services, u.podBinds); err == nil && len(by) > 0 {
+	by := slices.Concat(u.obstacles, u.services, u.podBinds)
+	if err == nil && len(by) > 0 {
 		return notMoved(r, wayout.Text{Words: inUse(by)})
 	}
 	return err

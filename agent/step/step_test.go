@@ -92,7 +92,8 @@ func TestAWaitEndsAtItsLimitWithWhatItWaitedFor(t *testing.T) {
 
 func TestAWaitIsWokenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began, wake := time.Now(), make(chan struct{})
+		began := time.Now()
+		wake := make(chan struct{})
 		time.AfterFunc(10*time.Second+time.Millisecond, func() { close(wake) })
 		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{
 			Limit: time.Minute, Wake: wake,

@@ -65,7 +65,8 @@ func (e Emit) Wait(ctx context.Context, w Waiting) error {
 			e(&homelabv1.Event{
 				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: w.Phase, Text: text, Limit: durationpb.New(w.Before + w.Limit),
 			})
-			said, saidAt = text, time.Now()
+			said = text
+			saidAt = time.Now()
 		}
 		if w.Soon != nil && w.Soon() {
 			pause = FirstPoll

@@ -58,14 +58,16 @@ func (c *cache) with(key string, f func(*entry)) {
 func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Packages, due bool) {
 	c.with(key, func(e *entry) {
 		if e.packages != nil && e.bootID != bootID {
-			e.packages, e.rested = nil, time.Time{}
+			e.packages = nil
+			e.rested = time.Time{}
 		}
 		life := readingLife
 		if e.packages.GetUnfinished() {
 			life = unfinishedLife
 		}
 		outdated := e.packages == nil || e.stamp != stamp || now.Sub(e.since) > life
-		p, due = e.packages, outdated && e.users == 0 && !now.Before(e.rested)
+		p = e.packages
+		due = outdated && e.users == 0 && !now.Before(e.rested)
 		if due {
 			e.users++
 		}
@@ -81,7 +83,10 @@ func (c *cache) occupy(key string) (release func()) {
 
 // release allows the next background reading from the given time on.
 func (c *cache) release(key string, from time.Time) {
-	c.with(key, func(e *entry) { e.users, e.rested = e.users-1, from })
+	c.with(key, func(e *entry) {
+		e.users--
+		e.rested = from
+	})
 }
 
 // put stores a reading that began at the given time, when the machine had that stamp.
@@ -91,14 +96,20 @@ func (c *cache) put(key string, r packages.Reading, stamp string, began time.Tim
 	p.Versions = nil
 	c.with(key, func(e *entry) {
 		if !began.Before(e.since) {
-			e.packages, e.bootID, e.stamp, e.since = p, r.BootID, stamp, began
+			e.packages = p
+			e.bootID = r.BootID
+			e.stamp = stamp
+			e.since = began
 		}
 	})
 }
 
 // forget drops the readings up to now, also one that is under way.
 func (c *cache) forget(key string, now time.Time) {
-	c.with(key, func(e *entry) { e.packages, e.since = nil, now })
+	c.with(key, func(e *entry) {
+		e.packages = nil
+		e.since = now
+	})
 }
 
 // recentRefresh returns the digest of the repositories whose lists are new, or "".
@@ -112,5 +123,8 @@ func (c *cache) recentRefresh(key string, now time.Time) (repositories string) {
 }
 
 func (c *cache) setRefresh(key, repositories string, now time.Time) {
-	c.with(key, func(e *entry) { e.repositories, e.refreshed = repositories, now })
+	c.with(key, func(e *entry) {
+		e.repositories = repositories
+		e.refreshed = now
+	})
 }

@@ -104,7 +104,8 @@ func (ms *Machines) refresh(ctx context.Context, m *machine) (packages.Refresh, 
 
 // read simulates an update, and stores the result for observations.
 func (ms *Machines) read(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
-	began, stamp := time.Now(), m.stamp()
+	began := time.Now()
+	stamp := m.stamp()
 	out, err := m.run(ctx, scriptLimit, packages.ReadScript(withSpace))
 	if err != nil {
 		return packages.Reading{}, err

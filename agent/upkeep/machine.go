@@ -75,7 +75,8 @@ func (path hostShell) run(ctx context.Context, input string) (guest.Result, erro
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, string(path))
 	// Not the agent's proxy: apt has its own settings.
-	cmd.Env, cmd.Dir = []string{"HOME=/root"}, "/"
+	cmd.Env = []string{"HOME=/root"}
+	cmd.Dir = "/"
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }

@@ -17,7 +17,9 @@ import (
 
 // reboot begins the host's reboot, and returns before the host goes down.
 func (ms *Machines) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	switch ending, current := req.GetStep().GetBootId(), ms.host.BootID(); {
+	ending := req.GetStep().GetBootId()
+	current := ms.host.BootID()
+	switch {
 	case ending == "":
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the step names no boot")
 	case current == "":

@@ -61,7 +61,8 @@ func (ms *Machines) install(ctx context.Context, m *machine, confirmed *homelabv
 	if earlier.Task == packages.Install && earlier.State == packages.Succeeded {
 		result = step.Done(true, "installed %s", updates(earlier.Total))
 	}
-	if before := r.Packages; r.Pending() {
+	if r.Pending() {
+		before := r.Packages
 		ms.cache.forget(m.key, time.Now())
 		err := m.runJob(ctx, packages.Install, before, e)
 		ms.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile

@@ -27,7 +27,8 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		}
 		return step.Done(changed, "VM %d is %s", holder.GetVmid(), name), nil
 	}
-	want, name := req.GetWant(), ""
+	want := req.GetWant()
+	name := ""
 	id := want.GetIdentity()
 	if req.GetStep().GetWas() != "" {
 		name = id.GetGuest()
@@ -86,7 +87,9 @@ func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before
 // sentence for people, or why the agent cannot log in to a running guest.
 func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
 	id := want.GetIdentity()
-	l.Macs, l.Volumes, l.Addresses = vm.GetMacs(), vm.GetVolumes(), vm.GetAddresses()
+	l.Macs = vm.GetMacs()
+	l.Volumes = vm.GetVolumes()
+	l.Addresses = vm.GetAddresses()
 	if config, err := s.driver.Config(ctx, id); err == nil {
 		l.User = ciUser(config)
 	}

@@ -15,7 +15,8 @@ func (s *site) allowSnippets(ctx context.Context, req *agentv1.RunRequest, e ste
 	if err := s.ready(); err != nil {
 		return nil, err
 	}
-	storage, changed := req.GetStep().GetStorage(), false
+	storage := req.GetStep().GetStorage()
+	changed := false
 	err := driver.VolumesOf(s.driver).AllowContent(ctx, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
 		changed = changed || event.GetCall().GetMutating()
 		e(event)

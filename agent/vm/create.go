@@ -77,8 +77,10 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if from.template != nil {
 		r.Text = fmt.Sprintf("created VM %d from template %d", id.GetVmid(), from.template.GetVmid())
 	}
-	r.Learned.Macs, r.Learned.Volumes = vm.GetMacs(), vm.GetVolumes()
-	r.Learned.HostKeys, r.Learned.ImageSha256 = []string{key.Public}, from.sha256
+	r.Learned.Macs = vm.GetMacs()
+	r.Learned.Volumes = vm.GetVolumes()
+	r.Learned.HostKeys = []string{key.Public}
+	r.Learned.ImageSha256 = from.sha256
 	r.Learned.CdromSha256 = from.cdromSHA256
 	return r, nil
 }
@@ -107,7 +109,8 @@ func (s *creation) sourceOf(
 		if err != nil {
 			return nil, err
 		}
-		from.cdrom, from.cdromSHA256 = isoVolume(want.GetIsoStorage(), img), img.Record.SHA256
+		from.cdrom = isoVolume(want.GetIsoStorage(), img)
+		from.cdromSHA256 = img.Record.SHA256
 	}
 	switch want.GetClone() {
 	case homelabv1.CloneKind_CLONE_KIND_LINKED, homelabv1.CloneKind_CLONE_KIND_FULL:
@@ -118,14 +121,16 @@ func (s *creation) sourceOf(
 		if templateOf(seen, id) == nil && !onOtherNode(o, seen, id) {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "template %d of image %s is not on this host; it must be created first", id.GetVmid(), want.GetImage().GetName())
 		}
-		from.template, from.sha256 = id, want.GetImage().GetSha256()
+		from.template = id
+		from.sha256 = want.GetImage().GetSha256()
 		return from, nil
 	}
 	img, err := s.images.find(o, want.GetImage(), want.GetImagesStorage())
 	if err != nil {
 		return nil, err
 	}
-	from.sha256, from.path = img.Record.SHA256, img.Path
+	from.sha256 = img.Record.SHA256
+	from.path = img.Path
 	if !there {
 		from.path, from.release, err = s.images.importable(ctx, o, img, want.GetImagesStorage())
 	}

@@ -164,7 +164,8 @@ func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.
 // host, before the guest is touched. A foreseeable failure must not leave the guest stopped or out
 // of the cluster.
 func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
-	want, id := req.GetWant(), req.GetWant().GetIdentity()
+	want := req.GetWant()
+	id := req.GetWant().GetIdentity()
 	o := s.observe()
 	if err := s.checkImage(ctx, o, want); err != nil {
 		return err

@@ -63,7 +63,8 @@ func (s *Images) transfer(
 	ctx context.Context, req *agentv1.RunRequest, folder image.Folder, check func(image.Seen) (int64, error), e step.Emit,
 ) (img image.Image, from string, err error) {
 	src := req.GetImage()
-	digest, run := src.GetSha256()+src.GetSha512(), req.GetFence().GetRun()
+	digest := src.GetSha256() + src.GetSha512()
+	run := req.GetFence().GetRun()
 	job := image.Job{
 		Source: src, To: folder, WAN: req.GetWan(), Refresh: req.GetStep().GetNewest(), Check: check,
 		Disk:  s.templateDisk(req.GetStep().GetTemplateDisk(), e),
@@ -110,7 +111,8 @@ func (s *Images) templateDisk(disk *homelabv1.TemplateDisk, e step.Emit) *image.
 // The next run resumes the transfer.
 func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	e.OnlyWaits()
-	src, version := req.GetImage(), req.GetK3S().GetVersion()
+	src := req.GetImage()
+	version := req.GetK3S().GetVersion()
 	folder := s.Releases.Folder(version)
 	img, there := image.Find(src, folder)
 	if !there {
@@ -149,7 +151,8 @@ func refresh(req *agentv1.RunRequest) bool {
 }
 
 func fetched(img image.Image, storage string, r *agentv1.StepResult) *agentv1.StepResult {
-	r.Learned.ImageSha256, r.Learned.Image = img.Record.SHA256, img.Record.Copy(storage)
+	r.Learned.ImageSha256 = img.Record.SHA256
+	r.Learned.Image = img.Record.Copy(storage)
 	return r
 }
 
@@ -183,11 +186,15 @@ func (m *meter) add(now time.Time, done int64) {
 		if done >= m.done[n-1] {
 			return
 		}
-		m.at, m.done = nil, nil // the transfer restarted
+		// The transfer restarted.
+		m.at = nil
+		m.done = nil
 	}
-	m.at, m.done = append(m.at, now), append(m.done, done)
+	m.at = append(m.at, now)
+	m.done = append(m.done, done)
 	for len(m.at) > 2 && now.Sub(m.at[0]) > meterSpan {
-		m.at, m.done = m.at[1:], m.done[1:]
+		m.at = m.at[1:]
+		m.done = m.done[1:]
 	}
 }
 
@@ -245,7 +252,8 @@ func (l *badPeers) add(run int64, digest, host string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if run != l.run || l.who == nil {
-		l.run, l.who = run, make(map[string]map[string]bool)
+		l.run = run
+		l.who = make(map[string]map[string]bool)
 	}
 	if l.who[digest] == nil {
 		l.who[digest] = make(map[string]bool)

@@ -26,7 +26,8 @@ type pair struct{ vm, holder *homelabv1.VirtualMachine }
 
 // seePair reads both VMs. It returns an error if another VM has one of their VMIDs.
 func (s *holders) seePair(ctx context.Context, req *agentv1.RunRequest) (pair, *driverv1.ObserveResponse, error) {
-	id, holder := req.GetWant().GetIdentity(), req.GetHolder()
+	id := req.GetWant().GetIdentity()
+	holder := req.GetHolder()
 	var p pair
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
 	if err != nil {
@@ -76,7 +77,8 @@ func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string 
 // whole move if a disk is in both VMs or in neither.
 func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
 	for _, d := range disks {
-		here, there := slotOf(from, d.GetSlot()) != "", slotOf(to, d.GetSlot()) != ""
+		here := slotOf(from, d.GetSlot()) != ""
+		there := slotOf(to, d.GetSlot()) != ""
 		switch {
 		case pveparse.Unused(d.GetSlot()): // a detached disk moves to any free unusedN slot
 			if here {
@@ -217,7 +219,8 @@ func (s *holders) move(ctx context.Context, from, to *homelabv1.Identity, disks 
 // makeHolder creates the holder VM if it is missing. It replaces a half-built holder if an intent
 // proves that it is ours.
 func (s *holders) makeHolder(ctx context.Context, req *agentv1.RunRequest, p pair, seen *driverv1.ObserveResponse, e step.Emit) error {
-	id, there := req.GetHolder(), p.holder
+	id := req.GetHolder()
+	there := p.holder
 	if open := s.intents.Of(id.GetVmid()); open.GetDestroying() && open.GetIdentity().GetGuest() == id.GetGuest() && (there == nil || isRemnant(there)) {
 		// Finish the interrupted destroy of an earlier holder.
 		if _, err := s.finishDestroy(ctx, open, e); err != nil {
@@ -346,7 +349,8 @@ func (s *holders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 // volumes cannot be listed, and left then says why. removeHolder writes an intent first, because an
 // interrupted destroy leaves a configuration without a name.
 func (s *holders) removeHolder(ctx context.Context, req *agentv1.RunRequest, p pair, e step.Emit) (removed bool, left string, err error) {
-	id, holder := req.GetHolder(), p.holder
+	id := req.GetHolder()
+	holder := p.holder
 	if open := s.intents.Of(id.GetVmid()); open.GetDestroying() && step.SameVM(open.GetIdentity(), id) && (holder == nil || isRemnant(holder)) {
 		r, err := s.finishDestroy(ctx, open, e)
 		return r.GetChanged(), "", err

@@ -27,10 +27,12 @@ func (s *Images) AddTo(o *homelabv1.Observation) {
 		parts := s.parts(folder[0].Local, folder)
 		images, err := stall.Call(s.Host.Path(st.GetPath()), stall.Glance, func() ([]*homelabv1.ImageCopy, error) { return image.List(folder), nil })
 		if err != nil {
-			st.Hangs, st.Active = true, fact.Nof("its folder %s does not answer", st.GetPath())
+			st.Hangs = true
+			st.Active = fact.Nof("its folder %s does not answer", st.GetPath())
 			continue
 		}
-		o.ImageParts, o.Images = append(o.ImageParts, parts...), append(o.Images, images...)
+		o.ImageParts = append(o.ImageParts, parts...)
+		o.Images = append(o.Images, images...)
 	}
 	releases := s.Releases.Folders()
 	o.K3SCache = &homelabv1.K3SCache{Parts: s.parts(string(s.Releases), releases), Files: image.List(releases)}

@@ -14,7 +14,8 @@ import (
 // migrate has Proxmox move a VM to another host of its PVE cluster, and removes its user-data here. If the migration
 // fails, the VM runs on this host again.
 func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	id, to := req.GetWant().GetIdentity(), req.GetDestination()
+	id := req.GetWant().GetIdentity()
+	to := req.GetDestination()
 	if to.GetNode() == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s names no node", req.GetStep().GetId())
 	}

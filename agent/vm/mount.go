@@ -29,9 +29,12 @@ func (s *settings) mount(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 	wanted.Progress = func(text string) { e.Progress(action.Of(req.GetStep().GetAction()).Phase, text) }
-	do, unchanged := mount.Apply, "the guest has none of these mounts"
+	do := mount.Apply
+	unchanged := "the guest has none of these mounts"
 	if len(req.GetStep().GetMoves()) > 0 {
-		do, unchanged, wanted.Thin = mount.Prepare, "the files fit onto their disks", thinStorages(s.observe(), vm)
+		do = mount.Prepare
+		unchanged = "the files fit onto their disks"
+		wanted.Thin = thinStorages(s.observe(), vm)
 	}
 	if req.GetStep().GetAction() == homelabv1.Action_ACTION_MOVE {
 		do = mount.Move

@@ -71,7 +71,8 @@ func networkData(want *homelabv1.GuestWant, nics []*homelabv1.Nic, dns []string)
 // updateNetworkData makes a VM's network data match the given interfaces of its configuration. It leaves alone a VM
 // that has the network data of Proxmox, or of somebody else.
 func (s *site) updateNetworkData(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, nics []*homelabv1.Nic, e step.Emit) error {
-	id, hw := want.GetIdentity(), want.GetHardware()
+	id := want.GetIdentity()
+	hw := want.GetHardware()
 	storage, name := pveparse.Snippet(mark.OwnNetworkData(vm.GetSnippets(), id.GetFleet(), id.GetGeneration()))
 	if name == "" || len(nics) == 0 {
 		return nil

@@ -21,7 +21,8 @@ func TestAGuestWithAStaticAddressAlwaysGetsAResolver(t *testing.T) {
 		{static, "", "", "192.0.2.1", true},
 		{&homelabv1.Nic{}, "", "192.0.2.3", "", false},
 	} {
-		warned, o := false, &homelabv1.Observation{DnsServers: strings.Fields(c.ofHost)}
+		warned := false
+		o := &homelabv1.Observation{DnsServers: strings.Fields(c.ofHost)}
 		hw := withResolvers(o, &homelabv1.Hardware{Nics: []*homelabv1.Nic{c.nic}, Dns: strings.Fields(c.stated)}, func(*homelabv1.Event) { warned = true })
 		if strings.Join(hw.GetDns(), " ") != c.want || warned != c.warns {
 			t.Errorf("%v: got %q, warned: %t", c, hw.GetDns(), warned)

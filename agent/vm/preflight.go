@@ -75,7 +75,8 @@ func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agent
 		return err
 	}
 	linked := req.GetWant().GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED
-	need, free := space.SystemDisk(st.GetProvisioning(), linked, system.GetSizeBytes(), image), st.GetFreeBytes()
+	need := space.SystemDisk(st.GetProvisioning(), linked, system.GetSizeBytes(), image)
+	free := st.GetFreeBytes()
 	for _, d := range vm.GetDisks() {
 		if d.GetSlot() == system.GetSlot() && d.GetStorage() == system.GetStorage() && req.GetStep().GetKept() == nil {
 			free += space.Freed(st, vm, d)

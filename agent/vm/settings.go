@@ -61,7 +61,8 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}{{c.now, runs}, {c.later, false}} {
 		slices.Sort(part.settings)
 		changed, err := s.update(ctx, req.GetWant(), slices.Compact(part.settings), part.atOnce, e)
-		vm, failures = cmp.Or(changed, vm), append(failures, err)
+		vm = cmp.Or(changed, vm)
+		failures = append(failures, err)
 	}
 	if c.network {
 		failures = append(failures, s.updateNetworkData(req.GetWant(), vm, vm.GetHardware().GetNics(), e))

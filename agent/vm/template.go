@@ -21,7 +21,8 @@ import (
 // create builds a template from an image, or finishes an interrupted one. It uses an intent, like
 // the creation of a guest's VM.
 func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	id, src := req.GetTemplate(), req.GetImage()
+	id := req.GetTemplate()
+	src := req.GetImage()
 	if id == nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s names no template", req.GetStep().GetId())
 	}
@@ -81,7 +82,8 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 		return nil, err
 	}
 	r := step.Done(true, "made template %d of image %s (%s, %s)", id.GetVmid(), src.GetName(), human.Size(img.Record.Bytes), img.Record.Format)
-	r.Learned.Volumes, r.Learned.ImageSha256 = vm.GetVolumes(), img.Record.SHA256
+	r.Learned.Volumes = vm.GetVolumes()
+	r.Learned.ImageSha256 = img.Record.SHA256
 	return r, nil
 }
 

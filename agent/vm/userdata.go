@@ -99,7 +99,8 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	id := want.GetIdentity()
 	config, err := s.driver.Config(ctx, id)
 	if errors.Is(err, errdefs.ErrUnsupported) { // assume the guest's current name
-		config, err = []byte(want.GetSnippetsStorage()+":snippets/"+snippetName(id)), nil
+		config = []byte(want.GetSnippetsStorage() + ":snippets/" + snippetName(id))
+		err = nil
 	}
 	if err != nil {
 		return nil, err
@@ -176,7 +177,8 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 	if snip == nil {
 		return err
 	}
-	meta, text := snip.meta(), metaData(want)
+	meta := snip.meta()
+	text := metaData(want)
 	if old, err := os.ReadFile(meta.local); err != nil || string(old) == text {
 		return nil //nolint:nilerr // there is no meta-data file to update
 	}

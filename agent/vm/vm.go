@@ -32,7 +32,9 @@ type Config struct {
 func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	open := &intentKeeper{site{c.Fleet, c.Driver, c.Host, c.Guests, c.Intents, c.Now}}
 	destruction := &destruction{open, c.Images, c.Saved}
-	holders, templates, power := &holders{open}, &templates{open, c.Images}, &power{open}
+	holders := &holders{open}
+	templates := &templates{open, c.Images}
+	power := &power{open}
 	return map[homelabv1.Action]step.Handler{
 		homelabv1.Action_ACTION_FETCH:    c.Images.fetchUnlessHung,
 		homelabv1.Action_ACTION_TEMPLATE: templates.create,

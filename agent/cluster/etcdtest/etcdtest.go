@@ -111,12 +111,19 @@ func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	for i, host := range hosts {
 		cfg := embed.NewConfig()
 		cfg.Name = fmt.Sprintf("k3s-%d-%da1b2c3d", i+1, i)
-		cfg.Dir, cfg.LogLevel, cfg.UnsafeNoFsync = filepath.Join(dir, cfg.Name), "fatal", true
-		client, peer := free("https", host), free("http", host)
-		cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
-		cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
-		cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
-		cfg.ClientTLSInfo.TrustedCAFile, cfg.ClientTLSInfo.ClientCertAuth = filepath.Join(dir, "ca.crt"), true
+		cfg.Dir = filepath.Join(dir, cfg.Name)
+		cfg.LogLevel = "fatal"
+		cfg.UnsafeNoFsync = true
+		client := free("https", host)
+		peer := free("http", host)
+		cfg.ListenClientUrls = []url.URL{client}
+		cfg.AdvertiseClientUrls = []url.URL{client}
+		cfg.ListenPeerUrls = []url.URL{peer}
+		cfg.AdvertisePeerUrls = []url.URL{peer}
+		cfg.ClientTLSInfo.CertFile = filepath.Join(dir, "server.crt")
+		cfg.ClientTLSInfo.KeyFile = filepath.Join(dir, "server.key")
+		cfg.ClientTLSInfo.TrustedCAFile = filepath.Join(dir, "ca.crt")
+		cfg.ClientTLSInfo.ClientCertAuth = true
 		initial = append(initial, cfg.Name+"="+peer.String())
 		configs = append(configs, cfg)
 		nodes = append(nodes, &Node{Name: cfg.Name, Client: client.Host})
@@ -127,7 +134,8 @@ func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 		if err != nil {
 			t.Fatal(err)
 		}
-		nodes[i].Etcd, nodes[i].Stop = e, sync.OnceFunc(e.Close)
+		nodes[i].Etcd = e
+		nodes[i].Stop = sync.OnceFunc(e.Close)
 		t.Cleanup(nodes[i].Stop)
 	}
 	for _, n := range nodes {

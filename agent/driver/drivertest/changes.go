@@ -59,7 +59,8 @@ func wrongIdentity(c *caller) {
 	c.must(c.create(vmid))
 	before := c.w.Digest(vmid)
 	c.reset()
-	otherUUID, otherMark := Identity(vmid), Identity(vmid)
+	otherUUID := Identity(vmid)
+	otherMark := Identity(vmid)
 	otherUUID.Uuid = "ffffffff-5b0a-4a51-9d8e-000000000201" // a clone: the mark is copied, the uuid is not
 	otherMark.Mark = "hl1:home:g-201:2:ffeeddccbbaa99887766554433221100"
 	for _, id := range []*homelabv1.Identity{otherUUID, otherMark} {
@@ -274,7 +275,8 @@ func updates(c *caller) {
 	before := c.w.Digest(vmid)
 	c.must(c.w.Driver.Update(c.context(), req, c.report))
 	c.unchanged(before)
-	req.Hardware.Cpus, req.Hardware.MemoryBytes = 2, 512<<20
+	req.Hardware.Cpus = 2
+	req.Hardware.MemoryBytes = 512 << 20
 	req.Hardware.SystemDisk.SizeBytes = 3 * gib
 	vm := c.must(c.w.Driver.Update(c.context(), req, c.report))
 	if vm.GetCpus() != 2 || vm.GetMemoryBytes() != 512<<20 {
@@ -290,7 +292,8 @@ func updates(c *caller) {
 	req.Hardware.MemoryBytes = 256 << 20
 	_, err := c.w.Driver.Update(c.context(), req, c.report)
 	wantKind(c.t, err, errdefs.ErrRefused, "memory")
-	req.Hardware.MemoryBytes, req.Hardware.SystemDisk.SizeBytes = 512<<20, gib
+	req.Hardware.MemoryBytes = 512 << 20
+	req.Hardware.SystemDisk.SizeBytes = gib
 	_, err = c.w.Driver.Update(c.context(), req, c.report)
 	wantKind(c.t, err, errdefs.ErrRefused, "scsi0")
 	c.unchanged(before)

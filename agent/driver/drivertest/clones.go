@@ -29,7 +29,8 @@ const templateID = int32(9000)
 // Template returns the identity of the test template.
 func Template() *homelabv1.Identity {
 	id := Identity(templateID)
-	id.Guest, id.Mark = "template@0011223344aa", "hl1:home:template@0011223344aa:1:00112233445566778899aabbccddeeff"
+	id.Guest = "template@0011223344aa"
+	id.Mark = "hl1:home:template@0011223344aa:1:00112233445566778899aabbccddeeff"
 	return id
 }
 
@@ -43,7 +44,9 @@ func TemplateRequest(w World) *driverv1.CreateTemplateRequest {
 // CloneRequest returns a request that clones the test template.
 func CloneRequest(w World, vmid int32, linked bool) *driverv1.CreateRequest {
 	req := Request(w, vmid)
-	req.ImagePath, req.Template, req.Linked = "", Template(), linked
+	req.ImagePath = ""
+	req.Template = Template()
+	req.Linked = linked
 	return req
 }
 
@@ -161,7 +164,8 @@ func templateDestroyed(c *caller) {
 	c.must(c.clone(vmid, true))
 	try := func(says string, req *driverv1.DestroyRequest) {
 		c.t.Helper()
-		before, volumes := c.w.Digest(templateID)+c.w.Digest(vmid), inspect(c, templateID)
+		before := c.w.Digest(templateID) + c.w.Digest(vmid)
+		volumes := inspect(c, templateID)
 		c.reset()
 		_, err := c.destroy(req)
 		wantKind(c.t, err, errdefs.ErrRefused, says)
@@ -189,7 +193,8 @@ func templateDestroyed(c *caller) {
 
 func linkedCloneDestroyed(c *caller) {
 	c.must(c.template())
-	was, base := c.w.Digest(templateID), inspect(c, templateID)
+	was := c.w.Digest(templateID)
+	base := inspect(c, templateID)
 	c.must(c.clone(vmid, true))
 	c.must(c.clone(another, true))
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)}))

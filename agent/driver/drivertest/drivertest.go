@@ -261,7 +261,8 @@ func createIsWhole(c *caller) {
 	if err != nil || all.GetVolumesKnown().GetTruth() != homelabv1.Truth_TRUTH_YES {
 		c.t.Fatalf("inspection: %v, %v", all, err)
 	}
-	got, named := volids(all.GetVolumes()), volids(vm.GetVolumes())
+	got := volids(all.GetVolumes())
+	named := volids(vm.GetVolumes())
 	if len(named) < 2 || slices.ContainsFunc(named, func(v string) bool { return !slices.Contains(got, v) }) {
 		c.t.Errorf("volumes: %v, the VM names %v", got, named)
 	}

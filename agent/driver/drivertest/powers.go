@@ -35,7 +35,8 @@ const holderID = int32(203)
 // Holder returns the identity of the test holder VM.
 func Holder() *homelabv1.Identity {
 	id := Identity(holderID)
-	id.Guest, id.Mark = "holder@g-201", "hl1:home:holder@g-201:1:00112233445566778899aabbccddeeff"
+	id.Guest = "holder@g-201"
+	id.Mark = "hl1:home:holder@g-201:1:00112233445566778899aabbccddeeff"
 	return id
 }
 
@@ -129,7 +130,9 @@ func foreign(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
 		c.t.Fatal(err)
 	}
 	id := Identity(vmid)
-	id.Generation, id.Uuid, id.Mark = 0, all.GetVm().GetUuid(), "hl1:home:g-201:0:ffeeddccbbaa99887766554433221100"
+	id.Generation = 0
+	id.Uuid = all.GetVm().GetUuid()
+	id.Mark = "hl1:home:g-201:0:ffeeddccbbaa99887766554433221100"
 	return id, all.GetVm()
 }
 
@@ -342,7 +345,8 @@ func destroyNamed(c *caller) {
 func destroyBrokenOff(c *caller) {
 	c.must(c.create(another))
 	before := inspect(c, another)
-	old, left := c.w.AddVolume(vmid), c.w.AddVolume(vmid)
+	old := c.w.AddVolume(vmid)
+	left := c.w.AddVolume(vmid)
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	if vm := c.must(c.destroy(req)); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
 		c.t.Errorf("after it: %v", vm)
@@ -369,7 +373,8 @@ func orphansAreUnnamed(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.holder())
 	c.must(c.move(Identity(vmid), Holder()))
-	extra, lone := c.w.AddVolume(vmid), c.w.AddVolume(300)
+	extra := c.w.AddVolume(vmid)
+	lone := c.w.AddVolume(300)
 	c.w.BreakOff(another) // a half-built VM's volume is rolled back, not listed as an orphan
 	c.reset()
 	all, err := c.w.Driver.Orphans(c.context())
@@ -407,9 +412,12 @@ func foreignSurvives(c *caller) {
 	c.must(c.holder())
 	c.w.MakeForeign(vmid, "dns")
 	extra := c.w.AddVolume(vmid)
-	before, volumes := c.w.Digest(vmid), inspect(c, vmid)
+	before := c.w.Digest(vmid)
+	volumes := inspect(c, vmid)
 	holder := c.w.Digest(holderID)
-	id, ctx, deadline := Identity(vmid), c.context(), durationpb.New(30*time.Second)
+	id := Identity(vmid)
+	ctx := c.context()
+	deadline := durationpb.New(30 * time.Second)
 	for name, call := range map[string]func() error{
 		"create":  func() error { _, err := c.create(vmid); return err },
 		"start":   func() error { _, err := c.start(id); return err },

@@ -61,7 +61,8 @@ func (m *memory) Inspect(_ context.Context, vmid int32) (*driverv1.InspectRespon
 }
 
 func (m *memory) Create(_ context.Context, req *driverv1.CreateRequest, _ driver.Report) (*homelabv1.VirtualMachine, error) {
-	id, want := req.GetIdentity(), req.GetHardware()
+	id := req.GetIdentity()
+	want := req.GetHardware()
 	m.mu.Lock()
 	if m.vms[id.GetVmid()] == nil {
 		m.vms[id.GetVmid()] = &homelabv1.VirtualMachine{

@@ -11,7 +11,8 @@ import (
 
 // A VM is not created without its firewall rules, unless a person removes their damaged file.
 func TestDamagedAccessSettingsNameTheirRepair(t *testing.T) {
-	d, id := &Driver{state: t.TempDir()}, &homelabv1.Identity{Vmid: 201}
+	d := &Driver{state: t.TempDir()}
+	id := &homelabv1.Identity{Vmid: 201}
 	file := d.accessSettingsPath(201)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		t.Fatal(err)

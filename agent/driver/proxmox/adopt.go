@@ -35,7 +35,8 @@ func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report d
 }
 
 func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
-	vmid, text := s.id.GetVmid(), s.id.GetMark()
+	vmid := s.id.GetVmid()
+	text := s.id.GetMark()
 	c, err := s.adoptable(req.GetDigest(), req.GetReplaces())
 	if err != nil || c.Mark() == text {
 		return err
@@ -78,7 +79,8 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 
 // described appends the mark to a description, on a line of its own.
 func described(description, mark string) string {
-	if description = strings.TrimRight(description, " \t\r\n"); description == "" {
+	description = strings.TrimRight(description, " \t\r\n")
+	if description == "" {
 		return mark
 	}
 	return description + "\n" + mark

@@ -19,7 +19,8 @@ import (
 
 func adoptee() *homelabv1.Identity {
 	id := drivertest.Identity(201)
-	id.Generation, id.Mark = 0, "hl1:home:g-201:0:ffeeddccbbaa99887766554433221100"
+	id.Generation = 0
+	id.Mark = "hl1:home:g-201:0:ffeeddccbbaa99887766554433221100"
 	return id
 }
 
@@ -215,13 +216,16 @@ func TestAMarkIsReplacedByThatOfTheSameGuest(t *testing.T) {
 	if err := adopt(t, d); err != nil {
 		t.Fatal(err)
 	}
-	now, old := adoptee(), adoptee().GetMark()
-	now.Guest, now.Mark = "photos", "hl1:home:photos:0:00112233445566778899aabbccddeeff"
+	now := adoptee()
+	old := adoptee().GetMark()
+	now.Guest = "photos"
+	now.Mark = "hl1:home:photos:0:00112233445566778899aabbccddeeff"
 	req := &driverv1.AdoptRequest{Identity: now, Deadline: durationpb.New(20 * time.Second)}
 	if _, err := d.Adopt(t.Context(), req, quiet); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("with another mark: %v", err)
 	}
-	req.Replaces, req.Name = old, "photos"
+	req.Replaces = old
+	req.Name = "photos"
 	for range 2 {
 		vm, err := d.Adopt(t.Context(), req, quiet)
 		if err != nil || vm.GetName() != "photos" || vm.GetMark() != now.GetMark() {

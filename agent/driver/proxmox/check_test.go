@@ -66,7 +66,8 @@ func TestADiskThatCannotBeRenamedIsRefusedWhileItsVMRuns(t *testing.T) {
 func TestARollBackNeedsOnlyItsOwnStorages(t *testing.T) {
 	h := newHost(t)
 	h.wrap("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
-	left, elsewhere := h.alloc("local", 201), h.alloc("local-zfs", 201)
+	left := h.alloc("local", 201)
+	elsewhere := h.alloc("local-zfs", 201)
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, Deadline: durationpb.New(20 * time.Second)}
 	if _, err := h.driver().Destroy(t.Context(), req, quiet); err == nil {
 		t.Error("without its storages named it needs all")

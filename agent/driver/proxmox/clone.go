@@ -77,7 +77,8 @@ func (s *session) cloned(ctx context.Context, begun bool) bool {
 // configure sets the clone's identity and all settings that the template lacks. It uses one qm set,
 // guarded by the configuration's digest.
 func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, begun bool) error {
-	vmid, slot := s.id.GetVmid(), req.GetHardware().GetSystemDisk().GetSlot()
+	vmid := s.id.GetVmid()
+	slot := req.GetHardware().GetSystemDisk().GetSlot()
 	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
 		c, err := s.d.host.Config(vmid)
 		switch {
@@ -127,7 +128,8 @@ func halfCloned(id *homelabv1.Identity, c *pveparse.Config) bool {
 // templateFaults reads the template's current configuration, and lists the reasons why it cannot be
 // cloned.
 func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse.StorageConfig) ([]string, error) {
-	id, system := req.GetTemplate(), req.GetHardware().GetSystemDisk()
+	id := req.GetTemplate()
+	system := req.GetHardware().GetSystemDisk()
 	c, _, err := d.host.ClusterConfig(id.GetVmid())
 	if errors.Is(err, errdefs.ErrNotFound) {
 		return []string{fmt.Sprintf("there is no template %d", id.GetVmid())}, nil

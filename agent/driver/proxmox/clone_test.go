@@ -82,7 +82,9 @@ func TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain(t *testing.T) {
 		for _, linked := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s-linked-%v", strings.ReplaceAll(point, " ", "-"), linked), func(t *testing.T) {
 				w := newTemplated(t)
-				files, template, theirs := w.images(), w.read(w.conf(9000)), w.read(w.conf(300))
+				files := w.images()
+				template := w.read(w.conf(9000))
+				theirs := w.read(w.conf(300))
 				if point == "before set" {
 					w.wrap("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
 				} else {
@@ -100,7 +102,10 @@ func TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain(t *testing.T) {
 				if point != "clone reserved" {
 					// Without the intent's word it is somebody's clone of a VM of ours.
 					deadline := durationpb.New(300 * time.Millisecond)
-					if err := w.back(func(r *driverv1.DestroyRequest) { r.ClonedFrom, r.Deadline = nil, deadline }); err == nil || w.read(w.conf(201)) != left {
+					if err := w.back(func(r *driverv1.DestroyRequest) {
+						r.ClonedFrom = nil
+						r.Deadline = deadline
+					}); err == nil || w.read(w.conf(201)) != left {
 						t.Errorf("rolled back without a template: %v", err)
 					}
 				}
@@ -187,7 +192,8 @@ func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
 				t.Fatal("the set was killed")
 			}
 			c.change(w)
-			before, files := w.read(w.conf(201)), w.images()
+			before := w.read(w.conf(201))
+			files := w.images()
 			err := w.back(func(r *driverv1.DestroyRequest) { r.Deadline = durationpb.New(500 * time.Millisecond) })
 			if err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("error %v does not say %q", err, c.says)
@@ -274,7 +280,8 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 // on any node.
 func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
 	const base, clone = "local:9000/base-9000-disk-0.raw", "local:9000/base-9000-disk-0.raw/400/vm-400-disk-0.qcow2"
-	here, other := "etc/pve/nodes/pve1/", "etc/pve/nodes/other/"
+	here := "etc/pve/nodes/pve1/"
+	other := "etc/pve/nodes/other/"
 	for name, c := range map[string]struct{ file, text string }{
 		"a linked clone":         {here + "qemu-server/400.conf", "name: x\nscsi0: " + clone + ",size=1G\n"},
 		"one that is unused":     {here + "qemu-server/400.conf", "name: x\nunused0: " + clone + "\n"},
@@ -295,7 +302,8 @@ func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
 			}
 			h.write(c.file, c.text)
 			h.program("pvesm", "status") // whatever runs brings .vmlist up to date
-			before, files := h.read(h.conf(9000)), h.images()
+			before := h.read(h.conf(9000))
+			files := h.images()
 			remove := func() error {
 				_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Template(), Template: true, Deadline: durationpb.New(20 * time.Second)}, quiet)
 				return err
@@ -329,7 +337,9 @@ func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
 func TestWhatSpeaksAgainstACloneIsSaidBeforeAnyChange(t *testing.T) {
 	w := newTemplated(t)
 	req := drivertest.CloneRequest(w.world(nil, "local"), 201, true)
-	req.Hardware.SystemDisk.Storage, req.Hardware.SystemDisk.SizeBytes, req.UserData = "local-zfs", 1<<20, "local:snippets/gone.yaml"
+	req.Hardware.SystemDisk.Storage = "local-zfs"
+	req.Hardware.SystemDisk.SizeBytes = 1 << 20
+	req.UserData = "local:snippets/gone.yaml"
 	w.qm("set", "9000", "--scsi4", "local:1")
 	_, err := w.d.Create(t.Context(), req, quiet)
 	wantRefused(t, err, "local-zfs, but a linked clone of template 9000 is on local", "1 MiB", "scsi4", "gone.yaml")
@@ -388,7 +398,8 @@ func TestALinkedCloneStandsOnItsTemplateWhereverItGoes(t *testing.T) {
 
 func TestClonesOfATemplateOfTheirSizeShareOneStorageCheckAndNeedNoResize(t *testing.T) {
 	h := newHost(t)
-	d, w := h.driver(), h.world(nil, "local")
+	d := h.driver()
+	w := h.world(nil, "local")
 	template := drivertest.TemplateRequest(w)
 	template.SizeBytes = drivertest.Request(w, 201).GetHardware().GetSystemDisk().GetSizeBytes()
 	if _, err := d.Storages(t.Context()); err != nil { // while the plan is read

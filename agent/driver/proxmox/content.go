@@ -23,7 +23,8 @@ func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentReq
 	}
 	content := append(slices.DeleteFunc(has, func(c string) bool { return c == "none" }), req.GetContent())
 	out, err := d.programs.Run(ctx, args.SetContent(req.GetStorage(), content, digest), nil, report)
-	if has, _, _ = d.contentOf(req.GetStorage()); slices.Contains(has, req.GetContent()) {
+	has, _, _ = d.contentOf(req.GetStorage())
+	if slices.Contains(has, req.GetContent()) {
 		return nil
 	}
 	if err != nil {

@@ -26,7 +26,8 @@ func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, repo
 	return d.change(ctx, "destroying", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			var err error
-			if s.from = req.GetClonedFrom(); req.GetHalfBuilt() {
+			s.from = req.GetClonedFrom()
+			if req.GetHalfBuilt() {
 				err = s.rollback(ctx, req)
 			} else {
 				err = s.destroy(ctx, req)

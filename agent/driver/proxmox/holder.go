@@ -50,7 +50,9 @@ func (d *Driver) writable() error {
 // MoveDisk implements driver.Optional with qm disk move, which renames the volume for its new VM.
 // It checks both configurations before and after the move.
 func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	from, to, slot := req.GetFrom(), req.GetTo(), req.GetSlot()
+	from := req.GetFrom()
+	to := req.GetTo()
+	slot := req.GetSlot()
 	for _, id := range []*homelabv1.Identity{from, to} {
 		if err := checkIdentity(id); err != nil {
 			return nil, err
@@ -192,7 +194,8 @@ func placeFor(slot string, target *pveparse.Config) string {
 
 // ready reads both VMs and checks that the disk may be moved. done is true if it was already moved.
 func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
-	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
+	from := m.from.id.GetVmid()
+	to := m.to.id.GetVmid()
 	if target, err = m.to.ownConfig(); err != nil {
 		return nil, nil, false, err
 	}
@@ -249,7 +252,8 @@ func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 // arrived checks both configurations after a move: the disk must be gone from one VM and be in
 // the other, on the same storage and with the same size.
 func (m *move) arrived(out programs.Output, failed error) error {
-	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
+	from := m.from.id.GetVmid()
+	to := m.to.id.GetVmid()
 	source, err := m.from.ownConfig()
 	if err != nil {
 		return err

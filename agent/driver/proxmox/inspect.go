@@ -32,7 +32,8 @@ func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResp
 		seen.VolumesKnown = fact.Unknownf("%v", err)
 	}
 	if len(unlisted) > 0 {
-		seen.VolumesKnown, seen.Unlisted = fact.Unknownf("%s", reasons(unlisted)), unlisted
+		seen.VolumesKnown = fact.Unknownf("%s", reasons(unlisted))
+		seen.Unlisted = unlisted
 	}
 	named := map[string]bool{}
 	if c, err := d.host.Config(vmid); err == nil {

@@ -13,7 +13,8 @@ import (
 func TestAllowingSnippetsKeepsTheOtherContentAndRunsOnce(t *testing.T) {
 	h := newHost(t)
 	h.program("pvesm", "set", "local", "--content", "iso,vztmpl,backup,import")
-	d, changes := h.driver(), 0
+	d := h.driver()
+	changes := 0
 	for range 2 {
 		if err := d.AllowContent(t.Context(), &driverv1.AllowContentRequest{Storage: "local", Content: "snippets"}, func(e *homelabv1.Event) {
 			if e.GetCall().GetMutating() {

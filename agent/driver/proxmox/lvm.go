@@ -45,7 +45,8 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 	visible := leftovers(d.host.AllVisible(storages))
 	var hidden []int32
 	fill := func(l lvmListing) (bad bool) {
-		s.ThinPools, hidden = l.pools(storages), leftovers(l.inactive(storages))
+		s.ThinPools = l.pools(storages)
+		hidden = leftovers(l.inactive(storages))
 		for _, p := range s.GetThinPools() {
 			bad = bad || space.LackOf(p).Why != ""
 		}
@@ -60,16 +61,20 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 
 // listLVM returns a recent listing. One from before a change may have the given age.
 func (d *Driver) listLVM(lastsAfterChange time.Duration) lvmListing {
-	r, changed := &d.lvm, d.host.LVMChanged()
+	r := &d.lvm
+	changed := d.host.LVMChanged()
 	r.mu.Lock()
 	age := time.Since(r.began)
 	changedSince := !changed.Equal(r.changed)
 	outdated := age >= lvmLasts || (age >= lastsAfterChange && changedSince)
 	if outdated && r.running == nil {
-		r.began, r.changed, r.running = time.Now(), changed, make(chan struct{})
+		r.began = time.Now()
+		r.changed = changed
+		r.running = make(chan struct{})
 		go func() { r.store(d.readLVM()) }()
 	}
-	running, until := r.running, r.began.Add(lvmWait)
+	running := r.running
+	until := r.began.Add(lvmWait)
 	r.mu.Unlock()
 	if running != nil {
 		select {
@@ -92,7 +97,8 @@ func (r *recentLVM) store(listing lvmListing) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(r.running)
-	r.listing, r.running = listing, nil
+	r.listing = listing
+	r.running = nil
 }
 
 // pools returns the active thin pools, by storage.

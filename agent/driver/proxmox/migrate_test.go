@@ -16,7 +16,11 @@ import (
 
 func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 	h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
-	other := newHost(t, func(c *node.Config) { c.Cluster, c.LabDir, c.Name = "home", h.lab, "pve2" })
+	other := newHost(t, func(c *node.Config) {
+		c.Cluster = "home"
+		c.LabDir = h.lab
+		c.Name = "pve2"
+	})
 	d := h.driver()
 	create(t, h, d)
 	id := request(h).GetIdentity()
@@ -56,7 +60,12 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 // Proxmox moves the configuration, and then resumes the guest. On another CPU that can fail.
 func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
 	h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
-	other := newHost(t, func(c *node.Config) { c.Cluster, c.LabDir, c.Name, c.Trouble.OtherCPU = "home", h.lab, "pve2", true })
+	other := newHost(t, func(c *node.Config) {
+		c.Cluster = "home"
+		c.LabDir = h.lab
+		c.Name = "pve2"
+		c.Trouble.OtherCPU = true
+	})
 	d := h.driver()
 	create(t, h, d)
 	h.qm("set", "201", "--cpu", "host")
@@ -75,7 +84,11 @@ func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
 		refusal string
 	}{{"local", true, ""}, {"local-zfs", false, ""}, {"local-zfs", true, "only while its VM is stopped"}} {
 		h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
-		other := newHost(t, func(c *node.Config) { c.Cluster, c.LabDir, c.Name = "home", h.lab, "pve2" })
+		other := newHost(t, func(c *node.Config) {
+			c.Cluster = "home"
+			c.LabDir = h.lab
+			c.Name = "pve2"
+		})
 		id := request(h).GetIdentity()
 		h.qm("create", "9000", "--scsi0", c.storage+":1,discard=on")
 		h.qm("template", "9000")
@@ -84,7 +97,8 @@ func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
 		if c.runs {
 			h.qm("start", "201")
 		}
-		d, req := h.driver(), &driverv1.MigrateRequest{Identity: id, Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}
+		d := h.driver()
+		req := &driverv1.MigrateRequest{Identity: id, Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}
 		if _, err := d.Migrate(t.Context(), req, quiet); err == nil || !strings.Contains(err.Error(), "as it's a clone of 'base-9000-disk-0") {
 			t.Fatalf("%v, as it is: %v", c, err)
 		}

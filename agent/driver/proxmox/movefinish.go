@@ -82,7 +82,8 @@ func (m *move) finish(ctx context.Context, r moveRecord) (moveResult, error) {
 			return notMoved, err
 		}
 	}
-	result, volid := movedBefore, ""
+	result := movedBefore
+	volid := ""
 	if !st.inTarget {
 		if volid, err = m.renamedVolume(ctx, r); err != nil || volid == "" || st.target == nil {
 			return notFound, err
@@ -129,7 +130,8 @@ func (m *move) strayVolumes(ctx context.Context, r moveRecord) ([]pveparse.Liste
 	}
 	if base := pveparse.BaseVolume(r.Volid); base != "" {
 		for i, v := range listed {
-			if _, name, _ := strings.Cut(v.Volid, ":"); pveparse.Base(v.Volid) == "" {
+			if pveparse.Base(v.Volid) == "" {
+				_, name, _ := strings.Cut(v.Volid, ":")
 				listed[i].Volid = base + "/" + name
 			}
 		}

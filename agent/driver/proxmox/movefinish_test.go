@@ -108,7 +108,8 @@ func TestTheNextCallFinishesAMoveThatWasCutOff(t *testing.T) {
 			before := w.read(w.conf(201))
 			for _, point := range []string{"begun", "renamed", "removed"} {
 				for _, back := range []bool{false, true} {
-					from, to := w.guest, w.hold
+					from := w.guest
+					to := w.hold
 					if back {
 						if err := w.move(from, to); err != nil {
 							t.Fatal(err)

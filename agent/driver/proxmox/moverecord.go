@@ -204,7 +204,8 @@ func showing(shown []shownSlot, vmid int32, c *pveparse.Config) *pveparse.Config
 		}
 		c = new(*c)
 		c.Main.Keys = maps.Clone(c.Main.Keys)
-		if c.Main.Keys[s.slot] = s.value; s.value == "" {
+		c.Main.Keys[s.slot] = s.value
+		if s.value == "" {
 			delete(c.Main.Keys, s.slot)
 		}
 	}

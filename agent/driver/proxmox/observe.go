@@ -161,10 +161,14 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m pveparse.Members)
 		v := &homelabv1.ClusterVmid{Vmid: g.VMID, Node: g.Node, Type: g.Type}
 		if g.Type == "lxc" {
 			if ct, err := d.host.CachedContainer(g.Node, g.VMID); err == nil {
-				v.Name, v.Addresses = ct.Name, ct.Addresses
+				v.Name = ct.Name
+				v.Addresses = ct.Addresses
 			}
 		} else if c, err := d.host.CachedVM(g.Node, g.VMID); err == nil {
-			v.Name, v.Mark, v.Uuid, v.Addresses = c.Name(), c.Mark(), c.UUID(), c.FixedAddresses()
+			v.Name = c.Name()
+			v.Mark = c.Mark()
+			v.Uuid = c.UUID()
+			v.Addresses = c.FixedAddresses()
 		}
 		s.ClusterVmids = append(s.ClusterVmids, v)
 	}

@@ -149,7 +149,8 @@ func TestTheGuestAgentOfAVMThatBootsIsAskedEverySecond(t *testing.T) {
 	if err := os.WriteFile(mute, []byte("yes"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	d, began := h.driver(), time.Now()
+	d := h.driver()
+	began := time.Now()
 	if vm := only(t, d); vm.GetGuestAgent().GetTruth() != homelabv1.Truth_TRUTH_NO {
 		t.Fatalf("guest agent %v", vm.GetGuestAgent())
 	}

@@ -47,7 +47,10 @@ func TestWhatAnyConfigurationNamesIsNoOrphan(t *testing.T) {
 		v := h.alloc("local", id)
 		names[v] = section + "scsi0: " + v + ",size=64M\n"
 	}
-	unused, state, zfs, path := h.alloc("local-lvm", 304), h.alloc("local", 305), h.alloc("local-zfs", 306), h.alloc("local-zfs", 307)
+	unused := h.alloc("local-lvm", 304)
+	state := h.alloc("local", 305)
+	zfs := h.alloc("local-zfs", 306)
+	path := h.alloc("local-zfs", 307)
 	names[unused] = "unused0: " + unused + "\n"
 	names[state] = "\n[snap]\nvmstate: " + state + "\n"
 	names[zfs] = "scsi0: " + zfs + ",size=64M\n"

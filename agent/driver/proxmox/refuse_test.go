@@ -357,7 +357,8 @@ func TestACopyTellsItsProgress(t *testing.T) {
 func TestOVMFGetsItsEFIDisk(t *testing.T) {
 	h := newHost(t)
 	req := request(h)
-	req.Hardware.Firmware, req.Hardware.Machine = homelabv1.Firmware_FIRMWARE_OVMF, "q35"
+	req.Hardware.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
+	req.Hardware.Machine = "q35"
 	vm, err := h.driver().Create(t.Context(), req, quiet)
 	if err != nil {
 		t.Fatal(err)

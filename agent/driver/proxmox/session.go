@@ -126,7 +126,8 @@ func (s *session) awaitIdle(ctx context.Context) error {
 			return nil
 		}
 		if why != toldWhy || time.Since(told) >= tellAgain {
-			told, toldWhy = time.Now(), why
+			told = time.Now()
+			toldWhy = why
 			s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", vmid, why), remaining(ctx)))
 		}
 		if !sleep.For(ctx, lookAgain) {

@@ -17,7 +17,8 @@ import (
 // settings applies the settings that the request names, and grows the VM's disks. It verifies the
 // result in the configuration instead of trusting qm's exit code.
 func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) error {
-	hw, vmid := req.GetHardware(), s.id.GetVmid()
+	hw := req.GetHardware()
+	vmid := s.id.GetVmid()
 	set := func(c *pveparse.Config) (args.Call, error) {
 		return args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 	}
@@ -34,7 +35,8 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 			}
 		}
 		call, err := set(c)
-		keys, waited = call.Keys(), waiting(c)
+		keys = call.Keys()
+		waited = waiting(c)
 		return call, len(call.Args) == 0, err
 	})
 	if err != nil {
@@ -57,7 +59,8 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	if err != nil {
 		return err
 	}
-	has, wanted := c.AtNextStart().Main.Keys, left.Values()
+	has := c.AtNextStart().Main.Keys
+	wanted := left.Values()
 	if missing := slices.DeleteFunc(left.Keys(), func(key string) bool { return pveparse.Same(key, has[key], wanted[key]) }); len(missing) > 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(missing, ", "),
 			cmp.Or(why, "qm reported no error, but stored another name or value; compare the Spec with: qm config "+strconv.Itoa(int(vmid))))

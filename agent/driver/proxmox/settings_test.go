@@ -19,7 +19,9 @@ func TestASettingIsChangedAndAllElseStays(t *testing.T) {
 	create(t, h, d)
 	hw := request(h).GetHardware()
 	h.qm("set", "201", "--numa", "1", "--net0", "virtio="+hw.GetNics()[0].GetMac()+",bridge=vmbr0,firewall=1")
-	hw.Nics[0].Vlan, hw.Tags, hw.Onboot = 7, []string{"b", "a"}, !hw.GetOnboot()
+	hw.Nics[0].Vlan = 7
+	hw.Tags = []string{"b", "a"}
+	hw.Onboot = !hw.GetOnboot()
 	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi9", Storage: "local", SizeBytes: 2 << 30, Options: map[string]string{"ssd": "1"}})
 	hw.SystemDisk.SizeBytes += 1 << 30
 	hw.Options = map[string]string{"balloon": "0"}
@@ -85,7 +87,8 @@ func TestSettingsThatShareAKey(t *testing.T) {
 		hw.Nics = append(hw.Nics, &homelabv1.Nic{Mac: mac, Bridge: "vmbr0", Options: map[string]string{"queues": "2"}})
 	}
 	added := len(nics)
-	first, second := fmt.Sprintf("net%d", added), fmt.Sprintf("net%d", added+1)
+	first := fmt.Sprintf("net%d", added)
+	second := fmt.Sprintf("net%d", added+1)
 	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi9", Storage: "local", SizeBytes: 1 << 30})
 	hw.ExcludeFromBackup = true
 	update("backup", first, second, "scsi9")

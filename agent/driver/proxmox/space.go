@@ -41,7 +41,9 @@ func (r *recentSpace) unlock() { <-r.turn }
 func (r *recentSpace) measure(ctx context.Context, d *Driver, report driver.Report) (string, error) {
 	status, stderr, err := d.storageStatus(ctx, report)
 	if err == nil {
-		r.at, r.status, r.claimed = time.Now(), status, map[string]int64{}
+		r.at = time.Now()
+		r.status = status
+		r.claimed = map[string]int64{}
 	}
 	return stderr, err
 }
@@ -69,7 +71,8 @@ func (d *Driver) storageStatus(ctx context.Context, report driver.Report) (statu
 		if err != nil {
 			return nil, "", err
 		}
-		status, stderr = append(status, pveparse.PvesmStatus(out.Stdout)...), stderr+out.Stderr
+		status = append(status, pveparse.PvesmStatus(out.Stdout)...)
+		stderr += out.Stderr
 	}
 	return status, stderr, nil
 }

@@ -61,7 +61,8 @@ func (s *session) start(ctx context.Context, resume bool) error {
 		}
 		if now.Power == homelabv1.Power_POWER_PAUSED {
 			s.report(programs.Progress(s.phase, fmt.Sprintf("resuming VM %d (%s)", vmid, now.Reason), remaining(ctx)))
-			ran, paused = args.Resume(vmid), now.Status
+			ran = args.Resume(vmid)
+			paused = now.Status
 			return ran, false, nil
 		}
 		s.report(programs.Progress(s.phase, fmt.Sprintf("starting VM %d", vmid), remaining(ctx)))

@@ -79,7 +79,8 @@ func TestObservationsShareOneLVS(t *testing.T) {
 
 func TestAHoldOfZFSIsFoundBeforeTheDestruction(t *testing.T) {
 	h := newHost(t)
-	d, id := h.driver(), drivertest.Identity(201)
+	d := h.driver()
+	id := drivertest.Identity(201)
 	h.check(d.Create(t.Context(), drivertest.Request(h.world(d, "local-zfs"), 201), quiet))
 	h.program("zfs", "hold", "keep", "rpool/data/vm-201-disk-0@repl")
 	wantRefused(t, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id}), "zfs holds rpool/data/vm-201-disk-0@repl")
@@ -97,7 +98,8 @@ func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {
 	h := newHost(t, func(c *node.Config) {
 		c.Storages = append(c.Storages, node.StorageConfig{Name: "thick", Type: "lvm", VG: "thick", TotalBytes: freeBytes})
 	})
-	d, req := h.driver(), request(h)
+	d := h.driver()
+	req := request(h)
 	h.program("pvesm", "free", h.alloc("thick", 150))
 	blank := func(name string) bool {
 		f, err := os.Open(h.path("dev/thick", name))
@@ -109,7 +111,8 @@ func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {
 	}
 	data := []*homelabv1.Disk{{Slot: "scsi1"}, {Slot: "scsi2"}, {Slot: "scsi3"}}
 	for _, one := range data {
-		one.Storage, one.SizeBytes = "thick", 1<<30
+		one.Storage = "thick"
+		one.SizeBytes = 1 << 30
 	}
 	req.Hardware.DataDisks = data[:1]
 	h.check(d.Create(t.Context(), req, quiet))

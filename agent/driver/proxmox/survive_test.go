@@ -305,7 +305,8 @@ func TestADriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T) {
 func aDriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T, h *host) {
 	d := h.driver()
 	held, release := h.hold("create")
-	first, second := make(chan error, 1), make(chan error, 1)
+	first := make(chan error, 1)
+	second := make(chan error, 1)
 	waits := make(chan struct{})
 	go func() {
 		_, err := d.Create(t.Context(), request(h), quiet)

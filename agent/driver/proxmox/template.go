@@ -167,16 +167,20 @@ func (d *Driver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 		i := slices.IndexFunc(status, func(s pveparse.StorageStatus) bool { return s.Name == c.Name })
 		switch {
 		case i < 0:
-			st.Active, st.SpaceKnown = fact.Unknownf("pvesm status does not list it"), fact.Unknownf("pvesm status does not list it")
+			st.Active = fact.Unknownf("pvesm status does not list it")
+			st.SpaceKnown = fact.Unknownf("pvesm status does not list it")
 		case status[i].Status != "active":
 			why := status[i].Status
 			if said := pveparse.Reason("", stderr); said != "" {
 				why += ": " + said
 			}
-			st.Active, st.SpaceKnown = fact.Nof("%s", why), fact.Unknownf("%s", why)
+			st.Active = fact.Nof("%s", why)
+			st.SpaceKnown = fact.Unknownf("%s", why)
 		default:
-			st.Active, st.SpaceKnown = fact.Yes(""), fact.Yes("")
-			st.TotalBytes, st.FreeBytes = status[i].TotalBytes, status[i].AvailableBytes
+			st.Active = fact.Yes("")
+			st.SpaceKnown = fact.Yes("")
+			st.TotalBytes = status[i].TotalBytes
+			st.FreeBytes = status[i].AvailableBytes
 		}
 		all = append(all, st)
 	}

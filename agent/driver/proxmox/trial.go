@@ -37,7 +37,8 @@ func (s *session) tryStorage(ctx context.Context, st pveparse.StorageConfig) err
 	if !st.Renames() {
 		return nil // a plugin of others may have its own rules for names
 	}
-	vmid, sum := s.id.GetVmid(), sha256.Sum256([]byte(s.id.GetMark()))
+	vmid := s.id.GetVmid()
+	sum := sha256.Sum256([]byte(s.id.GetMark()))
 	name := fmt.Sprintf("vm-%d-hl-trial-%x", vmid, sum[:6])
 	volid := st.Name + ":" + name
 	if st.Path != "" {
@@ -45,7 +46,8 @@ func (s *session) tryStorage(ctx context.Context, st pveparse.StorageConfig) err
 		volid = fmt.Sprintf("%s:%d/%s", st.Name, vmid, name)
 	}
 	run := func(call args.Call) (programs.Output, error) { return s.d.programs.Run(ctx, call, nil, s.report) }
-	alloc, free := args.AllocSmall(st.Name, vmid, name), args.Free(volid, 0)
+	alloc := args.AllocSmall(st.Name, vmid, name)
+	free := args.Free(volid, 0)
 	out, err := run(alloc)
 	if errors.Is(err, errdefs.ErrExists) {
 		_, _ = run(free) // the next call fails if this one has

@@ -43,7 +43,8 @@ func (s *session) unlink(ctx context.Context, slot string) error {
 
 // copyCall returns the call that copies a linked clone.
 func (s *session) copyCall(c *pveparse.Config, d pveparse.Drive) (args.Call, error) {
-	vmid, storage := s.id.GetVmid(), pveparse.Storage(d.Volid)
+	vmid := s.id.GetVmid()
+	storage := pveparse.Storage(d.Volid)
 	switch {
 	case pveparse.Foreign(d.Volid, vmid):
 		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "%s belongs to another VMID", d.Volid)

@@ -66,7 +66,8 @@ func increases(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memo
 		if sockets := next.Sockets(); want%sockets == 0 {
 			cpus.Cores = want / sockets
 		} else {
-			cpus.Cores, cpus.Sockets = want, 1
+			cpus.Cores = want
+			cpus.Sockets = 1
 		}
 		if next.VCPUs() > 0 {
 			cpus.Plugged = want

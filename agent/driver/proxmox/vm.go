@@ -38,7 +38,9 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha pveparse.HAState,
 	if vm.GuestAgent == nil {
 		vm.GuestAgent = fact.Unknownf("no guest agent configured") // not the same as an agent that does not answer
 	}
-	vm.Volumes, vm.Drives, vm.Snippets = dataVolumes(c), allDrives(c), c.Snippets()
+	vm.Volumes = dataVolumes(c)
+	vm.Drives = allDrives(c)
+	vm.Snippets = c.Snippets()
 	vm.TemplateDisk = templateDisk(vmid, c)
 	vm.User = c.Main.Keys["ciuser"]
 	vm.OtherSettings = hardware.OtherSettings(c, vm.GetHardware())
@@ -88,7 +90,8 @@ func allDrives(c *pveparse.Config) []*homelabv1.Drive {
 			}
 			i := slices.IndexFunc(all, func(listed *homelabv1.Drive) bool { return listed.GetVolid() == d.Volid })
 			if i < 0 {
-				i, all = len(all), append(all, &homelabv1.Drive{Volid: d.Volid, SizeBytes: d.SizeBytes, Cdrom: d.CDROM, Shared: d.Shared, NotReplicated: d.NotReplicated})
+				i = len(all)
+				all = append(all, &homelabv1.Drive{Volid: d.Volid, SizeBytes: d.SizeBytes, Cdrom: d.CDROM, Shared: d.Shared, NotReplicated: d.NotReplicated})
 			}
 			if n == 0 {
 				all[i].Slot = d.Slot

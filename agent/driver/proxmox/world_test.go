@@ -40,7 +40,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	sim, plugin = filepath.Join(dir, "sim"), filepath.Join(dir, "plugin")
+	sim = filepath.Join(dir, "sim")
+	plugin = filepath.Join(dir, "plugin")
 	if out, err := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", dir, "./testdata/sim", "./testdata/plugin").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build the simulated programs: %v\n%s", err, out)
 		return 1

@@ -325,11 +325,13 @@ var secretPart = regexp.MustCompile(`(?i)((?:^|[,\s?&-])(?:cipassword|password|s
 // only the program, because any of its arguments could be secret.
 func (c Call) Masked() []string {
 	out := make([]string, 0, len(c.Args))
-	hide, guest := false, 0
+	hide := false
+	guest := 0
 	for i, a := range c.Args {
 		switch {
 		case hide:
-			a, hide = "***", false
+			a = "***"
+			hide = false
 		case guest == 1:
 			guest = 2
 		case guest == 2:

@@ -50,7 +50,9 @@ func whole() *driverv1.CreateRequest {
 
 func least() *driverv1.CreateRequest {
 	r := whole()
-	r.UserData, r.MetaData, r.User = "", "", ""
+	r.UserData = ""
+	r.MetaData = ""
+	r.User = ""
 	hw := r.GetHardware()
 	r.Hardware = &homelabv1.Hardware{Name: hw.GetName(), Cpus: 1, MemoryBytes: gib, SystemDisk: hw.GetSystemDisk(), Nics: hw.GetNics()[1:2]}
 	return r
@@ -110,7 +112,8 @@ func TestValuesThatProxmoxTakesInOneFormOnly(t *testing.T) {
 		{&homelabv1.Nic{Address: "192.0.2.5/24", Gateway: "192.0.2.1", Address6: "fd00::5/64", Gateway6: "fd00::1"}, "ip=192.0.2.5/24,gw=192.0.2.1,ip6=fd00::5/64,gw6=fd00::1"},
 		{&homelabv1.Nic{Address6: "fd00::5/64"}, "ip=dhcp,ip6=fd00::5/64"},
 	} {
-		c.nic.Bridge, c.nic.Mac = "vmbr0", "BC:24:11:00:00:01"
+		c.nic.Bridge = "vmbr0"
+		c.nic.Mac = "BC:24:11:00:00:01"
 		if got := value(func(hw *homelabv1.Hardware) { hw.Nics = []*homelabv1.Nic{c.nic} }, "--ipconfig0"); got != c.want {
 			t.Errorf("ipconfig0 %s, want %s", got, c.want)
 		}
@@ -190,7 +193,8 @@ func calls(t *rapid.T) []args.Call {
 		t.Fatal(err)
 	}
 	r.Template = &homelabv1.Identity{Vmid: 100 + id%2, Uuid: r.GetIdentity().GetUuid(), Mark: "hl1:x"}
-	r.Linked, r.Cdrom = n%2 == 0, "local:iso/x.iso"
+	r.Linked = n%2 == 0
+	r.Cdrom = "local:iso/x.iso"
 	clone, err := args.Clone(r, "local")
 	if err != nil {
 		t.Fatal(err)
@@ -200,7 +204,9 @@ func calls(t *rapid.T) []args.Call {
 
 func cloned(linked bool) *driverv1.CreateRequest {
 	r := whole()
-	r.ImagePath, r.Linked, r.Cdrom = "", linked, "local:iso/tools.iso"
+	r.ImagePath = ""
+	r.Linked = linked
+	r.Cdrom = "local:iso/tools.iso"
 	r.Template = &homelabv1.Identity{Fleet: "home", Guest: "template@0011", Vmid: 9000, Uuid: "0c5a1c9e-5b0a-4a51-9d8e-000000009000", Mark: "hl1:home:template@0011:1:00ff"}
 	return r
 }
@@ -222,7 +228,8 @@ func TestACloneGetsAllThatACreateGives(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 		set := args.Configure(r, "local:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2", "aa")
-		r.Template, r.ImagePath = nil, "/x.img"
+		r.Template = nil
+		r.ImagePath = "/x.img"
 		create, err := args.Create(r)
 		if err != nil {
 			t.Fatal(err)
@@ -280,7 +287,8 @@ func TestATemplateHasOneDiskAndNoNetwork(t *testing.T) {
 	if got != want || !args.Template(9000).Mutating() {
 		t.Errorf("%s\nwant\n%s", got, want)
 	}
-	req.Name, req.ImagePath = "a_b", "i.img"
+	req.Name = "a_b"
+	req.ImagePath = "i.img"
 	if _, err := args.CreateTemplate(req); !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), "a_b") || !strings.Contains(err.Error(), "i.img") {
 		t.Errorf("a bad one: %v", err)
 	}

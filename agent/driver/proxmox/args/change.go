@@ -178,7 +178,8 @@ func (c *change) nic(position int, part string) error {
 		}
 		return nil
 	}
-	key, addresses := fmt.Sprintf("net%d", numbers[position]), fmt.Sprintf("ipconfig%d", numbers[position])
+	key := fmt.Sprintf("net%d", numbers[position])
+	addresses := fmt.Sprintf("ipconfig%d", numbers[position])
 	if !wanted {
 		c.put(key, "")
 		c.put(addresses, "")
@@ -296,7 +297,8 @@ func newProperties(text string) *properties {
 	for _, part := range strings.Split(text, ",") {
 		name, value, named := strings.Cut(part, "=")
 		if !named {
-			name, value = "", part
+			name = ""
+			value = part
 		}
 		p.names = append(p.names, name)
 		p.values[name] = value

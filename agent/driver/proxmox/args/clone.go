@@ -62,7 +62,8 @@ func Clone(req *driverv1.CreateRequest, storage string) (Call, error) {
 	if err := checkCreate(req); err != nil {
 		return Call{}, err
 	}
-	id, from := req.GetIdentity(), req.GetTemplate()
+	id := req.GetIdentity()
+	from := req.GetTemplate()
 	argv := []string{
 		"clone", strconv.Itoa(int(from.GetVmid())), strconv.Itoa(int(id.GetVmid())),
 		"--name", req.GetHardware().GetName(), "--description", id.GetMark(),
@@ -82,7 +83,8 @@ func Clone(req *driverv1.CreateRequest, storage string) (Call, error) {
 // reaches that node by SSH, and exits with 0 even if the clone fails there.
 func CloneOn(clone Call, node, target string) Call {
 	path := fmt.Sprintf("/nodes/%s/qemu/%d/clone", node, clone.Other)
-	clone.Program, clone.Args = "pvesh", append([]string{"create", path, "--newid", clone.Args[2], "--target", target}, clone.Args[3:]...)
+	clone.Program = "pvesh"
+	clone.Args = append([]string{"create", path, "--newid", clone.Args[2], "--target", target}, clone.Args[3:]...)
 	return clone
 }
 

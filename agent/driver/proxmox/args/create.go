@@ -60,7 +60,8 @@ var (
 // missing, because an import uses the image's size. Create returns ErrInvalid for errors that
 // Proxmox would notice only halfway, or when the VM starts.
 func Create(req *driverv1.CreateRequest) (Call, error) {
-	id, hw := req.GetIdentity(), req.GetHardware()
+	id := req.GetIdentity()
+	hw := req.GetHardware()
 	if err := checkCreate(req); err != nil {
 		return Call{}, err
 	}
@@ -72,8 +73,10 @@ func Create(req *driverv1.CreateRequest) (Call, error) {
 // settings returns a new VM's arguments, apart from its name and mark. system is the volume or
 // import source of its system disk.
 func settings(req *driverv1.CreateRequest, system string) []string {
-	id, hw := req.GetIdentity(), req.GetHardware()
-	slot, storage := hw.GetSystemDisk().GetSlot(), hw.GetSystemDisk().GetStorage()
+	id := req.GetIdentity()
+	hw := req.GetHardware()
+	slot := hw.GetSystemDisk().GetSlot()
+	storage := hw.GetSystemDisk().GetStorage()
 	argv := []string{
 		"--smbios1", "uuid=" + id.GetUuid(),
 		"--ostype", "l26",
@@ -282,7 +285,8 @@ func addressText(s string) bool {
 
 // checkCreate validates a create request, and reports all faults at once.
 func checkCreate(req *driverv1.CreateRequest) error {
-	id, hw := req.GetIdentity(), req.GetHardware()
+	id := req.GetIdentity()
+	hw := req.GetHardware()
 	faults := identityFaults(id)
 	fault := func(is bool, format string, a ...any) {
 		if is {

@@ -78,8 +78,11 @@ func FuzzCreate(f *testing.F) {
 	f.Add("k3s-1", "mapping=gpu", "local:snippets/hook.sh")
 	f.Fuzz(func(t *testing.T, one, two, three string) {
 		r := proto.Clone(whole()).(*driverv1.CreateRequest)
-		r.Hardware.Pci, r.Hardware.Usb = []string{two}, []string{one}
-		r.Hardware.Hookscript, r.Hardware.Machine, r.Hardware.Tags = three, one, []string{one, three}
+		r.Hardware.Pci = []string{two}
+		r.Hardware.Usb = []string{one}
+		r.Hardware.Hookscript = three
+		r.Hardware.Machine = one
+		r.Hardware.Tags = []string{one, three}
 		r.Hardware.Nics = []*homelabv1.Nic{{Bridge: one, Mac: "BC:24:11:00:00:01", Address: two}}
 		r.User = three
 		call, err := args.Create(r)

@@ -39,7 +39,8 @@ var (
 // EmptyDisks returns the slots for which the call allocates a disk without content.
 func (c Call) EmptyDisks() (slots []string) {
 	for i := 1; i < len(c.Args); i++ {
-		m, value := diskOption.FindStringSubmatch(c.Args[i-1]), c.Args[i]
+		m := diskOption.FindStringSubmatch(c.Args[i-1])
+		value := c.Args[i]
 		if m != nil && emptyDisk.MatchString(value) && !strings.Contains(value, "import-from") {
 			slots = append(slots, m[1])
 		}

@@ -33,7 +33,8 @@ func (h *Host) AllVisible(storages []pveparse.StorageConfig) (all []pveparse.Lis
 // volumes. It gives none if a configuration cannot be read.
 func (h *Host) Leftovers(storages []pveparse.StorageConfig, configs map[int32]*pveparse.Config, guests []pveparse.ClusterGuest) func([]pveparse.ListedVolume) []int32 {
 	named, err := h.references(0, h.configs.read, h.containers.read)
-	shared, elsewhere := map[string]bool{}, map[int32]bool{}
+	shared := map[string]bool{}
+	elsewhere := map[int32]bool{}
 	for _, s := range storages {
 		shared[s.Name] = s.Shared
 	}

@@ -66,13 +66,15 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*pveparse.
 			if err != nil {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read the configuration of container %d: %w", g.VMID, err)
 			}
-			volumes, paths = ct.Volumes, ct.Paths
+			volumes = ct.Volumes
+			paths = ct.Paths
 		} else {
 			c, err := readVM(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", g.VMID)))
 			if err != nil {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read the configuration of VM %d: %w", g.VMID, err)
 			}
-			volumes, paths = c.Volumes(), c.Paths()
+			volumes = c.Volumes()
+			paths = c.Paths()
 		}
 		for _, v := range volumes {
 			n.volumes[v] = true

@@ -33,7 +33,8 @@ func (h *Host) RemoveDrive(vmid int32, slot, volid string) error {
 	var rest strings.Builder
 	inMain := true
 	for line := range strings.Lines(string(text)) {
-		if inMain = inMain && !strings.HasPrefix(line, "["); !inMain || !strings.HasPrefix(line, slot+":") {
+		inMain = inMain && !strings.HasPrefix(line, "[")
+		if !inMain || !strings.HasPrefix(line, slot+":") {
 			rest.WriteString(line)
 		}
 	}

@@ -223,7 +223,8 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 	// Pass all options as one argument, as the kernel does for a shebang line.
 	name, option, _ := strings.Cut(interpreter, " ")
 	var argv []string
-	if option = strings.TrimSpace(option); option != "" {
+	option = strings.TrimSpace(option)
+	if option != "" {
 		argv = append(argv, option)
 	}
 	argv = append(argv, "-e", script, "--", fmt.Sprint(int(s.idle.Seconds())))

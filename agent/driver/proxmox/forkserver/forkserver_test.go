@@ -172,7 +172,9 @@ func alone(t *testing.T, root, program, stdin string, args ...string) result {
 	t.Helper()
 	files := std(t, stdin)
 	cmd := exec.Command(filepath.Join(root, program), args...)
-	cmd.Env, cmd.Dir, cmd.SysProcAttr = environment, "/", &syscall.SysProcAttr{Setsid: true}
+	cmd.Env = environment
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = files[0], files[1], files[2]
 	if err := cmd.Run(); err != nil && !errors.As(err, new(*exec.ExitError)) {
 		t.Fatal(err)
@@ -266,7 +268,8 @@ func TestThePerlProcessEndsAndIsReplaced(t *testing.T) {
 			}
 			forked(t, s, "usr/sbin/qm", "")
 			first := s.perl
-			if forked(t, s, "usr/sbin/pvesm", ""); s.perl != first {
+			forked(t, s, "usr/sbin/pvesm", "")
+			if s.perl != first {
 				t.Error("the second command has a Perl process of its own")
 			}
 			end(root)

@@ -23,7 +23,10 @@ func (r *Runner) AtWork() (map[int32]Workers, error) {
 	all := map[int32]Workers{}
 	add := func(vmid int32, name string, creating bool) {
 		w := all[vmid]
-		w.Names, w.Creating = append(w.Names, name), w.Creating || creating
+		w.Names = append(w.Names, name)
+		if creating {
+			w.Creating = true
+		}
 		all[vmid] = w
 	}
 	for _, t := range tasks {

@@ -12,7 +12,8 @@ func (r *Runner) Query(program string, argv ...string) (string, error) {
 	path := r.host.Path("usr/sbin", program)
 	return stall.Call(path, stall.Patience, func() (string, error) {
 		cmd := exec.Command(path, argv...)
-		cmd.Env, cmd.Dir = environment, "/"
+		cmd.Env = environment
+		cmd.Dir = "/"
 		out, err := cmd.Output()
 		return string(out), err
 	})

@@ -156,7 +156,8 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 			return Output{}, err
 		case <-tail.C:
 			if text := lastProgress(p.stdout); text != "" && text != toldText && time.Since(told) >= tellProgress {
-				told, toldText = time.Now(), text
+				told = time.Now()
+				toldText = text
 				report(Progress(phaseOf(call), text, 0))
 			}
 		}

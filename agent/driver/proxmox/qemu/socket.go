@@ -170,7 +170,8 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 			err = c.query("query-status", &answer)
 		}
 		c.owed = errors.Is(err, os.ErrDeadlineExceeded)
-		if status = answer.Status; err == nil && status == "" {
+		status = answer.Status
+		if err == nil && status == "" {
 			return errors.New("its answer has no status")
 		}
 		return err

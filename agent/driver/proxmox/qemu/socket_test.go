@@ -27,7 +27,8 @@ func TestAGuestAgentThatSendsWithoutEndDoesNotTakeTheHostsMemory(t *testing.T) {
 		defer conn.Close()
 		for junk := bytes.Repeat([]byte("x"), 64<<10); ; {
 			m, err := conn.Write(junk)
-			if n += m; err != nil {
+			n += m
+			if err != nil {
 				return
 			}
 		}
@@ -65,7 +66,8 @@ func qmp(t *testing.T, answer func(c net.Conn)) (path string) {
 
 // Seen with ten real VMs that started at once: qm start got our answer, and failed.
 func TestOurLateAnswerIsTaken(t *testing.T) {
-	givenUp, written := make(chan struct{}), make(chan error)
+	givenUp := make(chan struct{})
+	written := make(chan error)
 	path := qmp(t, func(c net.Conn) {
 		<-givenUp
 		_, err := fmt.Fprintln(c, `{"return": {}}`)
