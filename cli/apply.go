@@ -48,7 +48,8 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 			if err != nil {
 				return err
 			}
-			q.ignoreBudgets, o.command = o.ignoreBudgets, typedCommand(cmd)
+			q.ignoreBudgets = o.ignoreBudgets
+			o.command = typedCommand(cmd)
 			q.setPrune(prune)
 			if newCluster {
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}

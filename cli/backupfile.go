@@ -167,7 +167,8 @@ Exit codes: 0 intact, 1 damaged, of another fleet, or not found.`,
 			}
 			from := origin
 			if len(args) > 0 && from.place == "" && isLocalBackup(args[0]) {
-				from.place, args = args[0], nil
+				from.place = args[0]
+				args = nil
 			}
 			name, err := from.choose(cmd.Context(), env, args)
 			if err != nil {

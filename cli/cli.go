@@ -43,7 +43,8 @@ something was skipped, refused or failed, and something else was done or is heal
   hlctl apply                       # change it
   hlctl status                      # show hosts and guests, problems first`,
 	}
-	env.Groups, env.Guesses = groups, guesses
+	env.Groups = groups
+	env.Guesses = guesses
 	env.Prepare(root)
 	root.Flags().Bool("version", false, "show the version of hlctl") // no shorthand -v, which people take for --verbose
 	hostsCommand := hosts.Command(env)

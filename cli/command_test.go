@@ -292,7 +292,8 @@ func TestFilesAreReadAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestPlanExitCodes(t *testing.T) {
-	skip, healthy := silentNote("k3s-5", "pve5"), unchanged("k3s-1", "pve1")
+	skip := silentNote("k3s-5", "pve5")
+	healthy := unchanged("k3s-1", "pve1")
 	someStep := step("start/pve1/k3s-1", "stopped")
 	for name, c := range map[string]struct {
 		plan   *homelabv1.Plan
@@ -394,15 +395,20 @@ func TestTablesFitEightyColumns(t *testing.T) {
 	scenes["fleet"](r.Fake)
 	// Names as long as those of a typical fleet.
 	c := r.Fleet.GetCluster()
-	c.Members, c.Nodes = c.GetMembers()[:3], c.GetNodes()[:3]
+	c.Members = c.GetMembers()[:3]
+	c.Nodes = c.GetNodes()[:3]
 	for i := range 3 {
 		name := strings.Replace(c.GetNodes()[i].GetName(), "k3s", "k3s-vm-pumped-pigl", 1)
-		c.Nodes[i].Name, c.Members[i].Node, c.Members[i].Guest = name, name, name
+		c.Nodes[i].Name = name
+		c.Members[i].Node = name
+		c.Members[i].Guest = name
 	}
 	for _, g := range r.Fleet.GetGuests() {
 		if g.GetName() != "k3s-4" && g.GetName() != "k3s-cold" {
-			g.Name, g.Host = strings.Replace(g.GetName(), "k3s", "k3s-vm-pumped-pigl", 1), strings.Replace(g.GetHost(), "pve", "pumped-pigl", 1)
-			g.Addresses, g.NodeName = []string{"192.168.40.212"}, g.GetName()
+			g.Name = strings.Replace(g.GetName(), "k3s", "k3s-vm-pumped-pigl", 1)
+			g.Host = strings.Replace(g.GetHost(), "pve", "pumped-pigl", 1)
+			g.Addresses = []string{"192.168.40.212"}
+			g.NodeName = g.GetName()
 		}
 	}
 	for _, command := range []string{"status", "guests", "hosts", "k3s status"} {
@@ -415,7 +421,8 @@ func TestTablesFitEightyColumns(t *testing.T) {
 }
 
 func TestAMistypedCommandIsAMisuseInEveryGroup(t *testing.T) {
-	r, groups := newRig(t), 0
+	r := newRig(t)
+	groups := 0
 	var try func(cmd *cobra.Command, args ...string)
 	try = func(cmd *cobra.Command, args ...string) {
 		for _, sub := range cmd.Commands() {

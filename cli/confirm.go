@@ -35,11 +35,13 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 		c.printer.ShowPlan(p, o.outlook())
 	}
 	var unconfirmed []string
-	consequences, flags := map[string]string{}, ""
+	consequences := map[string]string{}
+	flags := ""
 	need := func(names []string, flag, consequence string) {
 		for _, name := range names {
 			if !slices.Contains(o.destroy, name) && !slices.Contains(unconfirmed, name) {
-				unconfirmed, consequences[name] = append(unconfirmed, name), consequence
+				unconfirmed = append(unconfirmed, name)
+				consequences[name] = consequence
 				flags += " " + cmp.Or(flag, "--destroy") + " " + name
 			}
 		}
@@ -108,8 +110,11 @@ func (c confirmer) manyNames(ctx context.Context, names []string) error {
 // guests, if a setting leaves something less protected, or if hlctl found the file by itself and showed no plan.
 // --yes is enough, except for a new Spec.
 func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) {
-	o, change, asks := c.options, p.GetSpecChange(), c.asks()
-	text, isNew := show.SpecChange(change), change.GetReplaces() != ""
+	o := c.options
+	change := p.GetSpecChange()
+	asks := c.asks()
+	text := show.SpecChange(change)
+	isNew := change.GetReplaces() != ""
 	planShown := len(p.GetSteps()) > 0 || p.GetForgetsCluster()
 	textShown := planShown && c.printer.Format == "table" // a plan that was shown starts with the text
 	risky := slices.ContainsFunc(change.GetSettings(), (*homelabv1.SettingChange).GetAsks)
@@ -139,12 +144,15 @@ func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) 
 	if o.yes {
 		return "", nil
 	}
-	question, confirmed := "Use this Spec from now on? [y/N] ", []string{"y", "yes"}
+	question := "Use this Spec from now on? [y/N] "
+	confirmed := []string{"y", "yes"}
 	switch {
 	case change.GetBeside():
-		question, confirmed = "Add this Spec? Type its name: ", []string{change.GetName()}
+		question = "Add this Spec? Type its name: "
+		confirmed = []string{change.GetName()}
 	case isNew:
-		question, confirmed = "Use this Spec from now on? Type its name: ", []string{change.GetName()}
+		question = "Use this Spec from now on? Type its name: "
+		confirmed = []string{change.GetName()}
 	}
 	answer, err := c.ask(ctx, question)
 	if err == nil && !slices.ContainsFunc(confirmed, func(word string) bool { return strings.EqualFold(word, answer) }) {

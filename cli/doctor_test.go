@@ -40,7 +40,8 @@ func TestAReportChangesNothingThatDoctorPrints(t *testing.T) {
 	check := func(want string) {
 		t.Helper()
 		for _, format := range []string{"table", "json"} {
-			plain, got := r.Run("doctor", "-o", format), r.Run("doctor", "-o", format, "--report", "report.md")
+			plain := r.Run("doctor", "-o", format)
+			got := r.Run("doctor", "-o", format, "--report", "report.md")
 			if got.Code != plain.Code || got.Out != plain.Out || !strings.HasSuffix(got.Err, plain.Err) {
 				t.Errorf("with a report: %+v\nwithout: %+v", got, plain)
 			}

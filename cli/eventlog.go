@@ -66,7 +66,8 @@ func (t *eventLog) event(e *homelabv1.Event) {
 	if name == "" {
 		name = e.GetHost()
 	}
-	if took := e.GetTook().AsDuration(); e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
+	if e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
+		took := e.GetTook().AsDuration()
 		text += "  " + show.Brief(took)
 	}
 	start := fmt.Sprintf("%s  %-9s  %-8s  ", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name)

@@ -88,7 +88,8 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 		}
 		if len(show.Awaited(e.plan)) > 0 {
 			if !waited {
-				left, waited = left+1, true
+				left++
+				waited = true
 			}
 			fmt.Fprintln(e.env.ErrOut, "Nothing was done yet. This is the plan after the wait.")
 		} else {

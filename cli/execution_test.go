@@ -60,7 +60,8 @@ func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalR
 
 func forgetting() *homelabv1.Plan {
 	p := named("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
-	p.ForgetsCluster, p.ByName = true, []string{"homelab"}
+	p.ForgetsCluster = true
+	p.ByName = []string{"homelab"}
 	return p
 }
 

@@ -62,7 +62,8 @@ func TestGoldens(t *testing.T) {
 				}
 				got.Files = append(got.Files, txtar.File{Name: f.Name, Data: []byte(r.shown(line))})
 			}
-			want, have := string(txtar.Format(archive)), string(txtar.Format(&got))
+			want := string(txtar.Format(archive))
+			have := string(txtar.Format(&got))
 			if want == have {
 				return
 			}

@@ -32,7 +32,9 @@ func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus, exp
 }
 
 func guestRow(term *terminal.Terminal, g *controllerv1.GuestStatus) []terminal.Cell {
-	vmid, power, health := "-", "-", healthText(g)
+	vmid := "-"
+	power := "-"
+	health := healthText(g)
 	if g.GetVmid() != 0 {
 		vmid = fmt.Sprint(g.GetVmid())
 	}
@@ -227,7 +229,8 @@ func showSpecs(term *terminal.Terminal, resp *controllerv1.StatusResponse, expla
 }
 
 func specHeading(s *controllerv1.StatusResponse) string {
-	text, state := "Spec "+s.GetSpec(), s.GetSpecState()
+	text := "Spec " + s.GetSpec()
+	state := s.GetSpecState()
 	if state.GetIsDefault() {
 		text += " (the default)"
 	}

@@ -50,7 +50,8 @@ func TestTheHelpOfHlctlFitsOneScreen(t *testing.T) {
 }
 
 func TestEachCommandIsInOneGroup(t *testing.T) {
-	root, all := wholeTree(t), printed(t, "help", "--all")
+	root := wholeTree(t)
+	all := printed(t, "help", "--all")
 	count := map[string]int{}
 	for _, g := range groups {
 		for _, path := range g.Paths {
@@ -127,7 +128,8 @@ var deleting = []string{
 }
 
 func TestEachCommandHasOneRisk(t *testing.T) {
-	root, count := wholeTree(t), map[string]int{}
+	root := wholeTree(t)
+	count := map[string]int{}
 	for _, path := range slices.Concat(guesses.Reading, guesses.Changing, deleting) {
 		count[path]++
 	}
@@ -165,7 +167,8 @@ func suggested(t *testing.T, args ...string) []string {
 
 func TestAMistypedCommandSuggestsNothingRiskier(t *testing.T) {
 	for _, c := range allCommands(wholeTree(t))[1:] {
-		name, parent := c.Name(), c.Parent()
+		name := c.Name()
+		parent := c.Parent()
 		typos := []string{name[:len(name)-1], name[1:], name + "s", name[1:2] + name[:1] + name[2:]}
 		lines := [][]string{{name}, {"hosts", name}, {"guests", name}}
 		for _, typo := range typos {

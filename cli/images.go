@@ -130,7 +130,9 @@ var verifiedColours = map[string]string{"spec": terminal.Green, "list": terminal
 func showImageTable(term *terminal.Terminal, images []*controllerv1.ImageStatus) {
 	var rows [][]terminal.Cell
 	for _, i := range images {
-		size, template, how := "-", "-", verificationWord(i.GetVerification())
+		size := "-"
+		template := "-"
+		how := verificationWord(i.GetVerification())
 		if i.GetBytes() > 0 {
 			size = human.Size(i.GetBytes())
 		}

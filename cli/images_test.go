@@ -29,16 +29,25 @@ func heldImages() *controllerv1.StatusResponse {
 			Sha256: digest, Verification: homelabv1.Verification_VERIFICATION_LIST, Current: true,
 		}
 	}
-	one, older := image("noble", "pve1"), image("noble", "pve1")
+	one := image("noble", "pve1")
+	older := image("noble", "pve1")
 	one.Template = 9000
-	older.Sha256, older.Current = "f"+digest[1:], false
+	older.Sha256 = "f" + digest[1:]
+	older.Current = false
 	coming := image("noble", "pve2")
-	coming.DoneBytes, coming.Active, coming.Verification = 595<<20, true, homelabv1.Verification_VERIFICATION_UNSPECIFIED
+	coming.DoneBytes = 595 << 20
+	coming.Active = true
+	coming.Verification = homelabv1.Verification_VERIFICATION_UNSPECIFIED
 	part := &controllerv1.ImageStatus{Name: "haos", Host: "pve2", Storage: "local", DoneBytes: 12 << 20}
 	packed := image("haos", "pve1")
-	packed.Format, packed.Compression, packed.Verification = "raw", "xz", homelabv1.Verification_VERIFICATION_NO
+	packed.Format = "raw"
+	packed.Compression = "xz"
+	packed.Verification = homelabv1.Verification_VERIFICATION_NO
 	iso := image("tools", "pve1")
-	iso.Storage, iso.Format, iso.Type, iso.Verification = "isos", "iso", homelabv1.ImageType_IMAGE_TYPE_ISO, homelabv1.Verification_VERIFICATION_SPEC
+	iso.Storage = "isos"
+	iso.Format = "iso"
+	iso.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
+	iso.Verification = homelabv1.Verification_VERIFICATION_SPEC
 	s.Images = []*controllerv1.ImageStatus{iso, coming, older, one, part, packed}
 	return s
 }
@@ -63,10 +72,16 @@ func madeTemplate(host string, vmid int32) *homelabv1.Step {
 
 // pruning removes a template and two files, and leaves one alone.
 func pruning() *homelabv1.Plan {
-	template, file, forgotten := step("prune/pve1/noble", "no disk stands on it"), step("prune/pve2/noble", "nobody is made of it"), step("prune/pve2/x", "no name stands for it")
-	template.Vmid, template.ImageSha256 = 9000, digest
-	file.Storage, file.ImageSha256 = "local", "f"+digest[1:]
-	forgotten.Image, forgotten.Storage, forgotten.ImageSha256 = "", "local", digest
+	template := step("prune/pve1/noble", "no disk stands on it")
+	file := step("prune/pve2/noble", "nobody is made of it")
+	forgotten := step("prune/pve2/x", "no name stands for it")
+	template.Vmid = 9000
+	template.ImageSha256 = digest
+	file.Storage = "local"
+	file.ImageSha256 = "f" + digest[1:]
+	forgotten.Image = ""
+	forgotten.Storage = "local"
+	forgotten.ImageSha256 = digest
 	return &homelabv1.Plan{
 		Digest: "prune", Steps: []*homelabv1.Step{template, file, forgotten},
 		Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_INFO, "", "pve3", "template 9001 of noble stays: the disk of VM 117 stands on it")},
@@ -78,7 +93,10 @@ func cloning() *homelabv1.Plan {
 	p := &homelabv1.Plan{Digest: "cloning", Steps: []*homelabv1.Step{step("fetch/pve1/noble", "pve1 does not hold it yet"), madeTemplate("pve1", 9000)}}
 	for _, guest := range []string{"k3s-1", "k3s-2"} {
 		create := step("create/pve1/"+guest, "there is no VM of it: VM 201, a linked clone of template 9000", "template/pve1/noble")
-		create.Clone, create.TemplateVmid, create.Image, create.ImageSha256 = homelabv1.CloneKind_CLONE_KIND_LINKED, 9000, "noble", digest
+		create.Clone = homelabv1.CloneKind_CLONE_KIND_LINKED
+		create.TemplateVmid = 9000
+		create.Image = "noble"
+		create.ImageSha256 = digest
 		p.Steps = append(p.Steps, create, step("start/pve1/"+guest, "so that it boots", create.GetId()))
 	}
 	return p
@@ -126,10 +144,12 @@ func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 	r := newRig(t)
 	scenes["prune"](r.Fake)
 	less := pruning()
-	less.Digest, less.Steps = "less", less.GetSteps()[1:2]
+	less.Digest = "less"
+	less.Steps = less.GetSteps()[1:2]
 	r.Planned, r.Drifts = less, []*homelabv1.Plan{pruning()}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 1, "destroys more than you confirmed (of image 0123456789ab on pve2 and template 9000 of noble on pve1)")
-	r.Planned, r.Drifts = pruning(), []*homelabv1.Plan{less}
+	r.Planned = pruning()
+	r.Drifts = []*homelabv1.Plan{less}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 0, "image noble  removed on pve2")
 }
 

@@ -64,7 +64,8 @@ Exit code 3 if the k3s API does not answer.`,
 				if err != nil {
 					return err
 				}
-				docs, silent := membersJSON(resp), clusterExit(resp)
+				docs := membersJSON(resp)
+				silent := clusterExit(resp)
 				err = env.Print(docs, func() {
 					if len(docs) > 0 || silent == nil {
 						showMembers(env, docs)

@@ -78,7 +78,8 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 		API: truthWord(c.GetApi()), Etcd: truthWord(c.GetEtcd()), Version: c.GetVersion(), Voters: c.GetVoters(),
 		HealthyVoters: c.GetHealthyVoters(), Quorum: c.GetQuorum(), Nodes: []nodeDoc{}, Members: membersJSON(resp), NewerPatch: c.GetNewerPatch(),
 	}
-	doc.LastSnapshot, doc.LastSnapshotOn = terminal.TimeOrNull(terminal.Time(c.GetLastSnapshot())), append([]string{}, c.GetLastSnapshotOn()...)
+	doc.LastSnapshot = terminal.TimeOrNull(terminal.Time(c.GetLastSnapshot()))
+	doc.LastSnapshotOn = append([]string{}, c.GetLastSnapshotOn()...)
 	if c.GetVoters() > 0 {
 		n := c.GetMayFail()
 		doc.MayFail = &n

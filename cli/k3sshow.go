@@ -28,7 +28,8 @@ func showMembers(env *command.Env, docs []memberDoc) {
 	}
 	var rows [][]terminal.Cell
 	for _, m := range docs {
-		vote, health := "-", terminal.Cell{Text: "unhealthy", Colour: terminal.Red}
+		vote := "-"
+		health := terminal.Cell{Text: "unhealthy", Colour: terminal.Red}
 		switch {
 		case m.Voter:
 			vote = "voter"
@@ -137,7 +138,8 @@ func quorumText(c *controllerv1.ClusterStatus) string {
 func clusterRows(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 	c := resp.GetCluster()
 	known := c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES
-	nodes, members := map[string]*homelabv1.Node{}, map[string]*controllerv1.MemberStatus{}
+	nodes := map[string]*homelabv1.Node{}
+	members := map[string]*controllerv1.MemberStatus{}
 	for _, n := range c.GetNodes() {
 		nodes[n.GetName()] = n
 	}
@@ -148,7 +150,8 @@ func clusterRows(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 	}
 	var rows [][]terminal.Cell
 	for _, g := range resp.GetGuests() {
-		n, m := nodes[g.GetNodeName()], members[g.GetName()]
+		n := nodes[g.GetNodeName()]
+		m := members[g.GetName()]
 		idleStandby := n == nil && m == nil && g.GetHealth() == controllerv1.Health_HEALTH_STANDBY
 		if g.GetRole() == homelabv1.Role_ROLE_UNSPECIFIED || idleStandby {
 			continue

@@ -201,7 +201,8 @@ func namesAnotherCluster(config, ours map[string]any, name string) bool {
 // existing entries with that name.
 func mergeContext(into, from map[string]any, name string) error {
 	for _, inner := range []string{"cluster", "user", "context"} {
-		list, value := inner+"s", entryOf(from, inner, "")
+		list := inner + "s"
+		value := entryOf(from, inner, "")
 		if value == nil {
 			return fmt.Errorf("the cluster's kubeconfig has no %s", list)
 		}

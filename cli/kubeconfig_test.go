@@ -40,7 +40,8 @@ func TestAKubeconfigIsMerged(t *testing.T) {
 func TestAMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
 	r := newRig(t)
 	const old = "clusters: [{name: homelab, cluster: {certificate-authority-data: b3RoZXI=}}]\n"
-	file, link := filepath.Join(t.TempDir(), "dotfile"), filepath.Join(t.TempDir(), "config")
+	file := filepath.Join(t.TempDir(), "dotfile")
+	link := filepath.Join(t.TempDir(), "config")
 	if err := errors.Join(os.WriteFile(file, []byte(old), 0o600), os.Symlink(file, link)); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,8 @@ func TestWhatPeopleTypeFirst(t *testing.T) {
 func TestOnlyAKubeconfigOfOneServerIsWorthRepeating(t *testing.T) {
 	status := well()
 	node := status.GetCluster().GetNodes()[0]
-	node.Name, node.Address = "k3s-1", "192.0.2.21"
+	node.Name = "k3s-1"
+	node.Address = "192.0.2.21"
 	for server, want := range map[string]string{
 		"https://192.0.2.21:6443": "It uses the server k3s-1 (https://192.0.2.21:6443). If that one is off, run this again.",
 		"https://192.0.2.50:6443": "It uses https://192.0.2.50:6443.",

@@ -422,6 +422,7 @@ func TestATerminalWithoutASizeGetsLines(t *testing.T) {
 		if a := command.New(terminal.OpenTerminal(tty, tty, tty)); a.OutIsTerm != picture || !a.InIsTerm {
 			t.Errorf("%v: picture %v, input from a terminal %v", size, a.OutIsTerm, a.InIsTerm)
 		}
-		_, _ = tty.Close(), keys.Close()
+		_ = tty.Close()
+		_ = keys.Close()
 	}
 }

@@ -98,7 +98,8 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 		cmd.Flags().StringVarP(&file, "file", "f", "", "the Spec with the guest (default the one that was applied last)")
 		_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	case controllerv1.OperationKind_OPERATION_KIND_DESTROY:
-		o.consequence, o.nameFlag = "destroy all guests of the Spec", "--confirm"
+		o.consequence = "destroy all guests of the Spec"
+		o.nameFlag = "--confirm"
 		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that left the Spec")
 		cmd.Flags().BoolVar(&all, "all", false, "keep nothing: delete all disks, templates, images and snippets too")
 	}

@@ -167,15 +167,22 @@ func TestNamesAreAskedAgainForAnotherPlan(t *testing.T) {
 
 func TestYesPlansAgainOnce(t *testing.T) {
 	r := newRig(t)
-	one, two, three := recreation(), recreation(), recreation()
-	two.Digest, three.Digest = "second", "third"
-	r.Planned, r.Drifts = one, []*homelabv1.Plan{two}
+	one := recreation()
+	two := recreation()
+	three := recreation()
+	two.Digest = "second"
+	three.Digest = "third"
+	r.Planned = one
+	r.Drifts = []*homelabv1.Plan{two}
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, "Something changed since the plan was made", "recreated and joined")
-	r.Planned, r.Drifts = one, []*homelabv1.Plan{two, three}
+	r.Planned = one
+	r.Drifts = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
-	r.Planned, r.Drifts = ripening(), []*homelabv1.Plan{two, three}
+	r.Planned = ripening()
+	r.Drifts = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, "This is the plan after the wait", "Something changed since the plan was made", "recreated and joined")
-	r.Planned, r.Drifts = ripening(), []*homelabv1.Plan{two, three, one}
+	r.Planned = ripening()
+	r.Drifts = []*homelabv1.Plan{two, three, one}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
 }
 
@@ -336,7 +343,8 @@ func TestStepsOfNoGuest(t *testing.T) {
 	clitest.Wants(t, r.Run("k3s", "snapshot", "--yes"), 0, "pve1\n  + snapshot    asked for", "1 snapshot to take.", "etcd  snapshot taken  0:02")
 
 	holder := step("destroy/pve3/k3s-3", "it holds nothing")
-	holder.Vmid, holder.HolderVmid = 9003, 9003
+	holder.Vmid = 9003
+	holder.HolderVmid = 9003
 	r.Planned = named("holder", holder)
 	got := r.Run("orphans", "--delete")
 	clitest.Wants(t, got, 1, "destroys the empty holder VM 9003")

@@ -105,7 +105,9 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 				if err != nil {
 					return fmt.Errorf("nothing was done: %q is not a VMID; to see the VMIDs: hlctl orphans", args[0])
 				}
-				op.Kind, op.Vmid, o.consequence = controllerv1.OperationKind_OPERATION_KIND_FREE, int32(vmid), "destroy these disks of it"
+				op.Kind = controllerv1.OperationKind_OPERATION_KIND_FREE
+				op.Vmid = int32(vmid)
+				o.consequence = "destroy these disks of it"
 			}
 			if remove {
 				return execute(cmd.Context(), env, operationRequest(op, o), o)
@@ -213,7 +215,9 @@ func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 	var rows [][]terminal.Cell
 	ours := 0
 	for _, o := range orphans {
-		size, vmid, whose := "-", "-", terminal.Cell{Text: "unknown", Colour: terminal.Yellow}
+		size := "-"
+		vmid := "-"
+		whose := terminal.Cell{Text: "unknown", Colour: terminal.Yellow}
 		if o.GetSizeBytes() > 0 {
 			size = human.Size(o.GetSizeBytes())
 		}

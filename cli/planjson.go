@@ -177,7 +177,8 @@ func planJSON(p *homelabv1.Plan) planDoc {
 			Through: s.GetThrough(), Destroys: show.Destroys(s), HolderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.List(s.GetSlots()),
 			ImageSHA256: s.GetImageSha256(), Storage: s.GetStorage(), Clone: cloneWord(s.GetClone()), TemplateVMID: numberOrNull(s.GetTemplateVmid()),
 		}
-		step.Deletes, step.Packages = s.GetDeletes(), show.PackagesJSON(s.GetPackages())
+		step.Deletes = s.GetDeletes()
+		step.Packages = show.PackagesJSON(s.GetPackages())
 		for _, c := range s.GetChanges() {
 			step.Changes = append(step.Changes, changeDoc{c.GetSetting(), c.GetFrom(), c.GetTo(), human.Word(c.GetCost(), "CHANGE_COST_")})
 		}

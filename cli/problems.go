@@ -61,10 +61,12 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	if !e.Since.IsZero() {
 		e.Title += ", since " + terminal.Ago(e.Since, term.Now())
 	}
-	mark, text := term.Paint(terminal.Red, "!"), e.Text()
+	mark := term.Paint(terminal.Red, "!")
+	text := e.Text()
 	switch e.Severity {
 	case problem.Warning:
-		mark, text = term.Paint(terminal.Yellow, "!"), "warning: "+text
+		mark = term.Paint(terminal.Yellow, "!")
+		text = "warning: " + text
 	case problem.Info, problem.None:
 		mark = term.Paint(terminal.Dim, "-")
 	case problem.Critical:

@@ -18,14 +18,20 @@ import (
 // replaceCluster runs a restore or starts a new cluster. Part 1 is op, which ends the old cluster. Part 2 is apply,
 // which builds the next one. If no old cluster is left to end, only part 2 runs.
 func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Operation, apply *request, o applyOptions) error {
-	apply.goal, o.snapshot = true, op.GetSnapshot()
-	q, both := *apply, o.withConfirm()
-	q.operation, q.planCommand, both.nameFlag = op, sameWithoutYes, "--confirm"
+	apply.goal = true
+	o.snapshot = op.GetSnapshot()
+	q := *apply
+	both := o.withConfirm()
+	q.operation = op
+	q.planCommand = sameWithoutYes
+	both.nameFlag = "--confirm"
 	firstPart := "end the old cluster"
-	both.consequence, both.secondPart = "give up the old cluster", "start a new, empty cluster"
+	both.consequence = "give up the old cluster"
+	both.secondPart = "start a new, empty cluster"
 	if o.snapshot != "" {
 		firstPart = "stop the cluster, and remove k3s from its members"
-		both.consequence, both.secondPart = "go back to snapshot "+o.snapshot, "install k3s again, with the data of snapshot "+o.snapshot
+		both.consequence = "go back to snapshot " + o.snapshot
+		both.secondPart = "install k3s again, with the data of snapshot " + o.snapshot
 	}
 	e, err := newExecution(ctx, env, &q, both)
 	if err != nil {

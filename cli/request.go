@@ -84,7 +84,8 @@ func isFileOf(ctx context.Context, term *terminal.Terminal, file, name string) b
 
 // setPrune makes an apply delete the guests that are no longer in the Spec.
 func (q *request) setPrune(prune bool) {
-	if q.prune = prune; prune && q.planCommand != sameWithoutYes {
+	q.prune = prune
+	if prune && q.planCommand != sameWithoutYes {
 		q.planCommand += " --prune"
 	}
 }
@@ -100,7 +101,9 @@ func (q *request) useSpecFile(ctx context.Context, term *terminal.Terminal, file
 	}
 	f, err := specForController(ctx, term, file)
 	if err == nil {
-		q.spec, q.specName, q.short = f.text, f.name, f.spec.Open != nil
+		q.spec = f.text
+		q.specName = f.name
+		q.short = f.spec.Open != nil
 	}
 	return err
 }

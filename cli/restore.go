@@ -44,7 +44,8 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 				return err
 			}
 			if len(confirmed) > 0 {
-				o.confirm, o.destroy = confirmed[0], append(o.destroy, confirmed[1:]...)
+				o.confirm = confirmed[0]
+				o.destroy = append(o.destroy, confirmed[1:]...)
 			}
 			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: args[0]}
 			return replaceCluster(cmd.Context(), env, op, q, o)

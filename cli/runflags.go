@@ -77,7 +77,8 @@ func pruneFlag(cmd *cobra.Command, prune *bool) {
 func typedCommand(cmd *cobra.Command) string {
 	words := strings.Fields(cmd.CommandPath())
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		name, value := "--"+f.Name, f.Value.String()
+		name := "--" + f.Name
+		value := f.Value.String()
 		if f.Shorthand != "" {
 			name = "-" + f.Shorthand
 		}

@@ -62,9 +62,12 @@ func newRunOutput(e *execution) *runOutput {
 
 // follow starts to show the run of p.
 func (o *runOutput) follow(p *homelabv1.Plan) {
-	o.plan, o.story = p, show.NewStory(p)
-	o.story.Tried, o.story.Shown = o.tried, o.shown
-	if o.story.Named = o.named; !o.named {
+	o.plan = p
+	o.story = show.NewStory(p)
+	o.story.Tried = o.tried
+	o.story.Shown = o.shown
+	o.story.Named = o.named
+	if !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
 	if beginsParts := o.isUpkeep && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
@@ -217,7 +220,8 @@ func (o *runOutput) startNextPart() {
 		showHeading(o.printer.Terminal, "\nWith the access repaired: the other changes")
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showHeading(o.printer.Terminal, "\nThat did not help, so the repair goes on")
-		o.previewed, o.tried = true, o.story.FailedRepairs()
+		o.previewed = true
+		o.tried = o.story.FailedRepairs()
 	case len(ended.GetNext().GetRecreates()) == 1:
 		showHeading(o.printer.Terminal, "\nNext: the recreation of "+ended.GetNext().GetRecreates()[0])
 	default:

@@ -129,7 +129,8 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 		return err
 	}
 	js := &show.JSONLines{Out: env.Out, YAML: env.Format == "yaml"}
-	log, line := &eventLog{term: env.Terminal}, &show.Timeline{}
+	log := &eventLog{term: env.Terminal}
+	line := &show.Timeline{}
 	for {
 		resp, err := stream.Recv()
 		switch {

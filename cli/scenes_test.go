@@ -10,7 +10,10 @@ import (
 
 // scenes are the worlds that goldens name.
 var scenes = map[string]func(*clitest.Fake){
-	"fresh":   func(f *clitest.Fake) { f.Planned, f.Fleet = fresh(), new(controllerv1.StatusResponse) },
+	"fresh": func(f *clitest.Fake) {
+		f.Planned = fresh()
+		f.Fleet = new(controllerv1.StatusResponse)
+	},
 	"healthy": func(f *clitest.Fake) { f.Planned, f.Fleet = healthyPlan(), well() },
 	"mixed":   func(f *clitest.Fake) { f.Planned = mixed() },
 	"partial": func(f *clitest.Fake) { f.Planned = partial() },
@@ -64,7 +67,8 @@ var scenes = map[string]func(*clitest.Fake){
 	},
 	"lost cluster": func(f *clitest.Fake) {
 		f.Planned = named("forget", step("halt/pve4/k3s-4", "its k3s belongs to the old cluster"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
-		f.Planned.ForgetsCluster, f.Planned.ByName = true, []string{"homelab"}
+		f.Planned.ForgetsCluster = true
+		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", "the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims")}
 	},
 	"no lost cluster": func(f *clitest.Fake) {
@@ -77,13 +81,18 @@ var scenes = map[string]func(*clitest.Fake){
 	},
 	"destroy": func(f *clitest.Fake) {
 		f.Planned = deleted()
-		f.Planned.ByName, f.Planned.Notes, f.Planned.ForgetsCluster = []string{"homelab"}, nil, true
+		f.Planned.ByName = []string{"homelab"}
+		f.Planned.Notes = nil
+		f.Planned.ForgetsCluster = true
 	},
 	"destroy data": func(f *clitest.Fake) {
 		f.Planned = deleted()
 		free := step("free/pve2/k3s-2", "its data disks (scsi1, scsi2) are destroyed with VM 9002, for good", "destroy/pve2/k3s-2")
-		free.HolderVmid, free.Destroys = 9002, true
-		f.Planned.Steps, f.Planned.ByName, f.Planned.Notes = append(f.Planned.Steps, free), []string{"homelab"}, nil
+		free.HolderVmid = 9002
+		free.Destroys = true
+		f.Planned.Steps = append(f.Planned.Steps, free)
+		f.Planned.ByName = []string{"homelab"}
+		f.Planned.Notes = nil
 	},
 	"changes":  func(f *clitest.Fake) { f.Planned = changes() },
 	"restart":  func(f *clitest.Fake) { f.Planned = restarted() },
@@ -93,7 +102,8 @@ var scenes = map[string]func(*clitest.Fake){
 	"snapshot": func(f *clitest.Fake) { f.Planned, f.Snaps = snapshotPlan(), snapshots() },
 	"orphans":  func(f *clitest.Fake) { f.Planned, f.Leftover = clearing(), leftBehind() },
 	"clean": func(f *clitest.Fake) {
-		f.Leftover, f.Snaps = new(controllerv1.OrphansResponse), new(controllerv1.ListSnapshotsResponse)
+		f.Leftover = new(controllerv1.OrphansResponse)
+		f.Snaps = new(controllerv1.ListSnapshotsResponse)
 	},
 	"import": func(f *clitest.Fake) {
 		f.Fleet = fleet()

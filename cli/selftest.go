@@ -91,7 +91,8 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 		return err
 	}
 	rows := t.Run(held)
-	if screen.clear(); held.Err() != nil {
+	screen.clear()
+	if held.Err() != nil {
 		cause := "interrupted"
 		if ctx.Err() == nil {
 			cause = "the connection to the controller has ended"
@@ -151,7 +152,8 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 	}
 	screen.Begin(selftest.Row{Check: selftest.CleanUp})
 	err = t.Remove(ctx, left)
-	if screen.clear(); err != nil {
+	screen.clear()
+	if err != nil {
 		return fmt.Errorf("%w\n  once that is corrected, run the same command again", err)
 	}
 	fmt.Fprint(env.ErrOut, "Nothing is left of it now.\n\n")

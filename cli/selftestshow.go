@@ -40,7 +40,9 @@ func selftestJSON(rows []selftest.Row) (doc selftestDoc) {
 		doc.Rows = append(doc.Rows, row)
 		counts[r.State]++
 	}
-	doc.Passed, doc.Failed, doc.Skipped = counts[selftest.Passed], counts[selftest.Failed], counts[selftest.Skipped]
+	doc.Passed = counts[selftest.Passed]
+	doc.Failed = counts[selftest.Failed]
+	doc.Skipped = counts[selftest.Skipped]
 	return doc
 }
 
@@ -68,7 +70,9 @@ func (s *selftestScreen) clear() {
 }
 
 func (s *selftestScreen) Begin(r selftest.Row) {
-	s.row, s.began, s.told = r, s.term.Now().Add(-r.Took), s.term.Now()
+	s.row = r
+	s.began = s.term.Now().Add(-r.Took)
+	s.told = s.term.Now()
 	s.Doing("")
 }
 
@@ -86,15 +90,18 @@ func (s *selftestScreen) Doing(what string) {
 
 func (s *selftestScreen) End(r selftest.Row) {
 	out := s.term.Out
-	if s.clear(); s.term.Format != "table" {
+	s.clear()
+	if s.term.Format != "table" {
 		out = s.term.ErrOut
 	}
-	colour, took := terminal.Green, show.Brief(r.Took)
+	colour := terminal.Green
+	took := show.Brief(r.Took)
 	switch r.State {
 	case selftest.Failed:
 		colour = terminal.Red
 	case selftest.Skipped:
-		colour, took = terminal.Yellow, ""
+		colour = terminal.Yellow
+		took = ""
 	case selftest.Passed:
 	}
 	state := s.term.Paint(colour, fmt.Sprintf("%-7s", r.State))

@@ -76,7 +76,8 @@ func recreations() *homelabv1.Plan {
 	for _, s := range second {
 		s.Vmid = 206
 		if s.GetAction() == homelabv1.Action_ACTION_DETACH || s.GetAction() == homelabv1.Action_ACTION_ATTACH {
-			s.HolderVmid, s.Slots = 9006, []string{"scsi1"}
+			s.HolderVmid = 9006
+			s.Slots = []string{"scsi1"}
 		}
 	}
 	p.Steps = append(p.Steps, second...)
@@ -104,7 +105,8 @@ func named(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
 
 func deleted() *homelabv1.Plan {
 	detach := step("detach/pve2/k3s-2", "its data disks outlive it", "leave/pve1/k3s-2")
-	detach.HolderVmid, detach.Slots = 9002, []string{"scsi1", "scsi2"}
+	detach.HolderVmid = 9002
+	detach.Slots = []string{"scsi1", "scsi2"}
 	p := named("delete", append(chain()[:5], detach, step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk, for good", "detach/pve2/k3s-2"))...)
 	p.Steps[3].Reason = "deletion asked for by name"
 	p.Steps[6].Vmid = 202
@@ -115,7 +117,8 @@ func deleted() *homelabv1.Plan {
 func adopted() *homelabv1.Plan {
 	s := step("adopt/pve2/media", "VM 117 \"mediaserver\" on pve2, uuid 6a1ec9cb-1b58-4a5c-9a3a-000000000117, running, 4 CPUs, 8 GiB memory, "+
 		"scsi0 32 GiB and scsi1 2 TiB on local-zfs, MAC BC:24:11:00:00:17 on vmbr0")
-	s.Vmid, s.Generation = 117, 0
+	s.Vmid = 117
+	s.Generation = 0
 	p := named("adopt", s)
 	p.Notes = []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_INFO, "media", "pve2", "the Spec wants 16 GiB memory; the VM has 8 GiB and keeps them"),
@@ -146,8 +149,10 @@ func changes() *homelabv1.Plan {
 		s.Changes = list
 		return s
 	}
-	drain, stop := through(step("drain/pve1/k3s-2", "its workloads move first", "change/pve2/k3s-2"), "k3s-1"), step("stop/pve2/k3s-2", "memory 4 GiB -> 8 GiB", "drain/pve1/k3s-2")
-	drain.Restarts, stop.Restarts = true, true
+	drain := through(step("drain/pve1/k3s-2", "its workloads move first", "change/pve2/k3s-2"), "k3s-1")
+	stop := step("stop/pve2/k3s-2", "memory 4 GiB -> 8 GiB", "drain/pve1/k3s-2")
+	drain.Restarts = true
+	stop.Restarts = true
 	return named("changes",
 		change("k3s-2", &homelabv1.Change{Setting: "memory", From: "4 GiB", To: "8 GiB", Cost: restart}, &homelabv1.Change{Setting: "scsi0", From: "8 GiB", To: "10 GiB", Cost: live}),
 		change("media", &homelabv1.Change{Setting: "options.balloon", To: "1024", Cost: live},
@@ -242,34 +247,58 @@ func sick() *controllerv1.StatusResponse {
 	one := s.GetGuests()[0]
 	like := func(name, host string, vmid int32, change func(*controllerv1.GuestStatus)) *controllerv1.GuestStatus {
 		g := proto.CloneOf(one)
-		g.Name, g.NodeName, g.Host, g.Vmid, g.Policy = name, name, host, vmid, "recreate"
+		g.Name = name
+		g.NodeName = name
+		g.Host = host
+		g.Vmid = vmid
+		g.Policy = "recreate"
 		change(g)
 		return g
 	}
 	s.Guests = []*controllerv1.GuestStatus{
 		like("k3s-1", "pve1", 201, func(*controllerv1.GuestStatus) {}),
 		like("k3s-2", "pve2", 202, func(g *controllerv1.GuestStatus) {
-			g.Power, g.Health, g.Reason = homelabv1.Power_POWER_STOPPED, controllerv1.Health_HEALTH_UNWELL, "stopped (qmstop by root@pam)"
-			g.Since, g.Signal, g.Generation = stamped(4*time.Minute), "stopped", 3
+			g.Power = homelabv1.Power_POWER_STOPPED
+			g.Health = controllerv1.Health_HEALTH_UNWELL
+			g.Reason = "stopped (qmstop by root@pam)"
+			g.Since = stamped(4 * time.Minute)
+			g.Signal = "stopped"
+			g.Generation = 3
 			g.Parked = "parked: it was made 3 times in a row and never was well; look why with hlctl why k3s-2, then hlctl resume k3s-2"
 		}),
 		like("k3s-3", "pve3", 203, func(g *controllerv1.GuestStatus) {
-			g.Health, g.Reason, g.Until = controllerv1.Health_HEALTH_BOOTING, "cloud-init runs", timestamppb.New(clitest.Noon.Add(8*time.Minute))
+			g.Health = controllerv1.Health_HEALTH_BOOTING
+			g.Reason = "cloud-init runs"
+			g.Until = timestamppb.New(clitest.Noon.Add(8 * time.Minute))
 		}),
 		like("media", "pve1", 117, func(g *controllerv1.GuestStatus) {
-			g.Health, g.Reason, g.Signal = controllerv1.Health_HEALTH_UNWELL, "guest agent and SSH silent", "silent"
-			g.Since, g.Policy, g.Adopted, g.Generation = stamped(26*time.Hour), "report", true, 0
-			g.NodeName, g.Role = "", homelabv1.Role_ROLE_UNSPECIFIED
+			g.Health = controllerv1.Health_HEALTH_UNWELL
+			g.Reason = "guest agent and SSH silent"
+			g.Signal = "silent"
+			g.Since = stamped(26 * time.Hour)
+			g.Policy = "report"
+			g.Adopted = true
+			g.Generation = 0
+			g.NodeName = ""
+			g.Role = homelabv1.Role_ROLE_UNSPECIFIED
 		}),
 		like("web", "pve1", 118, func(g *controllerv1.GuestStatus) {
-			g.Power, g.Health, g.Reason = homelabv1.Power_POWER_STOPPED, controllerv1.Health_HEALTH_UNWELL, "stopped on purpose"
-			g.Since, g.Signal, g.StoppedOnPurpose = stamped(time.Minute), "stopped", true
+			g.Power = homelabv1.Power_POWER_STOPPED
+			g.Health = controllerv1.Health_HEALTH_UNWELL
+			g.Reason = "stopped on purpose"
+			g.Since = stamped(time.Minute)
+			g.Signal = "stopped"
+			g.StoppedOnPurpose = true
 			g.ToStart = wayout.Messages([]wayout.Way{wayout.Start.To("to start it", g.GetName())})
-			g.NodeName, g.Role = "", homelabv1.Role_ROLE_UNSPECIFIED
+			g.NodeName = ""
+			g.Role = homelabv1.Role_ROLE_UNSPECIFIED
 		}),
 	}
 	c := s.GetCluster()
-	c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = 3, 1, 2, -1
+	c.Voters = 3
+	c.HealthyVoters = 1
+	c.Quorum = 2
+	c.MayFail = -1
 	c.Findings = []*controllerv1.ClusterFinding{
 		{Kind: "quorum", Bad: true, Text: "etcd has no quorum: 1 of 3 voters is healthy, 2 are needed; hlctl k3s status"},
 		{Kind: "certificate", Guest: "k3s-1", Text: "the certificate of its API lacks k3s.home (k3s.endpoint)"},

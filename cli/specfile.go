@@ -100,7 +100,10 @@ func readSpec(ctx context.Context, term *terminal.Terminal, path string) (*specF
 	if s != nil {
 		s.Warnings = append(s.Warnings, leftOut...)
 	}
-	f.text, f.spec, f.missing, f.faults = inlined, s, missing, sortFaults(faults)
+	f.text = inlined
+	f.spec = s
+	f.missing = missing
+	f.faults = sortFaults(faults)
 	return f, nil
 }
 

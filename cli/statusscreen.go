@@ -23,7 +23,8 @@ type statusScreen struct {
 
 func (sc statusScreen) show() {
 	resp := sc.status
-	enabled, online := 0, 0
+	enabled := 0
+	online := 0
 	for _, h := range resp.GetHosts() {
 		if hosts.State(h) == "disabled" {
 			continue
@@ -127,8 +128,11 @@ func (sc statusScreen) showFleet() {
 	resp := sc.status
 	var rows [][]terminal.Cell
 	for _, h := range resp.GetHosts() {
-		state, o := hosts.State(h), h.GetObservation()
-		cpu, memory, since := "", "", ""
+		state := hosts.State(h)
+		o := h.GetObservation()
+		cpu := ""
+		memory := ""
+		since := ""
 		if o.GetMemoryBytes() > 0 {
 			memory = terminal.Used(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
 		}
@@ -141,7 +145,9 @@ func (sc statusScreen) showFleet() {
 			since = terminal.Short(sc.term.Now().Sub(h.GetOnlineSince().AsTime()))
 		}
 		if !problem.Answers(h) {
-			cpu, memory = "", "" // the figures are outdated
+			// The figures are outdated.
+			cpu = ""
+			memory = ""
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(h.GetName()), {Text: state, Colour: hosts.Colours[state]}, terminal.Plain(since), terminal.Plain(cpu), terminal.Plain(memory), terminal.Plain(guestsOf(resp, h.GetName()))})
 	}

@@ -24,7 +24,8 @@ func trusting(f *clitest.Fake) {
 		}
 	}
 	root := cert("root", "homelab CA of fleet home", "1a", 3650*days, "")
-	root.Issuer, root.Sha256 = root.Name, "00ff"
+	root.Issuer = root.Name
+	root.Sha256 = "00ff"
 	gone := cert("agent", "pve2", "2c", 80*days, "token 0123456789ab")
 	gone.Revoked = at(-days)
 	f.Trusted = &controllerv1.TrustResponse{

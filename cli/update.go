@@ -37,7 +37,9 @@ Ceph.` + upkeepExits,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Names = args
 			q := operationRequest(op, o)
-			q.goal, q.noRestart, q.outlastsController = true, noRestart, true
+			q.goal = true
+			q.noRestart = noRestart
+			q.outlastsController = true
 			return execute(cmd.Context(), env, q, o)
 		},
 	}
@@ -65,7 +67,8 @@ if it runs Ceph, or if its next kernel lacks a DKMS module.` + upkeepExits,
 		Example: "  hlctl hosts reboot pve2\n  hlctl hosts reboot pve1 pve2 pve3 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)
-			q.goal, q.outlastsController = true, true
+			q.goal = true
+			q.outlastsController = true
 			return execute(cmd.Context(), env, q, o)
 		},
 	}

@@ -63,10 +63,13 @@ func validate(ctx context.Context, term *terminal.Terminal, file string) error {
 	doc := validateDoc{File: file}
 	warnings := slices.Clone(f.missing)
 	if f.spec != nil && len(f.faults) == 0 {
-		doc.Name, doc.Hosts, doc.Guests = f.spec.Name, len(f.spec.Hosts), len(f.spec.Guests)
+		doc.Name = f.spec.Name
+		doc.Hosts = len(f.spec.Hosts)
+		doc.Guests = len(f.spec.Guests)
 		warnings = sortFaults(append(warnings, f.spec.Warnings...))
 	}
-	doc.Faults, doc.Warnings = faultsJSON(f.faults), faultsJSON(warnings)
+	doc.Faults = faultsJSON(f.faults)
+	doc.Warnings = faultsJSON(warnings)
 	showWarnings(term, warnings)
 	err = term.Print(doc, func() {
 		switch {

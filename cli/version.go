@@ -27,8 +27,10 @@ exits with 1.`,
 				c, err := env.Connect(cmd.Context())
 				if err == nil {
 					defer c.Close()
-					v, n := c.Program.GetVersion(), c.Program.GetName()
-					doc.Controller, doc.Name = &v, &n
+					v := c.Program.GetVersion()
+					n := c.Program.GetName()
+					doc.Controller = &v
+					doc.Name = &n
 				}
 				why = err
 			}

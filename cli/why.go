@@ -86,7 +86,8 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 		return
 	}
 	health := healthText(now)
-	text, more := health, conditionText(term, now)
+	text := health
+	more := conditionText(term, now)
 	if more != "" && now.GetSince() == nil {
 		text += ":"
 	}

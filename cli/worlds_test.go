@@ -21,7 +21,10 @@ func step(id, reason string, after ...string) *homelabv1.Step {
 	s.Action = homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(word)])
 	s.Destroys = word == "destroy" || word == "rollback"
 	if show.OnImage(s) {
-		s.Guest, s.Image, s.Vmid, s.Generation = "", what, 0, 0
+		s.Guest = ""
+		s.Image = what
+		s.Vmid = 0
+		s.Generation = 0
 	}
 	return s
 }
@@ -120,7 +123,8 @@ func fleet() *controllerv1.StatusResponse {
 	}
 	degraded := online("pve2", "127.9.1.2")
 	degraded.State, degraded.Since, degraded.OnlineSince = homelabv1.HostState_HOST_STATE_DEGRADED, stamped(90*time.Second), nil
-	degraded.Reason, degraded.ClockOffsetMs = "/etc/pve is not quorate", -1500
+	degraded.Reason = "/etc/pve is not quorate"
+	degraded.ClockOffsetMs = -1500
 	server := func(n rune, vmid int32, name, host string) *controllerv1.GuestStatus {
 		return &controllerv1.GuestStatus{
 			Name: name, Host: host, Vmid: vmid, Uuid: "6a1ec9cb-1b58-4a5c-9a3a-00000000020" + string('0'+n), Power: homelabv1.Power_POWER_RUNNING,
@@ -129,18 +133,26 @@ func fleet() *controllerv1.StatusResponse {
 		}
 	}
 	two := server(2, 202, "k3s-2", "pve2")
-	two.Health, two.Reason = controllerv1.Health_HEALTH_UNWELL, "Node k3s-2 is not Ready: kubelet stopped posting node status"
-	two.Since, two.Signal, two.Policy = stamped(12*time.Minute), "not-ready", "recreate"
+	two.Health = controllerv1.Health_HEALTH_UNWELL
+	two.Reason = "Node k3s-2 is not Ready: kubelet stopped posting node status"
+	two.Since = stamped(12 * time.Minute)
+	two.Signal = "not-ready"
+	two.Policy = "recreate"
 	three := server(3, 203, "k3s-3", "pve3")
-	three.Power, three.Health, three.Reason = homelabv1.Power_POWER_UNSPECIFIED, controllerv1.Health_HEALTH_UNKNOWN, "host silent since 13:58 (4 min)"
+	three.Power = homelabv1.Power_POWER_UNSPECIFIED
+	three.Health = controllerv1.Health_HEALTH_UNKNOWN
+	three.Reason = "host silent since 13:58 (4 min)"
 	four := &controllerv1.GuestStatus{
 		Name: "k3s-4", Host: "pve1", Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: "absent",
 		Role: homelabv1.Role_ROLE_AGENT, NodeName: "k3s-4",
 	}
 	cold := server(5, 205, "k3s-cold", "pve1")
-	cold.Outdated, two.Outdated = true, true
+	cold.Outdated = true
+	two.Outdated = true
 	two.ToRenew = wayout.Messages([]wayout.Way{wayout.Renew.To("to recreate it", two.GetName())})
-	cold.Power, cold.Health, cold.Addresses = homelabv1.Power_POWER_STOPPED, controllerv1.Health_HEALTH_STANDBY, nil
+	cold.Power = homelabv1.Power_POWER_STOPPED
+	cold.Health = controllerv1.Health_HEALTH_STANDBY
+	cold.Addresses = nil
 	member := func(id, name, guest string, learner bool) *controllerv1.MemberStatus {
 		return &controllerv1.MemberStatus{Member: &homelabv1.EtcdMember{Id: id, Name: name, Learner: learner, Healthy: yesFact()}, Guest: guest, Node: guest}
 	}
@@ -187,9 +199,15 @@ func fleet() *controllerv1.StatusResponse {
 // well is a fleet with nothing wrong.
 func well() *controllerv1.StatusResponse {
 	s := fleet()
-	s.Hosts, s.Guests = s.GetHosts()[:1], s.GetGuests()[:1]
+	s.Hosts = s.GetHosts()[:1]
+	s.Guests = s.GetGuests()[:1]
 	c := s.GetCluster()
-	c.Nodes, c.Members, c.Voters, c.HealthyVoters, c.Quorum, c.Findings = c.GetNodes()[:1], c.GetMembers()[:1], 1, 1, 1, nil
+	c.Nodes = c.GetNodes()[:1]
+	c.Members = c.GetMembers()[:1]
+	c.Voters = 1
+	c.HealthyVoters = 1
+	c.Quorum = 1
+	c.Findings = nil
 	return s
 }
 

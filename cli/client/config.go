@@ -206,7 +206,8 @@ func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, e
 		return false, fmt.Errorf("contexts.%s.controllers is not a list", c.name)
 	}
 	before := len(list.Content)
-	if change(list); len(list.Content) == before {
+	change(list)
+	if len(list.Content) == before {
 		return false, nil
 	}
 	if data, err = yaml.Marshal(&doc); err != nil {
@@ -222,7 +223,8 @@ func Under(m *yaml.Node, key string) *yaml.Node {
 			return m.Content[i+1]
 		}
 	}
-	name, value := &yaml.Node{Kind: yaml.ScalarNode}, &yaml.Node{Kind: yaml.ScalarNode}
+	name := &yaml.Node{Kind: yaml.ScalarNode}
+	value := &yaml.Node{Kind: yaml.ScalarNode}
 	name.SetString(key)
 	m.Content = append(m.Content, name, value)
 	return value

@@ -143,7 +143,8 @@ func firstToAnswer(ctx context.Context, c Context, probe func(context.Context, s
 // noController returns why no controller can be used. If all deny the user's certificate for the same reason, it
 // gives that reason once.
 func noController(c Context, errs []error) error {
-	same, denied := true, true
+	same := true
+	denied := true
 	var lines []string
 	for i, err := range errs {
 		same = same && err.Error() == errs[0].Error()
@@ -159,7 +160,8 @@ func noController(c Context, errs []error) error {
 	text := "no controller answers"
 	next := "  is it running? on its host: systemctl status hl-controller\n  if its host has a new address: hlctl hosts add root@NEW-ADDRESS\n  if it is lost: hlctl recover root@HOST\n  the addresses are from " + c.Where
 	if denied {
-		text, next = "no controller can be reached", "  the addresses and certificates are from "+c.Where
+		text = "no controller can be reached"
+		next = "  the addresses and certificates are from " + c.Where
 	}
 	return fmt.Errorf("%s\n%s\n%s", text, strings.Join(lines, "\n"), next)
 }
@@ -189,7 +191,8 @@ func Probe(ctx context.Context, creds *rpc.Credentials, address string) (*Contro
 	defer cancel()
 	found := &Controller{ControllerServiceClient: client, Conn: conn, Close: func() { _ = conn.Close() }}
 	found.Program, err = client.Version(ctx, &controllerv1.VersionRequest{Revocations: creds.Revocations().Number()})
-	if list := found.Program.GetRevocations(); err == nil && len(list) > 0 {
+	list := found.Program.GetRevocations()
+	if err == nil && len(list) > 0 {
 		if found.saveErr, err = adoptRevocations(creds, list); err == nil {
 			// The new list may revoke this very controller. A second call finds that out.
 			_, err = client.Version(ctx, &controllerv1.VersionRequest{Revocations: creds.Revocations().Number()})

@@ -157,9 +157,12 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 	f.Mu.Lock()
 	f.Applied = req
 	if len(f.Drifts) > 0 {
-		f.Planned, f.Drifts = f.Drifts[0], f.Drifts[1:]
+		f.Planned = f.Drifts[0]
+		f.Drifts = f.Drifts[1:]
 	}
-	p, hold, before := f.Planned, f.Hold, f.Before
+	p := f.Planned
+	hold := f.Hold
+	before := f.Before
 	f.Before = nil
 	f.Mu.Unlock()
 	send := func(part *controllerv1.ApplyResponse) error {
@@ -196,7 +199,8 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 		}
 	}
 	f.Mu.Lock()
-	f.Events, f.Planned = events, after(p, sum)
+	f.Events = events
+	f.Planned = after(p, sum)
 	f.Kept = append([]*controllerv1.RunRecord{{
 		Run: int64(len(f.Kept) + 1), By: "admin@laptop", State: "done", Summary: sum,
 		Started: timestamppb.New(began), Ended: timestamppb.New(began.Add(sum.GetTook().AsDuration())),
@@ -232,7 +236,8 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 	bad := map[string]bool{}
 	last := began
 	for _, s := range p.GetSteps() {
-		start, blocked := began, ""
+		start := began
+		blocked := ""
 		for _, id := range s.GetAfter() {
 			if at[id].After(start) {
 				start = at[id]
@@ -242,12 +247,17 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 			}
 		}
 		add := func(t time.Time, e *homelabv1.Event) {
-			e.Time, e.Run, e.Step, e.Guest, e.Host = timestamppb.New(t), run, s.GetId(), s.GetGuest(), s.GetHost()
+			e.Time = timestamppb.New(t)
+			e.Run = run
+			e.Step = s.GetId()
+			e.Guest = s.GetGuest()
+			e.Host = s.GetHost()
 			e.Phase = action.Of(s.GetAction()).ColumnPhase()
 			events = append(events, e)
 		}
 		if blocked != "" {
-			at[s.GetId()], bad[s.GetId()] = start, true
+			at[s.GetId()] = start
+			bad[s.GetId()] = true
 			sum.Skipped++
 			add(start, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Text: s.GetId() + " was not begun: " + blocked + " failed"})
 			continue
@@ -301,7 +311,8 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 		})
 	}
 	took := last.Sub(began) + 200*time.Millisecond
-	sum.Took, sum.SomethingHealthy = durationpb.New(took), sum.Unchanged > 0 || (sum.Done > 0 && sum.Failed == 0)
+	sum.Took = durationpb.New(took)
+	sum.SomethingHealthy = sum.Unchanged > 0 || (sum.Done > 0 && sum.Failed == 0)
 	events = append(head, events...)
 	return append(events, &homelabv1.Event{
 		Time: timestamppb.New(began.Add(took)), Run: run, Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Text: "ended", Took: durationpb.New(took),
@@ -318,7 +329,8 @@ func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*cont
 		resp.Hosts = f.seen()
 	}
 	if !req.GetLooks() {
-		resp.Guests, resp.Cluster = nil, nil
+		resp.Guests = nil
+		resp.Cluster = nil
 	}
 	return resp, nil
 }
@@ -388,7 +400,8 @@ func (f *Fake) ListRuns(_ context.Context, req *controllerv1.ListRunsRequest) (*
 // FollowRun sends the events of the last run.
 func (f *Fake) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) error {
 	f.Mu.Lock()
-	events, kept := f.Events, f.Kept
+	events := f.Events
+	kept := f.Kept
 	f.Mu.Unlock()
 	i := slices.IndexFunc(kept, func(r *controllerv1.RunRecord) bool { return req.GetRun() == 0 || r.GetRun() == req.GetRun() })
 	if i < 0 {

@@ -64,24 +64,30 @@ func (f *Fake) seen() (list []*homelabv1.HostStatus) {
 	}
 	for _, h := range f.Hosts {
 		agent := h.Daemon(onhost.AgentService)
-		name, counts := h.Hostname, true // one whose data was purged is remembered
+		name := h.Hostname
+		counts := true // one whose data was purged is remembered
 		if f.Registry != nil {
-			name, counts = agent.Name, f.Registry.counts(agent)
+			name = agent.Name
+			counts = f.Registry.counts(agent)
 		}
 		i := slices.IndexFunc(list, func(s *homelabv1.HostStatus) bool { return s.GetName() == name })
 		switch {
 		case i < 0 && agent.Serial == "":
 			continue // nobody has heard of it
 		case i < 0:
-			i, list = len(list), append(list, &homelabv1.HostStatus{Name: name, Address: "127.0.0.1:8400"})
+			i = len(list)
+			list = append(list, &homelabv1.HostStatus{Name: name, Address: "127.0.0.1:8400"})
 		}
 		switch s := list[i]; {
 		case agent.Version != "" && counts:
-			s.State, s.Reason, s.Version = homelabv1.HostState_HOST_STATE_ONLINE, "", agent.Version
+			s.State = homelabv1.HostState_HOST_STATE_ONLINE
+			s.Reason = ""
+			s.Version = agent.Version
 		case h.Off:
 			s.State = homelabv1.HostState_HOST_STATE_SILENT
 		case s.GetState() != homelabv1.HostState_HOST_STATE_ONLINE: // another of its name is
-			s.State, s.Reason = homelabv1.HostState_HOST_STATE_AGENT_GONE, s.GetAddress()+" refuses the connection"
+			s.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
+			s.Reason = s.GetAddress() + " refuses the connection"
 		}
 	}
 	return list

@@ -114,7 +114,8 @@ func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, 
 	if err != nil {
 		return nil, asked, err
 	}
-	s.Used, s.Serial = timestamppb.New(now), pki.Serial(leaf)
+	s.Used = timestamppb.New(now)
+	s.Serial = pki.Serial(leaf)
 	r.Issued = append(r.Issued, &controllerv1.CertificateStatus{
 		Serial: s.GetSerial(), Name: asked.Name, Role: asked.Role, NotBefore: timestamppb.New(leaf.NotBefore), NotAfter: timestamppb.New(leaf.NotAfter),
 	})

@@ -41,7 +41,8 @@ func New(t *terminal.Terminal) *Env {
 
 // Prepare connects the root command with the environment, and adds the global flags.
 func (env *Env) Prepare(root *cobra.Command) {
-	root.SilenceUsage, root.SilenceErrors = true, true
+	root.SilenceUsage = true
+	root.SilenceErrors = true
 	root.DisableSuggestions = true // those of cobra know no risk; see Guesses
 	root.SetIn(env.In)
 	root.SetOut(env.Out)

@@ -54,7 +54,8 @@ func (g Guesses) meant(cmd *cobra.Command, word string) []string {
 		lines = g.nearWord(cmd, word)
 	}
 	for i, line := range lines {
-		if lines[i] = cmd.Root().Name() + " " + line; !cmd.HasParent() && !strings.Contains(line, " ") {
+		lines[i] = cmd.Root().Name() + " " + line
+		if !cmd.HasParent() && !strings.Contains(line, " ") {
 			lines[i] = line
 		}
 	}

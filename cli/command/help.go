@@ -32,7 +32,9 @@ func (env *Env) useOwnHelp(root *cobra.Command) {
 	for _, cmd := range root.Commands() {
 		switch cmd.Name() {
 		case "help":
-			cmd.Use, cmd.Short, cmd.Long = "help [COMMAND]", "Explain a command", ""
+			cmd.Use = "help [COMMAND]"
+			cmd.Short = "Explain a command"
+			cmd.Long = ""
 			cmd.Example = "  hlctl help hosts add\n  hlctl help --all"
 			cmd.Flags().BoolVar(&all, "all", false, "also explain each command of a group, and the flags of all commands")
 		case "completion":
@@ -47,11 +49,13 @@ func explainCompletion(cmd *cobra.Command) {
 		"bash": "  source <(hlctl completion bash)", "zsh": "  source <(hlctl completion zsh)",
 		"fish": "  hlctl completion fish | source", "powershell": "  hlctl completion powershell | Out-String | Invoke-Expression",
 	}
-	cmd.Short, cmd.Example = "Print the script that completes commands in your shell", examples["bash"]
+	cmd.Short = "Print the script that completes commands in your shell"
+	cmd.Example = examples["bash"]
 	cmd.Long = "To load it in each new shell, see for example: hlctl help completion bash"
 	for _, shell := range cmd.Commands() {
 		_, details, _ := strings.Cut(shell.Long, "\n\n")
-		shell.Long, shell.Example = strings.NewReplacer("\t", "  ", "#### ", "").Replace(details), examples[shell.Name()]
+		shell.Long = strings.NewReplacer("\t", "  ", "#### ", "").Replace(details)
+		shell.Example = examples[shell.Name()]
 	}
 }
 
@@ -84,7 +88,8 @@ func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
 		add("Commands", overview(groups, l))
 		return strings.Join(append(parts, l.prose("One command: hlctl help COMMAND")+"\n"+l.prose("All commands, flags and exit codes: hlctl help --all")), "\n\n") + "\n"
 	}
-	own, global := pflag.NewFlagSet("", pflag.ContinueOnError), cmd.Root().PersistentFlags()
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	global := cmd.Root().PersistentFlags()
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if all || f.Name != "help" {
 			own.AddFlag(f)

@@ -29,7 +29,8 @@ func (c *fakeConn) Invoke(_ context.Context, method string, _, _ any, _ ...grpc.
 
 func TestPagesGoOnWithAnotherController(t *testing.T) {
 	unavailable := errdefs.Errorf(errdefs.ErrUnavailable, "no answer")
-	first, second := &fakeConn{err: unavailable}, &fakeConn{}
+	first := &fakeConn{err: unavailable}
+	second := &fakeConn{}
 	next := []*fakeConn{first, second}
 	closed := 0
 	a := &anyController{connect: func(context.Context) (*client.Controller, error) {

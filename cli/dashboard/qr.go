@@ -18,7 +18,9 @@ func qrCode(text string) string {
 	for y := -margin; y < code.Size+margin; y += 2 {
 		out.WriteString("\x1b[30;107m") // black on white
 		for x := -margin; x < code.Size+margin; x++ {
-			switch upper, lower := code.Black(x, y), code.Black(x, y+1); {
+			upper := code.Black(x, y)
+			lower := code.Black(x, y+1)
+			switch {
 			case upper && lower:
 				out.WriteString("█")
 			case upper:

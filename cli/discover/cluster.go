@@ -85,7 +85,8 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 		return nil, err
 	}
 	_, nodes, _ := out.membership() // askCluster has checked the answer
-	hosts, errs := make([]*Host, len(nodes)), make([]error, len(nodes))
+	hosts := make([]*Host, len(nodes))
+	errs := make([]error, len(nodes))
 	var g errgroup.Group
 	g.SetLimit(parallelNodes)
 	for i, n := range nodes {
@@ -117,14 +118,16 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 
 // members reads the name of the node in a Spec, and its Proxmox cluster.
 func (o outputs) members(h *Host) error {
-	if h.Name = strings.ToLower(h.NodeName); !nameForm.MatchString(h.NodeName) || !spec.IsName(h.Name) {
+	h.Name = strings.ToLower(h.NodeName)
+	if !nameForm.MatchString(h.NodeName) || !spec.IsName(h.Name) {
 		return fmt.Errorf("its node is named %q, which the Spec does not allow", Plain(h.NodeName))
 	}
 	cluster, nodes, err := o.membership()
 	if err != nil || cluster == nil {
 		return err
 	}
-	h.PveClusterName, h.NoQuorum = Plain(cluster.Name), cluster.Quorate != 1
+	h.PveClusterName = Plain(cluster.Name)
+	h.NoQuorum = cluster.Quorate != 1
 	for _, n := range nodes {
 		address, _ := netip.ParseAddr(n.IP)
 		if address.Zone() != "" || !reachable(address) {

@@ -69,7 +69,8 @@ func (o outputs) ask(ctx context.Context, from source, node string, topics ...to
 // inspect reads one node. shared holds the answers that the caller has already.
 func inspect(ctx context.Context, from source, node string, shared outputs) (*Host, error) {
 	// The agent that hlctl installs can add the content snippets to a storage.
-	h, out := &Host{Observation: &homelabv1.Observation{NodeName: node, VmsKnown: fact.Yes(""), AllowsContent: true}}, maps.Clone(shared)
+	h := &Host{Observation: &homelabv1.Observation{NodeName: node, VmsKnown: fact.Yes(""), AllowsContent: true}}
+	out := maps.Clone(shared)
 	if err := out.members(h); err != nil {
 		return nil, err
 	}

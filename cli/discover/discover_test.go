@@ -243,7 +243,8 @@ func TestAnAnswerIsSeenByAHelloOnly(t *testing.T) {
 		for address, all := range said {
 			for data := all.Bytes(); len(data) > 0; {
 				const alert, handshake, hello, change = 21, 22, 1, 20
-				kind, size := data[0], 5+int(data[3])<<8+int(data[4])
+				kind := data[0]
+				size := 5 + int(data[3])<<8 + int(data[4])
 				clear := kind == handshake && data[5] == hello || kind == alert || kind == change
 				// After the keys are agreed on an alert is a record of data, of 19 bytes.
 				if !clear && size != 5+19 {

@@ -76,7 +76,8 @@ func (o outputs) networks(h *Host) error {
 	kernel := o.decode(addresses, &links) == nil && len(links) > 0
 	_ = o.decode(routes, &defaults)
 
-	has, gateways := map[string][]netip.Prefix{}, map[string]netip.Addr{}
+	has := map[string][]netip.Prefix{}
+	gateways := map[string]netip.Addr{}
 	if kernel {
 		for _, l := range links {
 			has[l.Name] = h.addAddresses(l)
@@ -96,7 +97,8 @@ func (o outputs) networks(h *Host) error {
 			gateways[d.Dev] = a
 		}
 	}
-	seen, devices := map[string]bool{}, slices.Sorted(maps.Keys(has))
+	seen := map[string]bool{}
+	devices := slices.Sorted(maps.Keys(has))
 	for _, c := range configured {
 		_, there := has[c.Name]
 		isBridge := c.Type == "bridge" || c.Type == "OVSBridge" || c.Type == "vnet"

@@ -138,11 +138,15 @@ func (o outputs) status(h *Host) error {
 	if err := o.decode(status, &s); err != nil {
 		return err
 	}
-	if h.PveVersion, _, _ = strings.Cut(strings.TrimPrefix(s.Manager, "pve-manager/"), "/"); !versionForm.MatchString(h.PveVersion) {
+	h.PveVersion, _, _ = strings.Cut(strings.TrimPrefix(s.Manager, "pve-manager/"), "/")
+	if !versionForm.MatchString(h.PveVersion) {
 		return errors.New("it is not a Proxmox VE host: its status has no version")
 	}
-	h.Cpus, h.MemoryBytes, h.MemoryUsedBytes = int32(s.CPU.CPUs.upTo(4096)), s.Memory.Total.upTo(maxBytes), s.Memory.Used.upTo(maxBytes)
-	h.Machine, h.NoKVM = Plain(s.Kernel.Machine), s.CPU.HVM != nil && *s.CPU.HVM == 0
+	h.Cpus = int32(s.CPU.CPUs.upTo(4096))
+	h.MemoryBytes = s.Memory.Total.upTo(maxBytes)
+	h.MemoryUsedBytes = s.Memory.Used.upTo(maxBytes)
+	h.Machine = Plain(s.Kernel.Machine)
+	h.NoKVM = s.CPU.HVM != nil && *s.CPU.HVM == 0
 	return nil
 }
 
@@ -178,7 +182,8 @@ func (o outputs) storages(h *Host) error {
 			one.Active = fact.Yes("")
 		}
 		for c := range strings.SplitSeq(s.Content, ",") {
-			if c = strings.TrimSpace(c); wordForm.MatchString(c) {
+			c = strings.TrimSpace(c)
+			if wordForm.MatchString(c) {
 				one.Content = append(one.Content, c)
 			}
 		}

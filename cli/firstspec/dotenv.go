@@ -56,11 +56,13 @@ func ParseDotenv(data []byte) *Dotenv {
 				break
 			}
 			d.Values[key] = inside
-			lines, after = 1+strings.Count(rest[began:began+size], "\n"), left
+			lines = 1 + strings.Count(rest[began:began+size], "\n")
+			after = left
 		default:
 			d.Values[key] = unquoted(value)
 		}
-		rest, line = after, line+lines
+		rest = after
+		line += lines
 	}
 	return d
 }

@@ -50,7 +50,8 @@ func (f *Found) entries(text string) (entries string, left []string, err error) 
 	for _, h := range f.List() {
 		cluster.Hosts = append(cluster.Hosts, h.Host)
 	}
-	from, file := importer.OfCluster(&cluster), importer.File{Name: "this file", Text: []byte(text)}
+	from := importer.OfCluster(&cluster)
+	file := importer.File{Name: "this file", Text: []byte(text)}
 	vms, left, err := importer.Choose(from, nil, 0, "")
 	if err != nil || len(vms) == 0 {
 		return "", left, err

@@ -61,7 +61,8 @@ func (f *Found) arrange(d *Dotenv, env []EnvHost) {
 	if subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"]); subnet.IsValid() {
 		n := at(subnet, 0)
 		if !n.gateway.IsValid() {
-			n.gateway, n.note = gateway, "CLOUD_IP_CONFIG"
+			n.gateway = gateway
+			n.note = "CLOUD_IP_CONFIG"
 		}
 		if len(n.bridges) == 0 {
 			f.place(n, env, bare)
@@ -259,7 +260,8 @@ func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
 	switch {
 	case stated > 0:
 		lan := f.networks[0]
-		lan.note, others = cmp.Or(lan.note, lan.where()), f.networks[1:]
+		lan.note = cmp.Or(lan.note, lan.where())
+		others = f.networks[1:]
 		w.lan(lan, f.routedAlone())
 	case subnet.IsValid():
 		w.lan(foundNetwork{subnet: subnet, gateway: gateway, note: "CLOUD_IP_CONFIG"}, false)

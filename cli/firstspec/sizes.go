@@ -28,13 +28,16 @@ func clusterFor(hosts []*Host) newCluster {
 	}
 	most := slices.MaxFunc(hosts, func(a, b *Host) int { return cmp.Compare(a.freeMemory(), b.freeMemory()) }).freeMemory()
 	c.memory = min(c.memory, max(most/spec.GiB*spec.GiB, spec.SmallMemory))
-	places, able := 0, 0
+	places := 0
+	able := 0
 	for _, h := range hosts {
 		guests := min(h.freeMemory()/c.memory, 2)
 		if guests < 1 {
 			continue
 		}
-		places, able, c.cpus = places+int(guests), able+1, min(c.cpus, cmp.Or(int(h.GetCpus()), c.cpus))
+		places += int(guests)
+		able++
+		c.cpus = min(c.cpus, cmp.Or(int(h.GetCpus()), c.cpus))
 		if disks := storagerule.Roomiest(storagerule.ForDisks(h.Observation)); disks != nil {
 			c.disk = min(c.disk, max(disks.GetFreeBytes()/guests/spec.SmallDisk, 1)*spec.SmallDisk)
 		}
@@ -42,7 +45,8 @@ func clusterFor(hosts []*Host) newCluster {
 	if able < c.servers {
 		c.servers = 1
 	}
-	c.workers, c.tooLarge = max(min(able, places-c.servers), 0), able == 0
+	c.workers = max(min(able, places-c.servers), 0)
+	c.tooLarge = able == 0
 	return c
 }
 
@@ -68,7 +72,9 @@ func (h *Host) freeMemory() int64 {
 
 func (w *specText) newCluster(c newCluster) {
 	sizes := fmt.Sprintf("cpus: %d, memory: %s, disk: %s, ", c.cpus, spec.FormatSize(c.memory), spec.FormatSize(c.disk))
-	serverSizes, serverNote, workerNote := sizes, "", ""
+	serverSizes := sizes
+	serverNote := ""
+	workerNote := ""
 	if c.cpus == spec.DefaultCPUs && c.memory == spec.DefaultMemory && c.disk == spec.DefaultDisk {
 		serverSizes = ""
 	}

@@ -15,7 +15,8 @@ func TestTheFirstClusterFitsTheHosts(t *testing.T) {
 			{Name: "pool", Type: pool, Active: fact.Yes(""), Content: []string{"images"}, FreeBytes: freeGiB << 30},
 		}}}}
 	}
-	usual, small := host(4, 15700, 1300, 140, "lvmthin"), host(2, 3800, 1200, 20, "lvmthin")
+	usual := host(4, 15700, 1300, 140, "lvmthin")
+	small := host(2, 3800, 1200, 20, "lvmthin")
 	const gib = spec.GiB
 	for name, c := range map[string]struct {
 		hosts []*Host

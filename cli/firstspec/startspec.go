@@ -143,7 +143,8 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 		h := EnvHost{Name: name}
 		h.n, _ = strconv.Atoi(m[2]) // at most four digits
 		for b := range strings.SplitSeq(d.Values[h.key("NETWORK_IFACES")], ",") {
-			if b = strings.TrimSpace(b); envBridge.MatchString(b) {
+			b = strings.TrimSpace(b)
+			if envBridge.MatchString(b) {
 				h.bridges = append(h.bridges, b)
 			}
 		}
@@ -212,14 +213,17 @@ func (w *specText) images(d *Dotenv) string {
 		d.use("ISO_URL", false)
 		return ""
 	}
-	file, from := d.Values["ISO_NAME"], ", named after ISO_NAME"
+	file := d.Values["ISO_NAME"]
+	from := ", named after ISO_NAME"
 	if file == "" {
-		file, from = path.Base(parsed.Path), ""
+		file = path.Base(parsed.Path)
+		from = ""
 	}
 	iso := strings.HasSuffix(strings.ToLower(file), ".iso")
 	name := strings.Trim(imageNameNot.ReplaceAllString(strings.ToLower(strings.TrimSuffix(file, path.Ext(file))), "-"), "-")
 	if !spec.IsName(name) {
-		name, from = "own", ""
+		name = "own"
+		from = ""
 	}
 	d.use("ISO_NAME", from != "")
 	w.put(0, true, "images:", "")
@@ -264,7 +268,8 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 	put("ISO_URL", image, "image: "+yamlString(cmp.Or(image, spec.DefaultImage)), note)
 	user, note := d.get("CLOUD_USER", envUser, "the login user, with sudo; this is the default")
 	if user == "root" {
-		user, note = "", "CLOUD_USER is root, who cannot log in on cloud images"
+		user = ""
+		note = "CLOUD_USER is root, who cannot log in on cloud images"
 	}
 	d.use("CLOUD_USER", user != "")
 	put("CLOUD_USER", user, "user: "+yamlString(cmp.Or(user, "ubuntu")), note)
@@ -280,7 +285,8 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 	if size != "" {
 		size += "iB"
 		if bytes, err := spec.ParseSize(size); err != nil || bytes < spec.MinDisk {
-			size, note = "", "VM_DISK_SIZE is not the size of a system disk; fill in: the system disk"
+			size = ""
+			note = "VM_DISK_SIZE is not the size of a system disk; fill in: the system disk"
 		}
 	}
 	d.use("VM_DISK_SIZE", size != "")
@@ -305,7 +311,8 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 	seen := w.envGuests(d, hosts, f)
 	if len(hosts) == 0 {
 		w.newCluster(clusterFor(f.List()))
-		seen["server"], seen["worker"] = true, true
+		seen["server"] = true
+		seen["worker"] = true
 	}
 	if w.commented { // the user may uncomment these guests too, so no VM may get their names
 		before += "guests:\n"
@@ -327,15 +334,19 @@ func (w *specText) envGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bo
 			there[vm.GetName()] = true
 		}
 	}
-	names, from := d.Values["VM_NAME_TEMPLATE"], "VM_NAME_TEMPLATE"
+	names := d.Values["VM_NAME_TEMPLATE"]
+	from := "VM_NAME_TEMPLATE"
 	if names == "" {
-		names, from = predecessorNames, "the predecessor's default"
+		names = predecessorNames
+		from = "the predecessor's default"
 	}
 	seen := map[string]bool{}
 	for _, h := range hosts {
-		name, note := strings.ReplaceAll(names, "{node}", h.Name), from
+		name := strings.ReplaceAll(names, "{node}", h.Name)
+		note := from
 		if !spec.IsName(name) || seen[name] {
-			name, note = strings.ReplaceAll(predecessorNames, "{node}", h.Name), "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
+			name = strings.ReplaceAll(predecessorNames, "{node}", h.Name)
+			note = "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
 		}
 		d.use("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
 		if there[name] {
@@ -355,14 +366,16 @@ func (w *specText) shares(d *Dotenv, e EnvHost, h *homelabv1.Observation) {
 	share, note := ratio(d, e.key("CPU_RATIO"), "of the host's CPUs")
 	cpus := 2
 	if n := share.of(int64(h.GetCpus())); n > 0 {
-		cpus, note = int(n), fmt.Sprintf("%s: %s of %d", e.key("CPU_RATIO"), share, h.GetCpus())
+		cpus = int(n)
+		note = fmt.Sprintf("%s: %s of %d", e.key("CPU_RATIO"), share, h.GetCpus())
 	}
 	d.use(e.key("CPU_RATIO"), share.of(int64(h.GetCpus())) > 0)
 	w.put(2, true, fmt.Sprintf("cpus: %d", cpus), note)
 	share, note = ratio(d, e.key("MEMORY_RATIO"), "of what the host has left")
 	memory := cmp.Or(share.String(), "4GiB")
 	if n := share.of(h.GetMemoryBytes()/memoryStep) * memoryStep; n > 0 {
-		memory, note = spec.FormatSize(n), fmt.Sprintf("%s: %s of %s", e.key("MEMORY_RATIO"), share, human.Size(h.GetMemoryBytes()))
+		memory = spec.FormatSize(n)
+		note = fmt.Sprintf("%s: %s of %s", e.key("MEMORY_RATIO"), share, human.Size(h.GetMemoryBytes()))
 	}
 	d.use(e.key("MEMORY_RATIO"), share > 0)
 	w.put(2, true, "memory: "+memory, note)
@@ -393,7 +406,8 @@ func (p percent) of(n int64) int64 {
 func ratio(d *Dotenv, key, of string) (share percent, note string) {
 	text := d.Values[key]
 	r, err := strconv.ParseFloat(text, 64)
-	if p := math.Round(r * 100); err == nil && p >= 1 && p <= 100 {
+	p := math.Round(r * 100)
+	if err == nil && p >= 1 && p <= 100 {
 		share = percent(p)
 	}
 	switch {
@@ -409,7 +423,8 @@ func ratio(d *Dotenv, key, of string) (share percent, note string) {
 
 // cluster writes k3s.existing as a comment, if there seems to be a cluster.
 func (w *specText) cluster(d *Dotenv, user string, f *Found) {
-	text, answers := d.Values["K3S_EXISTING_NODE_IP"], f.answered()
+	text := d.Values["K3S_EXISTING_NODE_IP"]
+	answers := f.answered()
 	if text == "" && len(answers) == 0 {
 		return
 	}
@@ -422,7 +437,8 @@ func (w *specText) cluster(d *Dotenv, user string, f *Found) {
 	from := "K3S_EXISTING_NODE_IP"
 	switch {
 	case text == "":
-		server, from = answers[0].Address, "fill in: a user with sudo there"
+		server = answers[0].Address
+		from = "fill in: a user with sudo there"
 	case err != nil || server.Zone() != "":
 		w.put(1, true, "existing: {}", "K3S_EXISTING_NODE_IP must be an IP address; fill in: a server of the cluster")
 		return

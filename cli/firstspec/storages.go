@@ -20,11 +20,13 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 		{"disks", "IMG_STORAGE", storagerule.HoldsDisks, storagerule.ForDisks(h.Observation)},
 		{"images", "STORAGE", storagerule.IsFolder, storagerule.ForImages(h.Observation)},
 	} {
-		chosen, from := storagerule.Roomiest(kind.candidates), ""
+		chosen := storagerule.Roomiest(kind.candidates)
+		from := ""
 		for _, s := range h.GetStorages() {
 			named := e != nil && d.Values[e.key(kind.env)] == s.GetName()
 			if named && fact.IsYes(s.GetActive()) && kind.suitable(s) {
-				chosen, from = s, e.key(kind.env)+": "
+				chosen = s
+				from = e.key(kind.env) + ": "
 				d.use(e.key(kind.env), true)
 			}
 		}
@@ -59,7 +61,8 @@ func envStorages(d *Dotenv, h EnvHost) (keys []hostKey) {
 	disks, disksNote := d.get(h.key("IMG_STORAGE"), envStorage, "")
 	images, imagesNote := d.get(h.key("STORAGE"), envStorage, "")
 	if disks == "" {
-		disks, disksNote = images, imagesNote
+		disks = images
+		disksNote = imagesNote
 	}
 	if disks != "" {
 		keys = append(keys, hostKey{name: "disks", value: disks, note: disksNote})

@@ -92,7 +92,8 @@ func (f *Flags) Read(ctx context.Context, env *command.Env, login remote.Options
 		fmt.Fprintf(env.ErrOut, "warning: %s\n  %s\nreading over SSH instead, as root@%s (nothing is changed there)\n", broken.Cause, broken.Repair, at.Host)
 		switch second, sshErr := overSSH(ctx, at, login); {
 		case sshErr == nil:
-			got, err = second, nil
+			got = second
+			err = nil
 		case got == nil || ctx.Err() != nil:
 			err = fmt.Errorf("%w\nneither the API nor SSH works; repair one, then run this command again", sshErr)
 		default:
@@ -190,7 +191,8 @@ func (f *Flags) trust(env *command.Env, login remote.Options) (trust pveapi.Trus
 
 // token returns the token from the file, else from the variable, else from the user.
 func (f *Flags) token(ctx context.Context, env *command.Env) (pveapi.Token, error) {
-	text, origin := os.Getenv(TokenVariable), TokenVariable
+	text := os.Getenv(TokenVariable)
+	origin := TokenVariable
 	switch ask := env.SecretPrompt(); {
 	case f.tokenFile != "":
 		data, err := env.ReadFile(ctx, f.tokenFile, textfile.MaxBytes)
@@ -199,7 +201,8 @@ func (f *Flags) token(ctx context.Context, env *command.Env) (pveapi.Token, erro
 			return pveapi.Token{}, fmt.Errorf("--token-file: %w", withoutPath(err))
 		}
 		data, _ = textfile.Decode(data) // ParseToken refuses what is not ASCII
-		text, origin = string(data), "--token-file"
+		text = string(data)
+		origin = "--token-file"
 	case text != "":
 	case ask == nil:
 		return pveapi.Token{}, fmt.Errorf("there is no API token: use --token-file FILE, or set %s\n  %s", TokenVariable, createToken)

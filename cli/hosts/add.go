@@ -129,7 +129,8 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 	if err != nil {
 		return err
 	}
-	o.context, o.fleet = c, creds.Identity().Fleet
+	o.context = c
+	o.fleet = creds.Identity().Fleet
 	if err := o.connect(ctx); err != nil {
 		return err
 	}
@@ -309,7 +310,8 @@ func (h *addedHost) stepDone(word, text string, changed bool, took time.Duration
 // warn records a warning, which is printed after the line of the present step.
 func (h *addedHost) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	h.doc.Warnings, h.pendingWarnings = append(h.doc.Warnings, text), append(h.pendingWarnings, text)
+	h.doc.Warnings = append(h.doc.Warnings, text)
+	h.pendingWarnings = append(h.pendingWarnings, text)
 }
 
 // end records and prints the result.
@@ -317,13 +319,17 @@ func (h *addedHost) end(err error) {
 	h.clear()
 	took := h.env.Now().Sub(h.began)
 	d := &h.doc
-	d.Name, d.Address, d.Seconds, d.Result = h.name, h.address, took.Seconds(), "unchanged"
+	d.Name = h.name
+	d.Address = h.address
+	d.Seconds = took.Seconds()
+	d.Result = "unchanged"
 	if slices.ContainsFunc(d.Steps, func(s addedStepDoc) bool { return s.Changed }) {
 		d.Result = "added"
 	}
 	switch {
 	case err != nil:
-		d.Result, d.Error = "failed", err.Error()
+		d.Result = "failed"
+		d.Error = err.Error()
 	case h.env.Format != "table":
 	case d.Result == "unchanged":
 		fmt.Fprintf(h.env.Out, "%s is installed, enrolled and online already, nothing to do.  (%s)\n", h.name, show.Brief(took))

@@ -88,7 +88,8 @@ pve1 is installed, enrolled and online already, nothing to do.  (0.0 s)
 		t.Error(left, len(a.Registry.Made))
 	}
 	var docs []addedDoc
-	if got = a.add(h, "-o", "json"); json.Unmarshal([]byte(got.Out), &docs) != nil || len(docs) != 1 ||
+	got = a.add(h, "-o", "json")
+	if json.Unmarshal([]byte(got.Out), &docs) != nil || len(docs) != 1 ||
 		docs[0].Name != "pve1" || docs[0].Address != "127.0.0.1" || docs[0].Result != "unchanged" || len(docs[0].Steps) != 6 || docs[0].Error != "" {
 		t.Errorf("%+v", got)
 	}
@@ -146,11 +147,14 @@ func TestWhatIsNoHostForUsIsRefusedAndLeftAsItIs(t *testing.T) {
 	}{
 		"Proxmox VE is not installed": {func(h *onhosttest.Host) { h.Missing = []string{"pveversion"} }, nil, "Proxmox VE is not installed (no pveversion)"},
 		"no qm":                       {func(h *onhosttest.Host) { h.Missing = []string{"qm"} }, nil, "Proxmox VE is not installed (no command -v qm)"},
-		"all reasons at once":         {func(h *onhosttest.Host) { h.Arch, h.Missing = "arm64", []string{"systemctl"} }, nil, "its architecture is arm64, the package is for amd64; it has no systemd"},
-		"it has no dpkg":              {func(h *onhosttest.Host) { h.Missing = []string{"dpkg"} }, nil, "it has no dpkg"},
-		"not root":                    {func(h *onhosttest.Host) { h.UID = "1000" }, nil, "is not root (uid 1000)"},
-		"no name":                     {func(h *onhosttest.Host) { h.Hostname = "PVE_1" }, nil, "--name NAME"},
-		"not its address":             {func(*onhosttest.Host) {}, []string{"--address", "192.0.2.7"}, "192.0.2.7 is not an address of the host, which has 127.0.0.1, 10.9.9.9"},
+		"all reasons at once": {func(h *onhosttest.Host) {
+			h.Arch = "arm64"
+			h.Missing = []string{"systemctl"}
+		}, nil, "its architecture is arm64, the package is for amd64; it has no systemd"},
+		"it has no dpkg":  {func(h *onhosttest.Host) { h.Missing = []string{"dpkg"} }, nil, "it has no dpkg"},
+		"not root":        {func(h *onhosttest.Host) { h.UID = "1000" }, nil, "is not root (uid 1000)"},
+		"no name":         {func(h *onhosttest.Host) { h.Hostname = "PVE_1" }, nil, "--name NAME"},
+		"not its address": {func(*onhosttest.Host) {}, []string{"--address", "192.0.2.7"}, "192.0.2.7 is not an address of the host, which has 127.0.0.1, 10.9.9.9"},
 		"another fleet's": {func(h *onhosttest.Host) {
 			ca, err := pki.NewCA("elsewhere", 1e12, clitest.Noon)
 			if err != nil {
@@ -160,7 +164,8 @@ func TestWhatIsNoHostForUsIsRefusedAndLeftAsItIs(t *testing.T) {
 			if err != nil {
 				panic(err)
 			}
-			h.Files[onhost.AgentConfig], h.Files["/etc/homelab/a.crt"] = "name: pve1\ncert: a.crt\n", string(pair.Cert)
+			h.Files[onhost.AgentConfig] = "name: pve1\ncert: a.crt\n"
+			h.Files["/etc/homelab/a.crt"] = string(pair.Cert)
 		}, nil, "it belongs to another fleet, elsewhere"},
 		"another name": {func(h *onhosttest.Host) { h.Files[onhost.AgentConfig] = "name: old\n" }, []string{"--name", "new"}, "the name cannot change"},
 	} {
@@ -291,7 +296,11 @@ func TestAnAgentThatDoesNotComeIsToldWithItsLastWords(t *testing.T) {
 func TestAnAgentThatIsNotSeenIsTold(t *testing.T) {
 	a, h := adding(t)
 	a.Hosts = nil
-	clitest.Fails(t, a.further(h, func(o *hostsAdd) { o.wantController, o.etcd, o.limit = false, etcdFlags{}, 20*time.Millisecond }), "not online after 0 s: the controller has not found it", "hl-agent[12]: ?[1mv1.2.3 begins")
+	clitest.Fails(t, a.further(h, func(o *hostsAdd) {
+		o.wantController = false
+		o.etcd = etcdFlags{}
+		o.limit = 20 * time.Millisecond
+	}), "not online after 0 s: the controller has not found it", "hl-agent[12]: ?[1mv1.2.3 begins")
 }
 
 func TestAFirewallBeforeTheAgentIsTold(t *testing.T) {
@@ -302,14 +311,21 @@ func TestAFirewallBeforeTheAgentIsTold(t *testing.T) {
 
 func TestAFirewallBeforeTheFirstControllerIsTold(t *testing.T) {
 	a, h := newBeginning(t)
-	h.Before, h.PortsClosed = nil, "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401"
-	clitest.Fails(t, a.further(h, func(o *hostsAdd) { o.wantController, o.etcd, o.limit = false, etcdFlags{}, 20*time.Millisecond }),
+	h.Before = nil
+	h.PortsClosed = "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401"
+	clitest.Fails(t, a.further(h, func(o *hostsAdd) {
+		o.wantController = false
+		o.etcd = etcdFlags{}
+		o.limit = 20 * time.Millisecond
+	}),
 		"hl-controller was started, but cannot be reached. Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401\n  then run it again: hlctl hosts add")
 }
 
 func TestSeveralHostsGoOneByOneAndOneThatFailsHoldsUpNoOther(t *testing.T) {
 	a := newAdder(t)
-	one, two, three := a.Host("pve1"), a.Host("pve2"), a.Host("pve3")
+	one := a.Host("pve1")
+	two := a.Host("pve2")
+	three := a.Host("pve3")
 	for _, h := range []*onhosttest.Host{one, two, three} {
 		h.Know(t, a.Dir)
 	}

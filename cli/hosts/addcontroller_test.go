@@ -172,7 +172,8 @@ func (a *adder) further(h *onhosttest.Host, change func(*hostsAdd)) clitest.Resu
 	a.T.Chdir(a.Dir)
 	var out, errw clitest.Buffer
 	env := a.Env(strings.NewReader(""), &out, &errw)
-	env.Config, env.Format = a.Path("hlctl.yaml"), "table"
+	env.Config = a.Path("hlctl.yaml")
+	env.Format = "table"
 	o := &hostsAdd{
 		env: env, ssh: command.SSHFlags{Identity: a.Path(".ssh/id_ed25519"), Config: "none"}, from: "dist", checksum: a.sum, wantController: true,
 		limit: 10 * time.Second, poll: time.Millisecond, port: netip.MustParseAddrPort(a.Address).Port(),

@@ -25,7 +25,8 @@ func (h *addedHost) controllerMoves() bool {
 
 // moveController gives the host's controller the host's new address, there and in hlctl's configuration.
 func (h *addedHost) moveController(ctx context.Context) (string, bool, error) {
-	old, now := netip.AddrPortFrom(parseIP(h.seen.ControllerAddress), h.port).String(), netip.AddrPortFrom(parseIP(h.address), h.port).String()
+	old := netip.AddrPortFrom(parseIP(h.seen.ControllerAddress), h.port).String()
+	now := netip.AddrPortFrom(parseIP(h.address), h.port).String()
 	// The configuration comes first: once the host's file is changed, nothing shows that the controller has moved.
 	if _, err := client.AddController(h.context, now); err != nil {
 		return "", false, err

@@ -31,7 +31,8 @@ const (
 // install installs the package. If an agent or controller of another version is running, it only warns: hosts
 // upgrade waits for runs, and can roll back.
 func (h *addedHost) install(ctx context.Context) (string, bool, error) {
-	s, want := &h.seen, h.wanted.Version
+	s := &h.seen
+	want := h.wanted.Version
 	if !h.needsPackage() {
 		if s.Installed != want {
 			h.warn("homelab %s is running there, and this hlctl installs %s; to upgrade: hlctl hosts upgrade %s", s.Installed, want, h.name)

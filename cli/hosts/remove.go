@@ -207,7 +207,8 @@ func (r *removal) look(ctx context.Context) error {
 
 // holdersOf returns all holders of certificates, and those with a certificate that is not revoked.
 func holdersOf(trust *controllerv1.TrustResponse) (all, valid map[string]bool) {
-	all, valid = make(map[string]bool), make(map[string]bool)
+	all = make(map[string]bool)
+	valid = make(map[string]bool)
 	for _, s := range trust.GetCertificates() {
 		holder := s.GetRole() + "@" + s.GetName()
 		all[holder] = true
@@ -261,7 +262,8 @@ func (r *removal) controllerOn(ctx context.Context, valid map[string]bool) (stri
 		case c.Name == name:
 			r.address = c.Address
 		case r.on == nil && r.isAt(c.IP()): // the controller answers, but sshd does not
-			name, r.address = c.Name, c.Address
+			name = c.Name
+			r.address = c.Address
 		case r.otherController == nil:
 			r.otherController = c
 		}
@@ -293,7 +295,8 @@ func (r *removal) checkLast(controller string, valid map[string]bool) error {
 		return errdefs.Errorf(errdefs.ErrRefused, `nothing was done: %s has the last controller (%s), so it can only be removed over SSH: %s
   give its SSH address: hlctl hosts remove %[1]s --ssh root@HOST`, r.name, controller, r.silent)
 	}
-	r.last, r.doc.Last = true, true
+	r.last = true
+	r.doc.Last = true
 	return nil
 }
 
@@ -469,7 +472,8 @@ func (r *removal) uninstall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.doc.Package, r.doc.Kept = "removed", append(r.doc.Kept, kept...)
+	r.doc.Package = "removed"
+	r.doc.Kept = append(r.doc.Kept, kept...)
 	if r.purge {
 		r.doc.Package = "purged"
 	}

@@ -251,7 +251,10 @@ func TestCtrlCAtTheQuestionRemovesNothing(t *testing.T) {
 			stop()
 		}
 	}}
-	clitest.Fails(t, r.RunWith(ctx, forever{}, func(env *command.Env) { env.InIsTerm, env.ErrOut = true, question }, "hosts", "remove", "pve2", "--ssh", hosts[1].Target()))
+	clitest.Fails(t, r.RunWith(ctx, forever{}, func(env *command.Env) {
+		env.InIsTerm = true
+		env.ErrOut = question
+	}, "hosts", "remove", "pve2", "--ssh", hosts[1].Target()))
 	r.untouched(hosts[1])
 	got := r.RunWith(t.Context(), strings.NewReader("y\n"), func(env *command.Env) { env.InIsTerm = true }, "hosts", "remove", "pve2", "--ssh", hosts[1].Target())
 	if got.Code != 0 || r.Rotated != 1 {
@@ -273,6 +276,7 @@ func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
 		// Its data are somebody's too, when the package is gone.
 		clitest.Succeeds(t, r.remove(hosts[1], "--yes"))
 		hosts[1].Done()
-		r.Rotated, r.TakenBack = 0, nil
+		r.Rotated = 0
+		r.TakenBack = nil
 	}
 }

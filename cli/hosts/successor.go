@@ -32,7 +32,8 @@ func NewSuccessor(env *command.Env, cmd *cobra.Command) *Successor {
 // must call Close.
 func (s *Successor) Open(ctx context.Context, target, fleet string, address netip.Addr) (err error) {
 	h := s.host
-	h.target, h.fleet = target, fleet
+	h.target = target
+	h.fleet = fleet
 	if h.wanted, err = onhost.Want(h.from, h.checksum); err != nil {
 		return err
 	}
@@ -76,7 +77,8 @@ func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) 
 	if h.folder, err = readFolder(dir); err != nil {
 		return err
 	}
-	h.replace, h.began = replaceAgent, h.env.Now()
+	h.replace = replaceAgent
+	h.began = h.env.Now()
 	defer h.clear()
 	return h.runSteps(ctx, h.changes())
 }

@@ -129,7 +129,8 @@ func targetsByHost(said, hosts []string) (map[string]string, error) {
 		switch {
 		case ok:
 		case len(hosts) == 1:
-			host, target = hosts[0], text
+			host = hosts[0]
+			target = text
 		default:
 			return nil, fmt.Errorf("--ssh %s: name the host: HOST=%s", text, text)
 		}
@@ -196,7 +197,8 @@ func (u *upgrade) choose(status *controllerv1.StatusResponse) error {
 		}
 		host := &upgraded{name: h.GetName(), was: h, result: resultUntouched}
 		if h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED {
-			host.result, host.reason = resultUnchanged, "the Spec disables it, so the result could not be checked"
+			host.result = resultUnchanged
+			host.reason = "the Spec disables it, so the result could not be checked"
 		}
 		u.hosts = append(u.hosts, host)
 	}
@@ -235,7 +237,8 @@ func (u *upgrade) look(ctx context.Context) error {
 		h.on, err = openHost(ctx, u.env, h.name, target, u.ssh)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() == nil:
-			h.result, h.reason = resultSkipped, err.Error()
+			h.result = resultSkipped
+			h.reason = err.Error()
 			continue
 		case err != nil:
 			return fmt.Errorf("host %s: %w", h.name, err)
@@ -263,14 +266,17 @@ func (h *upgraded) hasController() bool { return h.on != nil && h.on.Controller 
 // plan decides whether a host that answers is upgraded, skipped or unchanged.
 func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.LiveController) error {
 	if h.on.Installed == "" {
-		h.result, h.reason = resultSkipped, "the package is not installed; to install it: hlctl hosts add"
+		h.result = resultSkipped
+		h.reason = "the package is not installed; to install it: hlctl hosts add"
 		return nil
 	}
 	if !slices.Contains(h.on.Services, onhost.AgentService) {
-		h.result, h.reason = resultSkipped, "hl-agent does not run, and does not start at boot; to set it up: hlctl hosts add"
+		h.result = resultSkipped
+		h.reason = "hl-agent does not run, and does not start at boot; to set it up: hlctl hosts add"
 		return nil
 	}
-	runs, why := "agent "+h.was.GetVersion(), agentNotReady(h.was, h.was, h.on.Program)
+	runs := "agent " + h.was.GetVersion()
+	why := agentNotReady(h.was, h.was, h.on.Program)
 	if h.on.Broken {
 		why = "dpkg did not finish installing it"
 	}
@@ -306,7 +312,8 @@ func (u *upgrade) checkReplacement(ctx context.Context, h *upgraded) error {
 		return err
 	}
 	if unfit != "" {
-		h.result, h.reason = resultSkipped, unfit+"; install the package for it on the host: dpkg -i"
+		h.result = resultSkipped
+		h.reason = unfit + "; install the package for it on the host: dpkg -i"
 		return nil
 	}
 	later, err := h.on.Later(ctx, h.on.Installed, u.pkg.Version)
@@ -389,7 +396,8 @@ func (u *upgrade) due() []string {
 
 // stopped returns the error that ends the upgrade, with the hosts that were not touched.
 func (u *upgrade) stopped(err error) error {
-	text, left := err.Error(), u.due()
+	text := err.Error()
+	left := u.due()
 	if errors.Is(err, context.Canceled) {
 		text = "interrupted"
 	}
@@ -425,7 +433,8 @@ func (u *upgrade) docs() []upgradeDoc {
 	for _, h := range u.hosts {
 		d := upgradeDoc{Name: h.name, Result: h.result, Reason: h.reason}
 		if h.on != nil {
-			d.From, d.To = h.on.Installed, h.on.Installed
+			d.From = h.on.Installed
+			d.To = h.on.Installed
 		}
 		if h.result == resultUpgraded {
 			d.To = u.pkg.Version

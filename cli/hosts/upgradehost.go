@@ -23,14 +23,16 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
 	}
 	u.say("%s: %s -> %s", h.name, h.on.Installed, u.pkg.Version)
 	if err := h.on.PutPackage(ctx, u.pkg); err != nil {
-		h.result, h.reason = resultFailed, err.Error()
+		h.result = resultFailed
+		h.reason = err.Error()
 		return fmt.Errorf("host %s: nothing was changed on it: %w", h.name, err)
 	}
 	began := u.env.Now()
 	var why string
 	if err := u.install(ctx, h, onhost.KeptAt(u.pkg.Version)); err != nil {
 		if now, broken, lookErr := h.on.Root.Package(ctx); lookErr == nil && !broken && now == h.on.Installed && now != u.pkg.Version {
-			h.result, h.reason = resultFailed, err.Error()
+			h.result = resultFailed
+			h.reason = err.Error()
 			return fmt.Errorf("host %s: the new package could not be installed, and it still has %s: %w", h.name, now, err)
 		}
 		why = err.Error()
@@ -77,7 +79,8 @@ func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
 		look, cancel := context.WithTimeout(ctx, onhost.LookLimit)
 		why := u.notReady(look, h, program)
 		cancel()
-		if well++; why != "" {
+		well++
+		if why != "" {
 			well = 0
 		}
 		if well == u.wait.looks {
@@ -152,7 +155,8 @@ func (u *upgrade) rollBack(ctx context.Context, h *upgraded, why string) error {
 		journal += h.on.Journal(ctx, onhost.ControllerService)
 	}
 	text := fmt.Sprintf("host %s with package %s: %s\n", h.name, u.pkg.Version, why)
-	h.result, h.reason = resultFailed, why
+	h.result = resultFailed
+	h.reason = why
 	if h.old == "" {
 		text += "  there is no old package on it to go back to"
 	} else {

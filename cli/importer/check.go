@@ -95,7 +95,8 @@ func remove(n *yaml.Node, path []string) string {
 // matchVM compares the guest of a valid Spec with its VM, and corrects the entry where apply would change the VM.
 // It reports whether it changed the entry.
 func (g *Guest) matchVM(sp *spec.Spec) bool {
-	want, hw := sp.Guests[g.Name], g.VM.GetHardware()
+	want := sp.Guests[g.Name]
+	hw := g.VM.GetHardware()
 	changed := false
 	for _, one := range []struct {
 		key        string

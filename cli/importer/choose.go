@@ -114,7 +114,8 @@ func withRole(vm *homelabv1.VirtualMachine, host *homelabv1.HostStatus, resp *co
 	one := VM{VirtualMachine: vm, Host: host}
 	for _, g := range resp.GetGuests() {
 		if g.GetUuid() == vm.GetUuid() && vm.GetUuid() != "" {
-			one.Role, one.Node = g.GetRole(), g.GetNodeName()
+			one.Role = g.GetRole()
+			one.Node = g.GetNodeName()
 			return one
 		}
 	}

@@ -135,7 +135,8 @@ func (g *Guest) disks(n *names) {
 }
 
 func (g *Guest) systemDisk(d *homelabv1.Disk) {
-	size, disk := text(spec.FormatSize(max(spec.MinDisk, specSize(d.GetSizeBytes())))), flow(block())
+	size := text(spec.FormatSize(max(spec.MinDisk, specSize(d.GetSizeBytes()))))
+	disk := flow(block())
 	put(disk, "size", size)
 	if o := options(d.GetOptions()); o != nil {
 		put(disk, "options", o)

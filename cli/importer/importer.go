@@ -75,7 +75,8 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 		im.begin(cmp.Or(from.GetFleet(), "homelab"))
 	}
 	names := newNames(file.Spec, submap(im.adds, "networks"), submap(im.adds, "hosts"))
-	guests, taken := submap(im.adds, "guests"), map[string]bool{}
+	guests := submap(im.adds, "guests")
+	taken := map[string]bool{}
 	if file.Spec != nil {
 		for name := range file.Spec.Guests {
 			taken[name] = true

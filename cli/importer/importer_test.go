@@ -97,7 +97,8 @@ func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Imp
 	file := File{Name: "homelab.yaml", Text: []byte(text)}
 	if text != "" {
 		var faults spec.Faults
-		if file.Spec, faults = spec.Parse(file.Name, file.Text); len(faults) > 0 {
+		file.Spec, faults = spec.Parse(file.Name, file.Text)
+		if len(faults) > 0 {
 			t.Fatal(faults)
 		}
 	}
@@ -128,8 +129,11 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 	closed, _, _ := strings.Cut(home, "\n# The cluster.")
 	noBackups := strings.Replace(home, "  tags: [k8s]\n", "  backup: exclude\n  state: stopped\n  verify: [test -e /dev/dri]\n", 1)
 	odd := media()
-	odd.Hardware.ExcludeFromBackup, odd.Hardware.DataDisks[0].Backup = false, homelabv1.Backup_BACKUP_EXCLUDE
-	odd.Hardware.Startup, odd.Hardware.Pci, odd.Hardware.Nics[0].Mtu = &homelabv1.Startup{DownSeconds: 5}, []string{"pcie=on,host=01:00.0"}, 1
+	odd.Hardware.ExcludeFromBackup = false
+	odd.Hardware.DataDisks[0].Backup = homelabv1.Backup_BACKUP_EXCLUDE
+	odd.Hardware.Startup = &homelabv1.Startup{DownSeconds: 5}
+	odd.Hardware.Pci = []string{"pcie=on,host=01:00.0"}
+	odd.Hardware.Nics[0].Mtu = 1
 	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "no backups": noBackups, "closed": "---\n" + closed + "---\n"} {
 		for _, vm := range []*homelabv1.VirtualMachine{media(), box(), odd} {
 			im, text, sp := imported(t, file, vm)
@@ -142,7 +146,8 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			have := proto.CloneOf(vm.GetHardware())
-			if have.SystemDisk = diskslot.SystemDiskOf(have); have.GetSystemDisk().GetSlot() != diskslot.System {
+			have.SystemDisk = diskslot.SystemDiskOf(have)
+			if have.GetSystemDisk().GetSlot() != diskslot.System {
 				if all := change.DiffSystemDisk(want, have.GetSystemDisk()); len(all) > 0 {
 					t.Errorf("%s: %v\n%s", name, all, text)
 				}
@@ -221,7 +226,8 @@ func TestWhatTheSpecLacksForAVMIsSaid(t *testing.T) {
 	file := File{Name: "homelab.yaml", Text: []byte(home)}
 	file.Spec, _ = spec.Parse(file.Name, file.Text)
 	vm := media()
-	vm.Hardware.Nics[1].Vlan, vm.Hardware.Nics[1].Address = 40, ""
+	vm.Hardware.Nics[1].Vlan = 40
+	vm.Hardware.Nics[1].Address = ""
 	vms, _, err := Choose(OfFleet(status(vm)), file.Spec, 117, "")
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +253,8 @@ func TestWhatTheSpecLacksForAVMIsSaid(t *testing.T) {
 func TestWhichVMsAreImported(t *testing.T) {
 	sp, _ := spec.Parse("homelab.yaml", []byte(home))
 	old := media()
-	old.Vmid, old.Hardware = 119, nil
+	old.Vmid = 119
+	old.Hardware = nil
 	base := &homelabv1.VirtualMachine{Vmid: 9000, Template: true, Readable: yes}
 	resp := status(media(), old, base, &homelabv1.VirtualMachine{Vmid: 201, Readable: yes})
 	other := proto.CloneOf(resp.GetHosts()[0])
@@ -290,7 +297,8 @@ func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 			t.Errorf("%q is not in:\n%s", want, text)
 		}
 	}
-	host.VmsKnown, cluster.Skipped = fact.Unknown("hidden"), nil
+	host.VmsKnown = fact.Unknown("hidden")
+	cluster.Skipped = nil
 	if _, _, err := Choose(OfCluster(cluster), nil, 119, ""); err == nil || !strings.Contains(err.Error(), "VM 119 was not found\n  not checked: the VMs on pve1") {
 		t.Errorf("a VM that may be hidden: %v", err)
 	}

@@ -40,7 +40,8 @@ func newNames(sp *spec.Spec, networks, hosts *yaml.Node) *names {
 	n := &names{spec: sp, open: cmp.Or(sp.Open, new(spec.Open)), networks: networks, hosts: hosts, links: map[link]string{}}
 	if len(sp.Networks) == 0 && len(sp.Guests) > 0 { // its guests are in the default network, which stays
 		with := *sp
-		with.Networks, n.spec = map[string]*spec.Network{spec.DefaultNetwork: {Name: spec.DefaultNetwork}}, &with
+		with.Networks = map[string]*spec.Network{spec.DefaultNetwork: {Name: spec.DefaultNetwork}}
+		n.spec = &with
 		flow(submap(networks, spec.DefaultNetwork))
 	}
 	return n

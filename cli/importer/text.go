@@ -21,7 +21,8 @@ func (im *Import) Text() (string, error) {
 func (im *Import) parts() (guests, rest string, err error) {
 	existing := block()
 	for i := 0; i+1 < len(im.adds.Content); i += 2 {
-		key, value := im.adds.Content[i].Value, im.adds.Content[i+1]
+		key := im.adds.Content[i].Value
+		value := im.adds.Content[i+1]
 		if get(im.file.root, key) != nil {
 			put(existing, key, value)
 			continue
@@ -116,7 +117,8 @@ func (im *Import) Line() int {
 // Merged returns the file with the additions.
 func (im *Import) Merged() (string, error) {
 	guests, rest, err := im.parts()
-	if v := get(im.file.root, "guests"); err == nil && v != nil && v.Style&yaml.FlowStyle != 0 {
+	v := get(im.file.root, "guests")
+	if err == nil && v != nil && v.Style&yaml.FlowStyle != 0 {
 		return "", fmt.Errorf("%s:%d: guests are all on one line; write each guest on lines of its own", im.file.Name, v.Line)
 	}
 	old := string(im.file.Text)

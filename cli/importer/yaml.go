@@ -88,7 +88,8 @@ func merged(into, from *yaml.Node) *yaml.Node {
 	all := *into
 	all.Content = slices.Clone(into.Content)
 	for i := 0; i+1 < len(from.Content); i += 2 {
-		key, value := from.Content[i].Value, from.Content[i+1]
+		key := from.Content[i].Value
+		value := from.Content[i+1]
 		if there := get(into, key); there != nil {
 			value = merged(there, value)
 		}

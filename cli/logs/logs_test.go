@@ -25,7 +25,8 @@ func TestMain(m *testing.M) {
 func newRig(t *testing.T) *clitest.Rig {
 	t.Helper()
 	r := clitest.NewRig(t, func(env *command.Env) *cobra.Command {
-		guests, k3s := &cobra.Command{Use: "guests"}, &cobra.Command{Use: "k3s"}
+		guests := &cobra.Command{Use: "guests"}
+		k3s := &cobra.Command{Use: "k3s"}
 		guests.AddCommand(GuestCommand(env))
 		k3s.AddCommand(K3sCommand(env))
 		return clitest.Root(env, guests, k3s)

@@ -42,12 +42,14 @@ one of them fails.`,
 			if err != nil {
 				return err
 			}
-			docs, failed := []resultDoc{}, false
+			docs := []resultDoc{}
+			failed := false
 			for _, r := range resp.GetResults() {
 				doc := resultDoc{Service: r.GetService()}
 				if r.GetError() != "" {
 					text := r.GetError()
-					doc.Error, failed = &text, true
+					doc.Error = &text
+					failed = true
 				}
 				docs = append(docs, doc)
 			}

@@ -74,7 +74,8 @@ func TestADpkgThatAnotherOneLocksOutIsTriedAgain(t *testing.T) {
 	tries := 0
 	h.Before = func(argv []string) {
 		if strings.HasPrefix(strings.Join(argv, " "), install) {
-			if tries++; tries == 3 {
+			tries++
+			if tries == 3 {
 				delete(h.Fails, install)
 			}
 		}
@@ -84,7 +85,8 @@ func TestADpkgThatAnotherOneLocksOutIsTriedAgain(t *testing.T) {
 		t.Errorf("%d tries: %q, %v", tries, said, err)
 	}
 	// Anything else that is wrong does not mend itself.
-	h.Fails[install], tries = "dpkg: error: the archive is damaged", 3
+	h.Fails[install] = "dpkg: error: the archive is damaged"
+	tries = 3
 	if _, err := root.Dpkg(t.Context(), "--install", onhost.KeptAt("1.3.0")); err == nil || tries != 4 || !strings.Contains(err.Error(), "dpkg --install: exit 2: dpkg: error: the archive is damaged") {
 		t.Errorf("%d tries: %v", tries, err)
 	}

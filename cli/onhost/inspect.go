@@ -128,7 +128,8 @@ func (s *Seen) inspectInstallation(ctx context.Context, r Root) error {
 	if err := yaml.Unmarshal([]byte(text), &controller); err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", ControllerConfig, s.Hostname, err)
 	}
-	s.ControllerName, s.ControllerAddress = controller.Name, controller.Advertise
+	s.ControllerName = controller.Name
+	s.ControllerAddress = controller.Advertise
 	return nil
 }
 

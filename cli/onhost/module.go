@@ -169,7 +169,8 @@ func stageCopyright(dir, stage string) error {
 // change the sources, such as a workspace or an overlay, do not.
 func runGo(ctx context.Context, purpose, dir string, env []string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir, cmd.WaitDelay = dir, time.Second
+	cmd.Dir = dir
+	cmd.WaitDelay = time.Second
 	cmd.Env = append(append(cmd.Environ(), "GO111MODULE=on", "GOWORK=off", "GOFLAGS=-trimpath -buildvcs=false", "CGO_ENABLED=0"), env...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr

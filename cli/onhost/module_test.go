@@ -51,7 +51,8 @@ func (m *installed) install(version string) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.from.Version, m.from.Sum = version, sum
+	m.from.Version = version
+	m.from.Sum = sum
 }
 
 // read returns the package as a new hlctl command gets it, and the calls of go for that.
@@ -115,7 +116,8 @@ func TestWithoutGoOrInternetTheArchiveIsTheWayOut(t *testing.T) {
 }
 
 func TestTheUsersUmaskDoesNotReachTheHost(t *testing.T) {
-	m, stage := goInstalled(t), t.TempDir()
+	m := goInstalled(t)
+	stage := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o077))
 	if err := stageCopyright(m.home+"/module", stage); err != nil {
 		t.Fatal(err)

@@ -145,7 +145,9 @@ func (w *Wanted) findBySum() error {
 		}
 		sum := SHA256(data)
 		if sum == w.sum {
-			w.name, w.Version, w.file = e.Name(), m[1], &Package{m[1], data}
+			w.name = e.Name()
+			w.Version = m[1]
+			w.file = &Package{m[1], data}
 			return nil
 		}
 		others = append(others, e.Name()+" has "+sum)

@@ -20,7 +20,8 @@ func write(t *testing.T, file, text string) {
 
 func TestThePackageIsTheOneThatHlctlWasBuiltWith(t *testing.T) {
 	const text = "a package"
-	dir, sum := t.TempDir(), SHA256([]byte(text))
+	dir := t.TempDir()
+	sum := SHA256([]byte(text))
 	read := func() (Package, error) {
 		built := map[string]string{"homelab_1.2.3_amd64.deb": sum, "homelab_1.2.3_arm64.deb": "00"}
 		w, err := wantedOf(built, debug.Module{}, dir, "")

@@ -124,7 +124,8 @@ func (h *Host) Remove(ctx context.Context, purge bool) (kept []string, err error
 	}
 	// The purge script prints one path on each line.
 	for line := range strings.Lines(said) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "/") {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, "/") {
 			kept = append(kept, line)
 		}
 	}

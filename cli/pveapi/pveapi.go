@@ -37,7 +37,8 @@ var hostForm = regexp.MustCompile(`^[0-9A-Za-z:][0-9A-Za-z.:_-]*$`)
 func ParseAddress(text string) (Address, error) {
 	port := "443"
 	if !strings.Contains(text, "://") {
-		text, port = "https://"+text, "8006"
+		text = "https://" + text
+		port = "8006"
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" || u.User != nil || !hostForm.MatchString(u.Hostname()) {

@@ -190,7 +190,8 @@ func TestTheRecordedClusterIsRead(t *testing.T) {
 	if len(guests) != 2 {
 		t.Fatalf("%+v", guests)
 	}
-	g, next := guests[0], guests[0].GetHardware()
+	g := guests[0]
+	next := guests[0].GetHardware()
 	if g.GetVmid() != 200 || g.GetPower() != homelabv1.Power_POWER_STOPPED || g.GetCpus() != 1 || next.GetCpus() != 2 || g.GetMemoryBytes() != 128<<20 ||
 		next.GetSystemDisk().GetStorage() != "tank" || next.GetSystemDisk().GetSizeBytes() != 16<<20 || next.GetNics()[0].GetAddress() != "10.77.0.140/24" {
 		t.Errorf("%+v", g)

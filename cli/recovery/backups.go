@@ -95,7 +95,8 @@ func (b *backups) choose(ctx context.Context) error {
 		}
 		contents, err := b.download(ctx, c)
 		if err == nil {
-			b.chosen, b.contents = &c, contents
+			b.chosen = &c
+			b.contents = contents
 			break
 		}
 		if err = fmt.Errorf("%s on %s: %w", c.Name, c.place, err); errors.Is(err, errdefs.ErrUnsupported) || ctx.Err() != nil {

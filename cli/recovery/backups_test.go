@@ -32,7 +32,8 @@ func TestTheNewestBackupThatOpensIsChosen(t *testing.T) {
 		return name.String()
 	}
 	write(1, keyOf(1))
-	good, cut := write(2, keyOf(1)), write(3, keyOf(1))
+	good := write(2, keyOf(1))
+	cut := write(3, keyOf(1))
 	write(4, keyOf(2))
 	if err := os.Truncate(filepath.Join(dir, cut), 400); err != nil {
 		t.Fatal(err)

@@ -70,7 +70,8 @@ func (k *keys) findRoot(ctx context.Context, addresses []string) error {
 			return nil
 		}
 		shown, _ := rpc.PresentedAt(ctx, address) // most addresses are only worth a try
-		k.root, others = k.rootKey.RootAbove(shown, trust.RootLife, time.Now()), append(others, shown...)
+		k.root = k.rootKey.RootAbove(shown, trust.RootLife, time.Now())
+		others = append(others, shown...)
 	}
 	switch {
 	case k.root != nil:
@@ -87,7 +88,9 @@ func (k *keys) visitAs(role, dir string) (*rpc.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	ca, cert, key := filepath.Join(dir, "ca.pem"), filepath.Join(dir, role+".pem"), filepath.Join(dir, role+".key")
+	ca := filepath.Join(dir, "ca.pem")
+	cert := filepath.Join(dir, role+".pem")
+	key := filepath.Join(dir, role+".key")
 	if err := errors.Join(pair.Write(cert, key), durable.Write(ca, k.root.Cert())); err != nil {
 		return nil, err
 	}

@@ -139,7 +139,8 @@ func (r *recovery) run(ctx context.Context) (err error) {
 
 // checkOptions validates the command line, and fills in the defaults.
 func (r *recovery) checkOptions(ctx context.Context) (err error) {
-	if r.config = r.env.Config; r.config == "" {
+	r.config = r.env.Config
+	if r.config == "" {
 		if r.config, err = client.DefaultConfig(); err != nil {
 			return fmt.Errorf("%w; name the client configuration with --config FILE", err)
 		}
@@ -230,7 +231,8 @@ func (r *recovery) inherit() {
 func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, name string, err error) {
 	fleet = setup.Existing{Config: r.config, Roots: r.heritage.roots, Revocations: r.heritage.list}
 	genuine := r.keys.useRootIn(fleet.Roots)
-	if fleet.Root = r.keys.root; !genuine {
+	fleet.Root = r.keys.root
+	if !genuine {
 		fleet.Roots = fleet.Root.Cert()
 	}
 	if name, err = fleet.Context(r.env.Client, r.admin, controllers); err != nil {

@@ -69,11 +69,13 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 		return fmt.Errorf("%w\n  to continue, run the same command again", err)
 	}
 	doc := r.doc(prepared, name, []string{next.address})
-	if doc.Folder = dir; !r.noSSH {
+	doc.Folder = dir
+	if !r.noSSH {
 		if err := r.installer.Install(ctx, dir, next.reinstalled); err != nil {
 			return &exit.Error{Code: exit.Partial, Err: fmt.Errorf("%w\n  the old controller is locked out; to continue, run the same command again", err)}
 		}
-		doc.Result, doc.Folder = replaced, ""
+		doc.Result = replaced
+		doc.Folder = ""
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}

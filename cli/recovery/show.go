@@ -45,7 +45,8 @@ func (r *recovery) doc(done result, context string, controllers []string) recove
 		Settings: append([]backup.Section{}, r.settings.restored.On()...),
 	}
 	if done != configured {
-		doc.Backup, doc.Specs = terminal.TimeOrNull(r.backups.contents.Written), terminal.List(r.backups.contents.SpecNames)
+		doc.Backup = terminal.TimeOrNull(r.backups.contents.Written)
+		doc.Specs = terminal.List(r.backups.contents.SpecNames)
 	}
 	return doc
 }

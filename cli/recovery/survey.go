@@ -55,7 +55,8 @@ func (s *survey) ask(ctx context.Context, names map[string]string) {
 				continue
 			}
 			h := &host{name: name, address: address}
-			s.hosts[address], round = h, append(round, h)
+			s.hosts[address] = h
+			round = append(round, h)
 			asking.Go(func() { h.err = h.ask(ctx, s.creds) })
 		}
 		asking.Wait()
@@ -73,7 +74,8 @@ func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
 	if err != nil {
 		return err
 	}
-	h.agent, h.close = agentv1.NewAgentServiceClient(conn), conn.Close
+	h.agent = agentv1.NewAgentServiceClient(conn)
+	h.close = conn.Close
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	// Every version answers an empty SetTrust with its list of revoked certificates.
@@ -89,7 +91,9 @@ func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
 	}
 	h.name = id.Name
 	if h.knows, err = h.agent.Handover(ctx, &agentv1.HandoverRequest{}); rpc.IsUnknownCall(err) {
-		h.knows, h.old, err = &agentv1.HandoverResponse{Trust: &trustv1.Trust{Revocations: list.GetRevocations()}}, true, nil
+		h.knows = &agentv1.HandoverResponse{Trust: &trustv1.Trust{Revocations: list.GetRevocations()}}
+		h.old = true
+		err = nil
 	}
 	return err
 }

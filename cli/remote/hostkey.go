@@ -81,7 +81,8 @@ func readKeyring(p endpoint) (*keyring, error) {
 		if err := os.WriteFile(file, bytes.Join(lines, []byte("\n")), 0o600); err != nil {
 			return nil, err
 		}
-		files, clean[file] = append(files, file), name
+		files = append(files, file)
+		clean[file] = name
 	}
 	check, err := knownhosts.New(files...)
 	if err != nil {
@@ -150,9 +151,11 @@ func (k *keyring) verify(key ssh.PublicKey, said string) error {
 // changed returns the error for a changed host key. key is nil if the host no longer has a key of a known type.
 func (k *keyring) changed(key ssh.PublicKey) error {
 	known := k.known[0]
-	shown, file := "it no longer has a key of that kind", keyFileOn(known.Key.Type())
+	shown := "it no longer has a key of that kind"
+	file := keyFileOn(known.Key.Type())
 	if key != nil {
-		shown, file = "now it has "+ssh.FingerprintSHA256(key), keyFileOn(key.Type())
+		shown = "now it has " + ssh.FingerprintSHA256(key)
+		file = keyFileOn(key.Type())
 	}
 	return errdefs.Errorf(errdefs.ErrDenied, `the host key of %s has CHANGED: %s:%d has %s, %s
   either the host was reinstalled, or another machine answers there. Nothing was sent to it

@@ -23,7 +23,8 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 		}
 		last := hops
 		if i := strings.LastIndexByte(hops, ','); i >= 0 {
-			argv, last = append(argv, "-J", hops[:i]), hops[i+1:]
+			argv = append(argv, "-J", hops[:i])
+			last = hops[i+1:]
 		}
 		if !strings.HasPrefix(last, "ssh://") {
 			last = "ssh://" + last // only the URL form allows a port
@@ -67,7 +68,8 @@ func connectThrough(ctx context.Context, argv []string) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("socketpair: %w", err)
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "proxy"), os.NewFile(uintptr(pair[1]), "proxy")
+	ours := os.NewFile(uintptr(pair[0]), "proxy")
+	theirs := os.NewFile(uintptr(pair[1]), "proxy")
 	defer ours.Close() // FileConn has its own copy
 	defer theirs.Close()
 	conn, err := net.FileConn(ours)

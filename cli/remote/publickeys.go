@@ -28,7 +28,8 @@ func PublicKeys(ctx context.Context) []string {
 		return nil
 	}
 	var keys publicKeys
-	dir, config := filepath.Join(home, ".ssh"), forEveryHost(ctx)
+	dir := filepath.Join(home, ".ssh")
+	config := forEveryHost(ctx)
 	for _, name := range []string{"id_ed25519", "id_ecdsa", "id_rsa"} {
 		keys.addIdentity(filepath.Join(dir, name))
 	}

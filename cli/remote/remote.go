@@ -46,7 +46,9 @@ func ParseTarget(text string) (Target, error) {
 	var t Target
 	rest := text
 	if i := strings.LastIndexByte(text, '@'); i >= 0 {
-		if t.User, rest = text[:i], text[i+1:]; t.User == "" {
+		t.User = text[:i]
+		rest = text[i+1:]
+		if t.User == "" {
 			return bad()
 		}
 	}
@@ -63,7 +65,8 @@ func ParseTarget(text string) (Target, error) {
 		if err != nil || n == 0 {
 			return bad()
 		}
-		t.Address, t.Port = host, int(n)
+		t.Address = host
+		t.Port = int(n)
 	}
 	// A text that begins with a hyphen is a misplaced option.
 	if t.Address == "" || strings.HasPrefix(text, "-") || strings.ContainsFunc(text, invalidInName) {
@@ -120,7 +123,8 @@ func (e *ExitError) Error() string {
 func tail(text string) string {
 	var lines []string
 	for l := range strings.Lines(text) {
-		if l = strings.TrimSpace(l); l != "" {
+		l = strings.TrimSpace(l)
+		if l != "" {
 			lines = append(lines, strings.Map(shown, l[:min(len(l), tailLineBytes)]))
 		}
 	}

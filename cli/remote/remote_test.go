@@ -149,7 +149,8 @@ func TestAnUnknownKeyIsRefusedWithoutATerminalOrAYes(t *testing.T) {
 }
 
 func TestAFingerprintThatIsGivenAcceptsThatKeyOnly(t *testing.T) {
-	ed, rsa := sshtest.NewKey(t), sshtest.NewRSAKey(t)
+	ed := sshtest.NewKey(t)
+	rsa := sshtest.NewRSAKey(t)
 	other := ssh.FingerprintSHA256(sshtest.NewKey(t).PublicKey())
 	p := newPerson(t, ed, rsa)
 	p.answering(true) // --host-key is the stricter word
@@ -196,7 +197,8 @@ func TestAChangedKeyIsRefusedWhateverIsSaid(t *testing.T) {
 }
 
 func TestAHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
-	ed, rsa := sshtest.NewKey(t), sshtest.NewRSAKey(t)
+	ed := sshtest.NewKey(t)
+	rsa := sshtest.NewRSAKey(t)
 	p := newPerson(t, ed, rsa)
 	p.know(rsa.PublicKey())
 	p.mustDial()
@@ -386,7 +388,8 @@ func TestAProgramGetsItsArgumentsAsTheyAre(t *testing.T) {
 func TestAProgramThatHangsIsGivenUp(t *testing.T) {
 	p := newPerson(t)
 	p.know(p.host.HostKey())
-	begun, over := make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	over := make(chan struct{})
 	t.Cleanup(func() { close(over) })
 	p.host.Run = func(remotetest.Command) int { close(begun); <-over; return 0 }
 	h := p.mustDial()
@@ -436,7 +439,8 @@ func TestAFileIsPutWholeOrNotAtAll(t *testing.T) {
 	}
 	whole("first")
 	// The network breaks in the middle.
-	h, half := p.mustDial(), bytes.Repeat([]byte("x"), 1<<20)
+	h := p.mustDial()
+	half := bytes.Repeat([]byte("x"), 1<<20)
 	ended := make(chan struct{})
 	p.host.Lock()
 	p.host.Run = func(c remotetest.Command) int { defer close(ended); return really(c) }

@@ -71,7 +71,8 @@ func readSettings(ctx context.Context, t Target, file, home string) (settings, e
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, append(args, "--", t.Address)...)
 	var said bytes.Buffer
-	cmd.Stderr, cmd.WaitDelay = &said, time.Second
+	cmd.Stderr = &said
+	cmd.WaitDelay = time.Second
 	out, err := cmd.Output()
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("read the SSH configuration with ssh -G %s: %w", t.Address, ctx.Err())
@@ -156,7 +157,9 @@ func resolve(ctx context.Context, t Target, o Options) (endpoint, error) {
 	files := s["identityfile"]
 	switch {
 	case o.Identity != "":
-		files, p.chosen, p.only = []string{o.Identity}, true, true
+		files = []string{o.Identity}
+		p.chosen = true
+		p.only = true
 	case len(files) == 0:
 		files = []string{"~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa"}
 	}

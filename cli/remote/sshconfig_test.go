@@ -69,25 +69,40 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 		})},
 		{"orbstack", "", usual(same)},
 		{"lima", "", usual(func(p *endpoint) {
-			p.user, p.name, p.port, p.known, p.only = "me", "127.0.0.1", 60022, "127.0.0.1", true
+			p.user = "me"
+			p.name = "127.0.0.1"
+			p.port = 60022
+			p.known = "127.0.0.1"
+			p.only = true
 			p.identities = []string{"/home/me/.lima/_config/user"}
-			p.knownFiles, p.writeTo = []string{"/dev/null", own[2], own[3]}, "/dev/null"
+			p.knownFiles = []string{"/dev/null", own[2], own[3]}
+			p.writeTo = "/dev/null"
 		})},
 		{"vagrant", "", usual(func(p *endpoint) {
-			p.user, p.name, p.port, p.known, p.only = "vagrant", "127.0.0.1", 2222, "127.0.0.1", true
+			p.user = "vagrant"
+			p.name = "127.0.0.1"
+			p.port = 2222
+			p.known = "127.0.0.1"
+			p.only = true
 			p.identities = []string{"/home/me/lab/.vagrant/machines/pve1/virtualbox/private_key"}
-			p.knownFiles, p.writeTo = []string{"/dev/null", own[2], own[3]}, "/dev/null"
+			p.knownFiles = []string{"/dev/null", own[2], own[3]}
+			p.writeTo = "/dev/null"
 		})},
 		{"teleport", "", usual(same)},
 		{"teleport", "pve1.example.com", usual(func(p *endpoint) {
-			p.alias, p.name, p.known, p.port = "pve1.example.com", "pve1.example.com", "pve1.example.com", 3022
+			p.alias = "pve1.example.com"
+			p.name = "pve1.example.com"
+			p.known = "pve1.example.com"
+			p.port = 3022
 			p.identities = []string{"/home/me/.tsh/keys/example.com/me"}
 			p.proxy = []string{"/bin/sh", "-c", `exec "/usr/local/bin/tsh" proxy ssh --cluster=example.com --proxy=example.com:443 root@pve1.example.com:3022`}
-			p.knownFiles, p.writeTo = []string{"/home/me/.tsh/known_hosts", own[2], own[3]}, "/home/me/.tsh/known_hosts"
+			p.knownFiles = []string{"/home/me/.tsh/known_hosts", own[2], own[3]}
+			p.writeTo = "/home/me/.tsh/known_hosts"
 		})},
 		{"docker", "", usual(func(p *endpoint) { p.identities = []string{"~/.ssh/docker_root"} })},
 		{"jump", "", usual(func(p *endpoint) {
-			p.name, p.known = "192.0.2.11", "192.0.2.11"
+			p.name = "192.0.2.11"
+			p.known = "192.0.2.11"
 			p.proxy = []string{"ssh", "-F", "testdata/ssh_config/jump", "-J", "me@gate.example.com:2222", "-W", "[192.0.2.11]:22", "--", "ssh://inner"}
 		})},
 	} {
@@ -178,7 +193,8 @@ func TestAHostIsReachedThroughAProxyCommand(t *testing.T) {
 	}
 	t.Setenv("HLCTL_TEST_PROXY_TO", fmt.Sprintf("127.0.0.1:%d", p.host.Port()))
 	config := filepath.Join(p.home, "config")
-	p.options.Config, p.options.KnownHosts = config, nil
+	p.options.Config = config
+	p.options.KnownHosts = nil
 	// /dev/null as Vagrant has it: the key is asked for, accepted, and forgotten.
 	p.write(config, fmt.Sprintf("Host pve1\n  UserKnownHostsFile /dev/null\n  ProxyCommand '%s' -test.run=^TestHelperProxy$\n", self))
 	h, err := Dial(t.Context(), Target{Address: "pve1"}, p.options)

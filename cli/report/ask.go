@@ -51,7 +51,8 @@ func ask(ctx context.Context, env *command.Env) (a answers) {
 		a.status.Version = a.version // an older controller leaves it out
 	}
 	list, err := client.Ask(ctx, c.ListRuns, &controllerv1.ListRunsRequest{Limit: searchedRuns})
-	a.runs, a.runsErr = list.GetRuns(), err
+	a.runs = list.GetRuns()
+	a.runsErr = err
 	if i := slices.IndexFunc(a.runs, hasFailed); i >= 0 {
 		a.failed = a.runs[i]
 		a.events, a.runsErr = eventsOf(ctx, c, a.failed.GetRun())

@@ -124,7 +124,8 @@ func (c *content) addFleet(status *controllerv1.StatusResponse, v vocabulary) {
 }
 
 func (c *content) addHost(h *homelabv1.HostStatus) {
-	name, seen := h.GetName(), h.GetObservation()
+	name := h.GetName()
+	seen := h.GetObservation()
 	c.hosts = append(c.hosts, host{name, hosts.State(h), h.GetVersion(), seen.GetPveVersion(), seen.GetK3SCache().GetArch(), len(seen.GetPveNodes())})
 	for _, s := range seen.GetStorages() {
 		c.storages = append(c.storages, storage{name, s.GetName(), s.GetType(), word(s.GetProvisioning(), "PROVISIONING_"), s.GetShared(), fact.IsYes(s.GetActive())})

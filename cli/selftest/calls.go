@@ -125,7 +125,8 @@ func (t *Test) whenFree(ctx context.Context, call func() error) error {
 		if !errors.Is(err, errdefs.ErrBusy) || t.Now().After(end) {
 			return err
 		}
-		if t.Progress.Doing("waiting for another run"); !sleep.For(ctx, poll) {
+		t.Progress.Doing("waiting for another run")
+		if !sleep.For(ctx, poll) {
 			return ctx.Err()
 		}
 	}

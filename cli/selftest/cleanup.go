@@ -41,7 +41,8 @@ func (l Leftovers) Any() bool { return l.stored || len(l.VMs)+len(l.snapshots) >
 // Leftovers returns what an earlier test has left on the hosts that answer.
 func (t *Test) Leftovers(ctx context.Context) (left Leftovers, err error) {
 	_, err = client.Ask(own(ctx), t.Controller.GetSpec, &controllerv1.GetSpecRequest{})
-	if left.stored = err == nil; err != nil && !errors.Is(err, errdefs.ErrNotFound) {
+	left.stored = err == nil
+	if err != nil && !errors.Is(err, errdefs.ErrNotFound) {
 		return left, err
 	}
 	fleet, err := client.Ask(ctx, t.Controller.Status, &controllerv1.StatusRequest{Fresh: true})
@@ -54,7 +55,8 @@ func (t *Test) Leftovers(ctx context.Context) (left Leftovers, err error) {
 			m, _ := mark.Parse(vm.GetMark()) // a VM without our mark has no guest
 			guest := ownGuest.FindString(m.Guest)
 			if guest != "" && guestIn(problem.AllGuests(fleet), guest) == nil {
-				left.VMs, left.hosts[guest] = append(left.VMs, fmt.Sprintf("%s (VM %d on %s)", vm.GetName(), vm.GetVmid(), h.GetName())), h.GetName()
+				left.VMs = append(left.VMs, fmt.Sprintf("%s (VM %d on %s)", vm.GetName(), vm.GetVmid(), h.GetName()))
+				left.hosts[guest] = h.GetName()
 			}
 		}
 	}
@@ -72,7 +74,8 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 	q := request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}}
 	if !left.stored {
 		d := t.Model.base(slices.Collect(maps.Values(left.hosts)))
-		d.Guests, q.spec = map[string]guestDoc{}, &d
+		d.Guests = map[string]guestDoc{}
+		q.spec = &d
 		for guest, host := range left.hosts {
 			d.Guests[guest] = t.Model.diskGuest(host)
 		}

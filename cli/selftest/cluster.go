@@ -155,7 +155,8 @@ func (t *Test) newNode(ctx context.Context) (string, error) {
 			return "", failed(seeRun(t.lastRun), "it changed %s too", guest)
 		}
 	}
-	address, has := nodeIn(s, name).GetAddress(), guestIn(s.GetGuests(), name).GetAddresses()
+	address := nodeIn(s, name).GetAddress()
+	has := guestIn(s.GetGuests(), name).GetAddresses()
 	parsed, _ := netip.ParseAddr(address)
 	if outside := len(l.Addresses) > 0 && !l.Addresses.Contains(parsed); outside || !slices.Contains(has, address) {
 		return "", failed(seeRun(t.lastRun), "%s joined with %s, which is not the address that it was given", name, address)
@@ -165,7 +166,8 @@ func (t *Test) newNode(ctx context.Context) (string, error) {
 
 // stuckVM switches an agent off behind homelab's back.
 func (t *Test) stuckVM(ctx context.Context) (string, error) {
-	name, began := guestName("agent", 1), t.Now()
+	name := guestName("agent", 1)
+	began := t.Now()
 	s, err := t.ready(ctx)
 	if err != nil {
 		return "", err

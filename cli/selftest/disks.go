@@ -42,7 +42,8 @@ func (t *Test) checkDisks(ctx context.Context) {
 
 // keepsMarkers marks all disks of a guest. A recreation must keep the data disks, and an undo must bring the system disk back.
 func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
-	marker, data := rand.Text(), []string{}
+	marker := rand.Text()
+	data := []string{}
 	for _, d := range t.current.Guests[guest].DataDisks {
 		data = append(data, d.Mount)
 	}

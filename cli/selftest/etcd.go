@@ -79,8 +79,10 @@ func (t *Test) replaceServer(ctx context.Context) (string, error) {
 	for n, last := 0, t.Now(); sleep.For(replacing, 2*poll); n++ {
 		object := fmt.Sprint("write-", n)
 		err := t.write(replacing, guestName("server", 2), object)
-		if silence = max(silence, t.Now().Sub(last)); err == nil {
-			written, last = append(written, object), t.Now()
+		silence = max(silence, t.Now().Sub(last))
+		if err == nil {
+			written = append(written, object)
+			last = t.Now()
 		}
 	}
 	if err := g.Wait(); err != nil {

@@ -49,7 +49,9 @@ type Host struct {
 }
 
 func (h *Host) needs(guests int, memory, disk int64) {
-	h.Guests, h.Memory, h.Disk = max(h.Guests, guests), max(h.Memory, memory), max(h.Disk, disk)
+	h.Guests = max(h.Guests, guests)
+	h.Memory = max(h.Memory, memory)
+	h.Disk = max(h.Disk, disk)
 }
 
 func (l *Layout) usable() (names []string) {
@@ -96,7 +98,8 @@ func (t *Test) Prepare(ctx context.Context, hosts []string, to string) (*Layout,
 func chooseHosts(fleet *controllerv1.StatusResponse, sp *spec.Spec, named []string) (hosts []*Host, err error) {
 	var all []string
 	for _, h := range fleet.GetHosts() {
-		name, stated := h.GetName(), sp.Hosts[h.GetName()]
+		name := h.GetName()
+		stated := sp.Hosts[h.GetName()]
 		all = append(all, name)
 		disabled := stated != nil && !stated.Enabled
 		usual := (stated != nil || len(sp.Hosts) == 0) && !disabled
@@ -104,7 +107,8 @@ func chooseHosts(fleet *controllerv1.StatusResponse, sp *spec.Spec, named []stri
 			continue
 		}
 		host := &Host{Name: name}
-		switch hosts = append(hosts, host); {
+		hosts = append(hosts, host)
+		switch {
 		case disabled:
 			host.Skip = "your Spec disables it"
 		case !problem.Answers(h):
@@ -214,7 +218,8 @@ func chosen(p *homelabv1.Plan, section, name, key string) string {
 // forCluster returns the Spec with servers and agents on the hosts in the lists.
 func (t *Test) forCluster(version string, servers, agents []string) document {
 	d := t.layout.base
-	d.Guests, d.K3s = map[string]guestDoc{}, t.Model.cluster(version)
+	d.Guests = map[string]guestDoc{}
+	d.K3s = t.Model.cluster(version)
 	for i, host := range servers {
 		d.Guests[guestName("server", i+1)] = member(spec.RoleServer, host)
 	}
@@ -227,7 +232,8 @@ func (t *Test) forCluster(version string, servers, agents []string) document {
 // placeCluster gives each host an agent, and has the controller place the servers.
 func (t *Test) placeCluster(ctx context.Context) {
 	l := t.layout
-	if l.agents = l.usable(); len(l.agents) == 1 {
+	l.agents = l.usable()
+	if len(l.agents) == 1 {
 		l.agents = append(l.agents, l.agents[0])
 	}
 	var err error
@@ -256,7 +262,8 @@ func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]st
 		servers[i] = guestIn(resp.GetGuests(), guestName("server", i+1)).GetHost()
 	}
 	for _, h := range t.layout.Hosts {
-		s, a := count(servers, h.Name), count(agents, h.Name)
+		s := count(servers, h.Name)
+		a := count(agents, h.Name)
 		h.needs(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*t.Model.disk())
 	}
 	return servers, nil

@@ -85,11 +85,16 @@ func (r Row) conclude(seen string, err error) Row {
 	finding, isFinding := errors.AsType[*findingError](err)
 	switch {
 	case err == nil:
-		r.State, r.Text = Passed, seen
+		r.State = Passed
+		r.Text = seen
 	case isFinding:
-		r.State, r.Text, r.Ways = finding.state, finding.text, slices.DeleteFunc(finding.ways, func(w wayout.Way) bool { return !w.Exists() })
+		r.State = finding.state
+		r.Text = finding.text
+		r.Ways = slices.DeleteFunc(finding.ways, func(w wayout.Way) bool { return !w.Exists() })
 	default:
-		r.State, r.Text, r.Ways = Failed, err.Error(), []wayout.Way{seeDoctor}
+		r.State = Failed
+		r.Text = err.Error()
+		r.Ways = []wayout.Way{seeDoctor}
 	}
 	return r
 }

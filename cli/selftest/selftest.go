@@ -79,7 +79,8 @@ func (t *Test) check(ctx context.Context, row Row, do checkFunc) Row {
 	if ctx.Err() != nil {
 		return row
 	}
-	if row.Took += t.Now().Sub(began); row.State == Skipped {
+	row.Took += t.Now().Sub(began)
+	if row.State == Skipped {
 		row.Took = 0
 	}
 	t.rows = append(t.rows, row)

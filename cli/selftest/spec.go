@@ -159,7 +159,8 @@ type clusterDoc struct {
 
 // base returns the temporary Spec without guests. It makes no template, which the user's guests would keep alive.
 func (m Model) base(hosts []string) document {
-	sp, like := m.Spec, m.like()
+	sp := m.Spec
+	like := m.like()
 	d := document{
 		APIVersion: spec.APIVersion, Name: spec.SelftestName, Protect: sp.Written("protect"), VMIDs: sp.Written("vmids"),
 		Networks: map[string]networkDoc{}, Hosts: map[string]*yaml.Node{}, Images: map[string]imageDoc{},
@@ -234,7 +235,8 @@ func (m Model) diskGuest(host string) guestDoc {
 func member(role spec.Role, host string) guestDoc {
 	g := guestDoc{Host: host, CPUs: 1, Memory: spec.FormatSize(otherMemory), Keep: "0", K3s: &memberDoc{role}}
 	if role == spec.RoleServer {
-		g.CPUs, g.Memory = spec.DefaultCPUs, spec.FormatSize(serverMemory)
+		g.CPUs = spec.DefaultCPUs
+		g.Memory = spec.FormatSize(serverMemory)
 	}
 	return g
 }

@@ -60,7 +60,8 @@ func TestTheTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
 }
 
 func TestAPlanThatChangesAGuestOfTheUserIsNotConfirmed(t *testing.T) {
-	own, users := &homelabv1.Step{Guest: guestName("agent", 1)}, &homelabv1.Step{Guest: "photos"}
+	own := &homelabv1.Step{Guest: guestName("agent", 1)}
+	users := &homelabv1.Step{Guest: "photos"}
 	if names, err := confirm(&homelabv1.Plan{Steps: []*homelabv1.Step{own, {}}, ByName: []string{spec.SelftestName}}); err != nil || len(names) != 1 {
 		t.Errorf("its own plan: %v, %v", names, err)
 	}

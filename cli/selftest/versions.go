@@ -14,16 +14,20 @@ import (
 // chooseVersions finds the versions of k3s before and after the upgrade. The previous release is the newest of the minor
 // version before the user's, because only its channel is certain to name one that exists.
 func (t *Test) chooseVersions(ctx context.Context, to string) error {
-	l, source, stated := t.layout, spec.Source{Script: spec.DefaultScript}, string(k3s.Stable)
+	l := t.layout
+	source := spec.Source{Script: spec.DefaultScript}
+	stated := string(k3s.Stable)
 	if k := t.Model.Spec.K3s; k != nil {
-		source, stated = k.Source, cmp.Or(k.Version, string(t.Model.Spec.Channel()))
+		source = k.Source
+		stated = cmp.Or(k.Version, string(t.Model.Spec.Channel()))
 	}
 	users, err := t.release(ctx, stated)
 	if err != nil {
 		l.Skips[Create] = "k3s cannot be downloaded: " + lookupFailure(err)
 		return ctx.Err()
 	}
-	l.First, l.Last = users.String(), users.String()
+	l.First = users.String()
+	l.Last = users.String()
 	switch {
 	case to != "" && !source.ReleaseBinary():
 		return fmt.Errorf("nothing was done: --to %s cannot work, because k3s.source of %s has only one version", to, t.Model.From)

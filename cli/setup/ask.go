@@ -64,7 +64,8 @@ func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller
 	first := "root@" + f.address.String()
 	fmt.Fprintf(env.ErrOut, "hlctl can look at your Proxmox hosts over SSH and write a Spec that fits them. It only reads.\n")
 	return ask(ctx, env, "Hosts, with commas between, or - for none ["+first+"]: ", func(answer string) error {
-		if from.targets = nil; answer == "-" {
+		from.targets = nil
+		if answer == "-" {
 			return nil
 		}
 		for target := range strings.SplitSeq(cmp.Or(answer, first), ",") {

@@ -99,7 +99,8 @@ func (f *fleetSetup) inspect() (err error) {
 	}
 	at := netip.AddrPortFrom(f.address, client.ControllerPort).String()
 	inCert, err := f.certHasAddress()
-	if sameController := inCert || slices.Contains(ctx.Controllers, at); err != nil || !sameController {
+	sameController := inCert || slices.Contains(ctx.Controllers, at)
+	if err != nil || !sameController {
 		return errors.Join(err, fmt.Errorf("fleet %s already exists, and its first controller is not %s but at %s; to add another controller: hlctl hosts add --controller\n  if it is not set up yet and its address is wrong: remove %s and the context %s in %s, and init recreates them",
 			f.fleet, at, strings.Join(ctx.Controllers, ", "), f.path("controller-*"), f.fleet, f.config))
 	}
@@ -186,7 +187,8 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 		return err
 	}
 	now := time.Now()
-	cert, key := f.path(f.admin+".pem"), f.path(f.admin+".key")
+	cert := f.path(f.admin + ".pem")
+	key := f.path(f.admin + ".key")
 	err = f.pair("your certificate", cert, key, func() (*pki.Pair, error) {
 		return root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: f.admin}, trust.AdminLife, now)
 	})
@@ -212,7 +214,8 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 }
 
 func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) (*pki.CA, error) {
-	cert, key := f.path(trust.RootCertFile), f.path(trust.RootKeyFile)
+	cert := f.path(trust.RootCertFile)
+	key := f.path(trust.RootKeyFile)
 	if there {
 		root, err := load(cert, key)
 		if err != nil {

@@ -37,7 +37,8 @@ func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 	for _, h := range f.found.List() {
 		one := discoveredDoc{Name: h.Name, Target: h.Target, Version: h.GetPveVersion(), CPUs: int(h.GetCpus()), MemoryBytes: h.GetMemoryBytes(), Lacks: terminal.List(lacks(h))}
 		if !h.Hidden.Guests {
-			one.Guests, one.Containers = new(len(h.GetVms())), new(len(h.Containers))
+			one.Guests = new(len(h.GetVms()))
+			one.Containers = new(len(h.Containers))
 		}
 		if h.Address.IsValid() {
 			one.Address = h.Address.String()

@@ -71,7 +71,8 @@ func addressNear(h *discover.Host, other netip.Addr) netip.Addr {
 func (f *fleetSetup) placeController(from *fromHosts) error {
 	for _, h := range from.found.Hosts {
 		if h.GetNodeName() == from.cluster.Local && h.Address.IsValid() {
-			f.controller, f.address = h.Name, h.Address
+			f.controller = h.Name
+			f.address = h.Address
 			return nil
 		}
 	}

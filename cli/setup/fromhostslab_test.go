@@ -221,7 +221,8 @@ func TestNothingIsMadeWhenAHostCannotBeLookedAt(t *testing.T) {
 		{"keys and hosts", func() []string { return append(initFrom(identity, hosts[0]), "--host-key", "SHA256:x") }, "give one for each"},
 		{"the same by two addresses", func() []string {
 			twin := remotetest.Start(t)
-			twin.Authorized, twin.Run = strange.Authorized, hosts[0].play
+			twin.Authorized = strange.Authorized
+			twin.Run = hosts[0].play
 			return initFrom(identity, hosts[0], &labHost{t: t, ssh: twin})
 		}, "is the same host as"},
 		{"two of one name", func() []string {

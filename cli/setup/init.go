@@ -79,7 +79,8 @@ docs/reference/existing.md. Unknown keys are neither shown nor written.`,
 					return fmt.Errorf("--%s is empty; give it a value, or leave it out", name)
 				}
 			}
-			if f.config = env.Config; f.config == "" {
+			f.config = env.Config
+			if f.config == "" {
 				var err error
 				if f.config, err = client.DefaultConfig(); err != nil {
 					return fmt.Errorf("%w; name the client configuration with --config FILE", err)
@@ -122,7 +123,8 @@ func (f *fleetSetup) parseController(controller string) error {
 	if !ok || !spec.IsName(name) || !isAddress {
 		return fmt.Errorf("--controller %q is not NAME@IP (pve1@192.0.2.11): any name, and the address of the host", controller)
 	}
-	f.controller, f.address = name, ip
+	f.controller = name
+	f.address = ip
 	return nil
 }
 
@@ -189,7 +191,8 @@ func (f *fleetSetup) look(ctx context.Context, env *command.Env, d *firstspec.Do
 	if err := f.inspect(); err != nil {
 		return err
 	}
-	if from.unasked = specExists && (len(from.targets) > 0 || from.api.URL != ""); from.unasked {
+	from.unasked = specExists && (len(from.targets) > 0 || from.api.URL != "")
+	if from.unasked {
 		return nil
 	}
 	return from.read(ctx, env, d)

@@ -43,7 +43,11 @@ func (f *beginner) run(in string, args ...string) clitest.Result {
 func (f *beginner) runOn(t terminal.Terminal, in string, args ...string) clitest.Result {
 	f.Helper()
 	var out, errw clitest.Buffer
-	t.In, t.Out, t.ErrOut, t.Now, t.Columns = strings.NewReader(in), &out, &errw, time.Now, 80
+	t.In = strings.NewReader(in)
+	t.Out = &out
+	t.ErrOut = &errw
+	t.Now = time.Now
+	t.Columns = 80
 	a := command.New(&t)
 	code := a.Run(f.Context(), clitest.Root(a, initCommand(a, nothingListens), SchemaCommand(a)), append([]string{"--config", filepath.Join(f.dir, "conf", "hlctl.yaml")}, args...))
 	return clitest.Result{Code: code, Out: out.String(), Err: errw.String()}

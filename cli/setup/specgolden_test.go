@@ -34,7 +34,8 @@ func specGoldens(t *testing.T, pattern string, of func(*txtar.Archive) []byte) {
 		}
 		var want []byte
 		if last := len(archive.Files) - 1; last >= 0 && archive.Files[last].Name == "homelab.yaml" {
-			want, archive.Files = archive.Files[last].Data, archive.Files[:last]
+			want = archive.Files[last].Data
+			archive.Files = archive.Files[:last]
 		}
 		if *update {
 			archive.Files = append(archive.Files, txtar.File{Name: "homelab.yaml", Data: got})

@@ -33,7 +33,8 @@ type slot struct {
 // guest that it waits for, unless the plan already has it there.
 func (pr Printer) blocks(all []*group) []block {
 	var list []block
-	byKey, byStep := map[string]int{}, map[string]int{}
+	byKey := map[string]int{}
+	byStep := map[string]int{}
 	for _, g := range all {
 		if len(g.steps)+len(g.changes)+len(pr.noteLines(g)) == 0 {
 			continue
@@ -44,9 +45,11 @@ func (pr Printer) blocks(all []*group) []block {
 			shares = shares && !slices.ContainsFunc(s.GetAfter(), func(id string) bool { return byStep[id] > i })
 		}
 		if !shares || key == "" {
-			i, list = len(list), append(list, nil)
+			i = len(list)
+			list = append(list, nil)
 		}
-		byKey[key], list[i] = i, append(list[i], g)
+		byKey[key] = i
+		list[i] = append(list[i], g)
 		for _, s := range g.steps {
 			if !checksAll(s.GetAction()) {
 				byStep[s.GetId()] = i
@@ -74,7 +77,8 @@ func (pr Printer) blockKey(g *group) string {
 func (pr Printer) showBlock(b block) {
 	first := b[0]
 	fmt.Fprintln(pr.Out, b.heading(pr.Columns))
-	before, after := pr.changeLines(first), ""
+	before := pr.changeLines(first)
+	after := ""
 	if stepOf(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp() { // they follow the boot
 		before, after = "", before
 	}
@@ -128,7 +132,8 @@ func (b block) heading(columns int) string {
 // takesTurns reports whether each guest is interrupted only after the last step of the guest before it.
 func (b block) takesTurns() bool {
 	for i, g := range b[1:] {
-		turn, before := slices.IndexFunc(g.steps, disrupts), b[i].steps
+		turn := slices.IndexFunc(g.steps, disrupts)
+		before := b[i].steps
 		if turn < 0 || len(before) == 0 || !slices.ContainsFunc(g.steps[:turn+1], func(s *homelabv1.Step) bool {
 			return slices.Contains(s.GetAfter(), before[len(before)-1].GetId())
 		}) {
@@ -155,7 +160,8 @@ func (b block) slots(linesOf func(*group) []line) []slot {
 			}
 			slots[next+i].lines[n] = &l
 			slots = slices.Insert(slots, next+i, added...)
-			next, added = next+i+len(added)+1, nil
+			next = next + i + len(added) + 1
+			added = nil
 		}
 		slots = append(slots, added...)
 	}
@@ -179,7 +185,8 @@ func (pr Printer) showSlots(b block, linesOf func(*group) []line) {
 		for i, l := range texts {
 			l.text = b.prefix(guests[l]) + l.text
 			if i > 0 {
-				l.mark, l.word = strings.Repeat(" ", len(l.mark)), ""
+				l.mark = strings.Repeat(" ", len(l.mark))
+				l.word = ""
 			}
 			pr.showLine(l)
 		}
@@ -227,12 +234,16 @@ func stepLines(g *group) []line {
 			l.word = planwords.Rename.Word
 		}
 		if s.GetIfRebootNeeded() { // one line stands for the whole restart
-			if l.word = planwords.Restart.Word; s != stopOf(g.steps) {
+			l.word = planwords.Restart.Word
+			if s != stopOf(g.steps) {
 				continue
 			}
 		}
 		if i == first {
-			l.mark, l.word, l.colour, l.text = d.Mark, d.Word, colourOf(d), g.reason(d)
+			l.mark = d.Mark
+			l.word = d.Word
+			l.colour = colourOf(d)
+			l.text = g.reason(d)
 		}
 		lines = append(lines, l)
 	}

@@ -25,7 +25,8 @@ func TestGuestsShareABlock(t *testing.T) {
 	const soak, join, start = homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_START
 	update := func(guest, version string, after ...string) *homelabv1.Step {
 		s := stepFor(guest, homelabv1.Action_ACTION_UPDATE, "", after...)
-		s.Restarts, s.Changes = true, []*homelabv1.Change{{Setting: "k3s.version", From: version, To: "v2", Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}}
+		s.Restarts = true
+		s.Changes = []*homelabv1.Change{{Setting: "k3s.version", From: version, To: "v2", Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}}
 		return s
 	}
 	free := func(guest string) *homelabv1.Step {

@@ -59,7 +59,9 @@ func (g *group) onlySetsUp() bool {
 func (pr Printer) changeLines(g *group) string {
 	var b strings.Builder
 	const widest = 40 // leaves room for the cost on the same line
-	mark, word, width := changing.Mark, changing.Word, 0
+	mark := changing.Mark
+	word := changing.Word
+	width := 0
 	for _, c := range g.changes {
 		if n := len([]rune(action.ChangeText(c))); n <= widest {
 			width = max(width, n)
@@ -76,7 +78,8 @@ func (pr Printer) changeLines(g *group) string {
 			text = pr.Wrap(action.ChangeText(c)+" ("+cost+")", markWidth)
 		}
 		b.WriteString(pr.marked(mark, word, colourOf(changing), text))
-		mark, word = " ", ""
+		mark = " "
+		word = ""
 	}
 	return b.String()
 }

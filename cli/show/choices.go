@@ -36,7 +36,8 @@ func choiceRows(choices []*homelabv1.Choice) []*choiceRow {
 	for _, c := range choices {
 		s := subject{c.GetSection(), c.GetName(), c.GetKey() == "host" || strings.HasSuffix(c.GetKey(), ".ip")}
 		if rows[s] == nil {
-			order, rows[s] = append(order, s), &choiceRow{names: []string{choiceSubject(c)}}
+			order = append(order, s)
+			rows[s] = &choiceRow{names: []string{choiceSubject(c)}}
 		}
 		r := rows[s]
 		r.values = append(r.values, choiceText(c))
@@ -59,7 +60,8 @@ func choiceRows(choices []*homelabv1.Choice) []*choiceRow {
 			same.names = append(same.names, rows[s].names...)
 			continue
 		}
-		all, byText[rows[s].text()] = append(all, rows[s]), rows[s]
+		all = append(all, rows[s])
+		byText[rows[s].text()] = rows[s]
 	}
 	return all
 }
@@ -99,10 +101,12 @@ func shortNames(names []string) string {
 			n++
 		}
 		if n < 3 {
-			parts, i = append(parts, names[i]), i+1
+			parts = append(parts, names[i])
+			i++
 			continue
 		}
-		parts, i = append(parts, names[i]+" to "+names[i+n-1]), i+n
+		parts = append(parts, names[i]+" to "+names[i+n-1])
+		i += n
 	}
 	return strings.Join(parts, ", ")
 }

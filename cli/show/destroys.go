@@ -35,7 +35,9 @@ func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
 // DestroysMore names the guests and images of which now destroys more than shown announced, or returns "". A guest
 // for which shown waits counts as announced, because it may be recreated after the wait.
 func DestroysMore(shown, now *homelabv1.Plan) string {
-	announced, destroyed, waits := Destroyed(shown), Destroyed(now), Awaited(shown)
+	announced := Destroyed(shown)
+	destroyed := Destroyed(now)
+	waits := Awaited(shown)
 	maps.Copy(announced, Destroyed(shown.GetNext().GetPreview()))
 	maps.Copy(destroyed, Destroyed(now.GetNext().GetPreview()))
 	names := slices.DeleteFunc(slices.Clone(now.GetNext().GetRecreates()), func(guest string) bool {

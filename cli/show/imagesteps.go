@@ -121,7 +121,8 @@ func imageLineOf(s *homelabv1.Step) imageLine {
 
 // text returns the sentence after the mark and the word.
 func (l imageLine) text() string {
-	hosts, reason := human.Enumerate(l.hosts), l.reason
+	hosts := human.Enumerate(l.hosts)
+	reason := l.reason
 	if l.subject && l.about == "" {
 		if rest, ok := strings.CutPrefix(reason, "does not "); ok && len(l.hosts) > 1 {
 			reason = "do not " + rest
@@ -228,7 +229,9 @@ func (s *Story) endsOf(image string) []imageEnd {
 		e := imageEnd{image: image, word: "skipped on " + g.host, colour: terminal.Yellow, rest: g.noteText, begun: g.begun, end: g.end}
 		switch {
 		case g.failed != "":
-			e.word, e.colour, e.rest = "failed on "+g.host, terminal.Red, g.failed
+			e.word = "failed on " + g.host
+			e.colour = terminal.Red
+			e.rest = g.failed
 		case g.note == "":
 			continue
 		}

@@ -48,7 +48,8 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 		l.progress(e)
 		return
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		if l.throttle.Begin(e); l.quiet(l.Story.steps[e.GetStep()]) {
+		l.throttle.Begin(e)
+		if l.quiet(l.Story.steps[e.GetStep()]) {
 			l.progress(e)
 			return
 		}
@@ -75,7 +76,8 @@ const longStep = 30 * time.Second
 // progress prints what a step is doing, if that is new. A text that comes too early is printed later unless another
 // replaces it, because a step that is stuck may send nothing more.
 func (l *Lines) progress(e *homelabv1.Event) {
-	id, step := e.GetStep(), l.Story.steps[e.GetStep()]
+	id := e.GetStep()
+	step := l.Story.steps[e.GetStep()]
 	word := cmp.Or(e.GetPhase(), wordsOf(step).Phase) + about(step)
 	state := withoutDurations(word + e.GetText())
 	say := func(e *homelabv1.Event) {

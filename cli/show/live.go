@@ -47,7 +47,8 @@ func (l *liveView) open() {
 
 // render returns all lines, each at most width wide.
 func (l *liveView) render(width, lines int) []string {
-	s, now := l.story, l.printer.Now()
+	s := l.story
+	now := l.printer.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keys []string
@@ -98,7 +99,10 @@ const PhaseWidth = 10
 // guestLine returns a guest's line: name, host, phase, what it waits for, and the time.
 func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 	s := l.story
-	phase, text, clock, colour := g.phase, g.text, "", ""
+	phase := g.phase
+	text := g.text
+	clock := ""
+	colour := ""
 	switch {
 	case g.failed != "" || s.finished(g):
 		phase, colour, text = g.outcome()
@@ -106,7 +110,8 @@ func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 			clock = terminal.Clock(g.end.Sub(g.begun))
 		}
 	case phase == "":
-		phase, text = "waiting", s.waitsFor(g)
+		phase = "waiting"
+		text = s.waitsFor(g)
 	case g.image != "": // a transfer's text has its own estimate
 		clock = terminal.Clock(now.Sub(g.since))
 	default:
@@ -135,7 +140,8 @@ func clockOf(elapsed, expected, limit time.Duration) string {
 }
 
 func (s *Story) sumLine(now time.Time, hidden, width int) string {
-	line, clock := "--", ""
+	line := "--"
+	clock := ""
 	if !s.started.IsZero() {
 		line += fmt.Sprintf(" %d of %d steps, %s", len(s.ended), len(s.steps), terminal.Clock(now.Sub(s.started)))
 		if hidden > 0 {

@@ -39,7 +39,8 @@ func needsOwnLine(s *homelabv1.Step) bool {
 }
 
 func newGuestsOf(p *homelabv1.Plan, all []*group) newGuests {
-	described, byID := map[string]*homelabv1.NewGuest{}, map[string]*homelabv1.Step{}
+	described := map[string]*homelabv1.NewGuest{}
+	byID := map[string]*homelabv1.Step{}
 	for _, d := range p.GetDecisions() {
 		described[d.GetGuest()] = d.GetNewGuest()
 	}
@@ -158,7 +159,8 @@ func (t *newGuests) imagesAndStorages() string {
 		if guests[image] == nil {
 			images = append(images, image)
 		}
-		guests[image], storages = append(guests[image], r.group.guest), append(storages, r.GetStorages()...)
+		guests[image] = append(guests[image], r.group.guest)
+		storages = append(storages, r.GetStorages()...)
 	}
 	if len(images) > 1 {
 		for i, image := range images {

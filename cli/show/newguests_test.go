@@ -23,9 +23,14 @@ func growing() *homelabv1.Plan {
 	}
 	create := func(guest, image string, n *homelabv1.NewGuest, after ...string) {
 		s := stepFor(guest, homelabv1.Action_ACTION_CREATE, "a new VM", after...)
-		s.Vmid, s.Image = 200+int32(len(p.GetDecisions())), image
-		n.Cpus, n.MemoryBytes, n.DiskBytes, n.Storages = 2, 4<<30, append([]int64{32 << 30}, n.GetDiskBytes()...), append(n.GetStorages(), "local-lvm")
-		p.Steps, p.Decisions = append(p.Steps, s), append(p.Decisions, &homelabv1.Decision{Guest: guest, Action: s.GetAction(), NewGuest: n})
+		s.Vmid = 200 + int32(len(p.GetDecisions()))
+		s.Image = image
+		n.Cpus = 2
+		n.MemoryBytes = 4 << 30
+		n.DiskBytes = append([]int64{32 << 30}, n.GetDiskBytes()...)
+		n.Storages = append(n.GetStorages(), "local-lvm")
+		p.Steps = append(p.Steps, s)
+		p.Decisions = append(p.Decisions, &homelabv1.Decision{Guest: guest, Action: s.GetAction(), NewGuest: n})
 	}
 	create("a", "noble", &homelabv1.NewGuest{Role: homelabv1.Role_ROLE_SERVER, K3SVersion: "v1.35.0+k3s1", Address: "192.0.2.20"}, "template", "allow")
 	p.Steps = append(p.Steps, stepFor("a", homelabv1.Action_ACTION_INIT, "first server"))

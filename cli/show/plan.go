@@ -87,7 +87,8 @@ func groups(p *homelabv1.Plan) []*group {
 	}
 	effects := planwords.Of(p)
 	for _, g := range order {
-		if g.takeChanges(); len(g.steps) > 0 {
+		g.takeChanges()
+		if len(g.steps) > 0 {
 			g.effect = cmp.Or(effects[g.guest], planwords.OfSteps(g.steps))
 		}
 		g.byName = g.guest != "" && slices.Contains(p.GetByName(), g.guest)
@@ -157,7 +158,8 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	if !pr.verbose {
 		table = newGuestsOf(p, all)
 	}
-	images, blocks := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers), pr.blocks(table.rest(all))
+	images := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers)
+	blocks := pr.blocks(table.rest(all))
 	pr.showChoices(table.otherChoices(p.GetChoices()))
 	pr.showNewGuests(table, p.GetChoices())
 	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, OnImage)) {
@@ -274,11 +276,13 @@ func (pr Printer) showChain(g *group, d *planwords.Effect) {
 
 // showLosses prints everything that the steps destroy, one item on each line.
 func (pr Printer) showLosses(steps []*homelabv1.Step) {
-	mark, word := "!", "destroys"
+	mark := "!"
+	word := "destroys"
 	for _, s := range steps {
 		for _, line := range action.Losses(s) {
 			pr.sentence(mark, word, terminal.Red, line, "")
-			mark, word = " ", ""
+			mark = " "
+			word = ""
 		}
 	}
 }

@@ -20,7 +20,8 @@ type chainLine struct{ text, why string }
 
 func chainLines(g *group, d *planwords.Effect) []chainLine {
 	lines, after := unlinked(g.steps)
-	told, steps := leading(g.steps, d), g.steps
+	told := leading(g.steps, d)
+	steps := g.steps
 	boot := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT })
 	if boot >= 0 && stepOf(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
 		var texts []string
@@ -29,7 +30,8 @@ func chainLines(g *group, d *planwords.Effect) []chainLine {
 				texts = append(texts, phrase(s, false))
 			}
 		}
-		lines, steps = append(lines, chainLine{text: strings.Join(texts, ", ")}), steps[boot+1:]
+		lines = append(lines, chainLine{text: strings.Join(texts, ", ")})
+		steps = steps[boot+1:]
 	}
 	for _, link := range links {
 		var line chainLine
@@ -82,7 +84,8 @@ func chainLoss(g *group, d *planwords.Effect) string {
 	until := terminal.Day(last.GetKept().GetUntil().AsTime(), false)
 	switch d {
 	case planwords.Recreate:
-		if text = "destroys its system disk"; last.GetKept() != nil {
+		text = "destroys its system disk"
+		if last.GetKept() != nil {
 			text = "its system disk is kept until " + until
 		}
 	case planwords.Delete:

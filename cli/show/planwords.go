@@ -168,10 +168,12 @@ func keptPhrase(s *homelabv1.Step) string {
 func wordsOf(s *homelabv1.Step) action.Info {
 	i := action.Of(s.GetAction())
 	if s.GetWas() != "" {
-		i.Phase, i.Done = "renaming", planwords.Rename.Did
+		i.Phase = "renaming"
+		i.Done = planwords.Rename.Did
 	}
 	if s.GetTakesBack() {
-		i.Phase, i.Done = "taking back", planwords.TakeBack.Did
+		i.Phase = "taking back"
+		i.Done = planwords.TakeBack.Did
 	}
 	if OnImage(s) { // the name of the image or template follows
 		i.Phase = i.ColumnPhase()

@@ -42,7 +42,8 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	if sum.GetContinues() && sum.GetFailed() > 0 {
 		return // the next repair follows, and its run has the totals
 	}
-	line, verdict := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took)), verdict(s, sum)
+	line := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took))
+	verdict := verdict(s, sum)
 	switch {
 	case verdict == "":
 	case len(line)+2+len(verdict) > pr.Columns:

@@ -125,7 +125,9 @@ func (s *Story) addPlanNote(n *homelabv1.Note) {
 	case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
 		homelabv1.NoteKind_NOTE_KIND_WAITING:
 		g := s.at(n.GetGuest(), n.GetHost())
-		g.note, g.noteText, g.cause = Notes[n.GetKind()].Word, n.GetText(), causeOf(n)
+		g.note = Notes[n.GetKind()].Word
+		g.noteText = n.GetText()
+		g.cause = causeOf(n)
 		if n.GetUntil() != nil {
 			g.noteText = "until " + n.GetUntil().AsTime().Local().Format("15:04") + ": " + g.noteText
 		}
@@ -142,7 +144,13 @@ func (s *Story) Replan(p *homelabv1.Plan) {
 	now := NewStory(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.order, s.guests, s.steps, s.ended, s.warnings, s.unchanged, s.widths = now.order, now.guests, now.steps, now.ended, now.warnings, now.unchanged, now.widths
+	s.order = now.order
+	s.guests = now.guests
+	s.steps = now.steps
+	s.ended = now.ended
+	s.warnings = now.warnings
+	s.unchanged = now.unchanged
+	s.widths = now.widths
 	s.planNotesLeft = now.planNotesLeft
 	s.impacts = now.impacts
 }
@@ -234,19 +242,27 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	}
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
-		s.started, s.wait = now, wait{}
+		s.started = now
+		s.wait = wait{}
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
 		changed := withoutDurations(s.wait.text) != withoutDurations(e.GetText())
 		if changed {
 			s.wait.since = now
 		}
-		s.wait.text, s.wait.limit = e.GetText(), e.GetLimit().AsDuration()
+		s.wait.text = e.GetText()
+		s.wait.limit = e.GetLimit().AsDuration()
 		return changed
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		s.wait, s.acted = wait{}, s.acted || !style.OnlyWaits
+		s.wait = wait{}
+		if !style.OnlyWaits {
+			s.acted = true
+		}
 		if g := s.concerned(e); g != nil {
 			g.working = append(g.working, step)
-			g.phase, g.text, g.since, g.limit = wordsOf(step).ColumnPhase(), "", now, e.GetLimit().AsDuration()
+			g.phase = wordsOf(step).ColumnPhase()
+			g.text = ""
+			g.since = now
+			g.limit = e.GetLimit().AsDuration()
 			g.expected = e.GetExpected().AsDuration()
 			if onlyChecked := len(g.Done) == 1 && checksAll(g.Done[0]); g.begun.IsZero() || onlyChecked {
 				g.begun = at
@@ -265,7 +281,8 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 			g.stepTimes = append(g.stepTimes, stepTime{step.GetAction(), e.GetTook().AsDuration(), at})
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		if s.ended[e.GetStep()] = true; e.GetNote() == action.Needless {
+		s.ended[e.GetStep()] = true
+		if e.GetNote() == action.Needless {
 			return false
 		}
 		if g := s.concerned(e); g != nil {
@@ -273,7 +290,8 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 			if g.failed == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 				g.failed = e.GetText()
 			} else if g.failed == "" && g.note == "" {
-				g.note, g.noteText = "skipped", e.GetText()
+				g.note = "skipped"
+				g.noteText = e.GetText()
 			} else {
 				return false // the reason was already reported
 			}
@@ -286,7 +304,9 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 
 // ended records the end of a step. The phase becomes that of a step that still runs.
 func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
-	g.phase, g.text, g.end = "", "", at
+	g.phase = ""
+	g.text = ""
+	g.end = at
 	g.working = slices.DeleteFunc(g.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
 	if n := len(g.working); n > 0 {
 		g.phase = wordsOf(g.working[n-1]).ColumnPhase()
@@ -441,14 +461,16 @@ func (g *Progress) Effects() string {
 	if g.result != "" {
 		return g.result
 	}
-	word, minor := "", true
+	word := ""
+	minor := true
 	for _, d := range planwords.All {
 		made := creation.In(g.Done)
 		namedBelow := d == newCluster || d == joining || d == changing
 		if namedBelow || (d == rollback && made) || !d.In(g.Done) {
 			continue
 		}
-		word, minor = d.Did, d.Minor
+		word = d.Did
+		minor = d.Minor
 		if whole := planwords.OfSteps(g.Steps); (whole == planwords.Rename || whole == planwords.TakeBack) && slices.Equal(d.Needs, planwords.Rename.Needs) {
 			word = whole.Did
 		}

@@ -48,8 +48,12 @@ func TestARestoreThatWorkedIsNotToBeRepeated(t *testing.T) {
 
 func TestAnErrorOfSeveralGuestsIsShownOnce(t *testing.T) {
 	s := NewStory(&homelabv1.Plan{})
-	first, same, other := s.at("k3s-1", "pve1"), s.at("k3s-2", "pve2"), s.at("k3s-3", "pve3")
-	first.failed, same.failed, other.failed = "check k3s-1 on pve1: no file", "check k3s-2 on pve2: no file", "check k3s-3 on pve3: no space"
+	first := s.at("k3s-1", "pve1")
+	same := s.at("k3s-2", "pve2")
+	other := s.at("k3s-3", "pve3")
+	first.failed = "check k3s-1 on pve1: no file"
+	same.failed = "check k3s-2 on pve2: no file"
+	other.failed = "check k3s-3 on pve3: no space"
 	for g, want := range map[*Progress]*Progress{first: nil, same: first, other: nil} {
 		if got := s.failedAlike(g); got != want {
 			t.Errorf("%s failed like %v, want %v", g.Guest, got, want)

@@ -46,7 +46,10 @@ func (t *Timeline) Print(out io.Writer, columns int) {
 		return
 	}
 	slices.SortStableFunc(steps, func(a, b timed) int { return a.start.Compare(b.start) })
-	begin, end, slowest, wide := steps[0].start, steps[0].end, steps[0], 0
+	begin := steps[0].start
+	end := steps[0].end
+	slowest := steps[0]
+	wide := 0
 	for _, s := range steps {
 		if s.end.After(end) {
 			end = s.end
@@ -56,7 +59,8 @@ func (t *Timeline) Print(out io.Writer, columns int) {
 		}
 		wide = max(wide, len(s.about)+1+len(s.verb))
 	}
-	whole, room := max(end.Sub(begin), time.Millisecond), max(columns-wide-10, 10)
+	whole := max(end.Sub(begin), time.Millisecond)
+	room := max(columns-wide-10, 10)
 	column := func(at time.Time) int { return int(at.Sub(begin) * time.Duration(room) / whole) }
 	fmt.Fprintln(out)
 	for _, s := range steps {

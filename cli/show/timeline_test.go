@@ -19,7 +19,8 @@ func TestEachStepOfARunHasABar(t *testing.T) {
 	}
 	step("fetch/pve1/lab", "", 0, 10)
 	var b strings.Builder
-	if line.Print(&b, 50); b.Len() > 0 {
+	line.Print(&b, 50)
+	if b.Len() > 0 {
 		t.Errorf("one step alone: %q", b.String())
 	}
 	step("create/pve1/k3s-1", "k3s-1", 10, 12)

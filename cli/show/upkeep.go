@@ -63,7 +63,9 @@ func (u *Upkeep) Add(part *Story, sum *homelabv1.Summary) {
 		}
 		machine.failed = cmp.Or(machine.failed, g.failed)
 		if g.note != "" {
-			machine.note, machine.noteText, machine.cause = g.note, g.noteText, g.cause
+			machine.note = g.note
+			machine.noteText = g.noteText
+			machine.cause = g.cause
 		}
 	}
 	for _, n := range part.warnings {
@@ -136,9 +138,11 @@ func (u *Upkeep) noteUnfinished() {
 		switch {
 		case g.failed != "" || g.note != "":
 		case g.untouched():
-			g.note, g.noteText = "skipped", "the command ended before its turn"
+			g.note = "skipped"
+			g.noteText = "the command ended before its turn"
 		case g.leftStopped():
-			g.note, g.noteText = "waiting", "it is not back"
+			g.note = "waiting"
+			g.noteText = "it is not back"
 		}
 	}
 }

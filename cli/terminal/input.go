@@ -32,12 +32,15 @@ func (t *Terminal) ReadFile(ctx context.Context, name string, limit int64) ([]by
 		return textfile.ReadAtMost(name, limit)
 	})
 	if err == nil && IsStream(name) {
-		t.streamName, t.stream = name, data
+		t.streamName = name
+		t.stream = data
 	}
 	tookStdin := err == nil && isStdin(name) && !t.InIsTerm
 	if errOut, isFile := t.ErrOut.(*os.File); tookStdin && isFile && term.IsTerminal(int(errOut.Fd())) {
 		if tty, err := os.Open("/dev/tty"); err == nil {
-			t.In, t.InIsTerm, t.lines = tty, true, nil
+			t.In = tty
+			t.InIsTerm = true
+			t.lines = nil
 		}
 	}
 	return data, err

@@ -18,7 +18,8 @@ func (t *Terminal) Table(heading []string, rows [][]Cell) {
 	if sentences {
 		columns--
 	}
-	widths, total := make([]int, columns), 0
+	widths := make([]int, columns)
+	total := 0
 	for i := range widths {
 		widths[i] = utf8.RuneCountInString(heading[i])
 		for _, row := range rows {

@@ -73,7 +73,8 @@ To end all access of a name at once: hlctl trust revoke viewer@NAME`,
 			if err != nil {
 				return err
 			}
-			a.id.Name, a.folder = args[0], accessFolder(cmp.Or(out, args[0]))
+			a.id.Name = args[0]
+			a.folder = accessFolder(cmp.Or(out, args[0]))
 			return a.give(cmd.Context(), env, c)
 		},
 	}

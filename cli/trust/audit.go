@@ -101,11 +101,13 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 			text = fmt.Sprintf("%d times: %s", e.GetCount(), text)
 		}
 		// The targets of a call are too wide for a column of their own, so they go into the last column.
-		what, about := callText(e), ""
+		what := callText(e)
+		about := ""
 		if on := onText(e.GetOn()); on != "" {
 			about = "on " + on
 		}
-		if call := methodWords(e.GetMethod()); utf8.RuneCountInString(what) > widestCall {
+		if utf8.RuneCountInString(what) > widestCall {
+			call := methodWords(e.GetMethod())
 			about = strings.TrimSuffix(strings.TrimPrefix(what, call+" ")+"; "+about, "; ")
 			what = call
 		}
@@ -122,7 +124,8 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 
 // callText returns the call and its details without repeating a word, such as "create token for agent@pve9".
 func callText(e *controllerv1.AuditEntry) string {
-	call, what := methodWords(e.GetMethod()), e.GetWhat()
+	call := methodWords(e.GetMethod())
+	what := e.GetWhat()
 	last := call[strings.LastIndexByte(call, ' ')+1:]
 	for _, said := range []string{last, last + "s"} {
 		if what == said {

@@ -48,7 +48,8 @@ Without the root key, as root on the controller's host: hl-controller issue-admi
 			own, known := holderOf(c.Cert)
 			switch {
 			case known && asked.Name == "":
-				if id.Name = own.Name; !cmd.Flags().Changed("role") {
+				id.Name = own.Name
+				if !cmd.Flags().Changed("role") {
 					id.Role = own.Role
 				}
 			case known && asked.Name != own.Name:

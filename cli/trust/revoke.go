@@ -112,7 +112,8 @@ func IssuingCAHint(trust *controllerv1.TrustResponse, controller string) string 
 			if holder == last || s.GetRevoked() != nil {
 				continue
 			}
-			if last = holder; s.GetIssuer() == ca.GetName() {
+			last = holder
+			if s.GetIssuer() == ca.GetName() {
 				holders = append(holders, holder)
 			}
 		}

@@ -97,7 +97,8 @@ func unseal[T any](ctx context.Context, env *command.Env, key, passphraseFile st
 func NewPassphrase(ctx context.Context, env *command.Env, fleet, file string) ([]byte, error) {
 	if file != "" {
 		passphrase, err := readPassphrase(file)
-		if text, unknown := textfile.Decode(passphrase); err == nil && (unknown != nil || !bytes.Equal(text, passphrase)) {
+		text, unknown := textfile.Decode(passphrase)
+		if err == nil && (unknown != nil || !bytes.Equal(text, passphrase)) {
 			// Nobody could type such a passphrase later.
 			return nil, fmt.Errorf("%s is not saved as plain text: save it with the encoding UTF-8 without BOM, then run this again", file)
 		}
@@ -127,7 +128,8 @@ func readPassphrase(file string) ([]byte, error) {
 		return nil, err
 	}
 	line, _, _ := strings.Cut(string(data), "\n")
-	if line = strings.TrimRight(line, "\r"); line == "" {
+	line = strings.TrimRight(line, "\r")
+	if line == "" {
 		return nil, fmt.Errorf("%s: its first line must be the passphrase, but is empty", file)
 	}
 	return []byte(line), nil

@@ -149,7 +149,9 @@ func (r *rotation) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.doc.Controllers, r.doc.Kept, r.doc.Holders = []string{}, []string{}, []trustHolderDoc{}
+	r.doc.Controllers = []string{}
+	r.doc.Kept = []string{}
+	r.doc.Holders = []trustHolderDoc{}
 	if ending && !begun && len(pki.RootsOf(creds.Leaf(), creds.PresentedChain()[1:], []*x509.Certificate{root})) == 0 {
 		return fmt.Errorf("%s was not signed by the new root, so the last step would lock you out; first run: hlctl trust renew", r.c.Cert)
 	}
@@ -340,7 +342,8 @@ var stateWords = map[controllerv1.TrustState]string{
 // reportHolders prints the state of each holder, and records it for the result.
 func (r *rotation) reportHolders(holders []*controllerv1.TrustHolder) {
 	by := make(map[string][]string)
-	r.doc.Holders, r.doc.WaitsFor = []trustHolderDoc{}, []string{}
+	r.doc.Holders = []trustHolderDoc{}
+	r.doc.WaitsFor = []string{}
 	for _, h := range holders {
 		state := stateWords[h.GetState()]
 		by[state] = append(by[state], h.GetHolder())
@@ -375,7 +378,8 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 	if err != nil {
 		return err
 	}
-	tried, root := marked(r.c.Cert, "next"), marked(r.c.CA, "next")
+	tried := marked(r.c.Cert, "next")
+	root := marked(r.c.CA, "next")
 	if err := errors.Join(durable.Write(tried, cert), durable.Write(root, next.Cert())); err != nil {
 		return err
 	}
@@ -425,7 +429,8 @@ func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Ce
 		r.say("5. The old root is still trusted, because some need it.")
 		r.reportHolders(resp.GetHolders())
 		for _, h := range resp.GetHolders() {
-			if role, name, _ := strings.Cut(h.GetHolder(), "@"); h.GetState() == controllerv1.TrustState_TRUST_STATE_PERSON {
+			if h.GetState() == controllerv1.TrustState_TRUST_STATE_PERSON {
+				role, name, _ := strings.Cut(h.GetHolder(), "@")
 				r.say("   A new folder to hand over to %s: hlctl trust add %s --role %s", name, name, role)
 			}
 		}

@@ -36,7 +36,8 @@ func marked(file, word string) string {
 // swap copies the old root's files to names with a part of its hash, and moves the new root's files into their
 // place. It moves the certificate last, so that endSwap can detect an interrupted swap.
 func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
-	kept, files := r.files.kept(old), []string{}
+	kept := r.files.kept(old)
+	files := []string{}
 	for from, to := range map[string]string{r.files.cert: kept.cert, r.files.key: kept.key} {
 		data, err := textfile.ReadRaw(from)
 		if errors.Is(err, os.ErrNotExist) {

@@ -64,12 +64,14 @@ old one.`,
 				return err
 			}
 			defer c.Close()
-			req.Name, req.Ttl = args[0], durationpb.New(ttl)
+			req.Name = args[0]
+			req.Ttl = durationpb.New(ttl)
 			resp, err := client.Ask(cmd.Context(), c.CreateToken, &req)
 			if err != nil {
 				return err
 			}
-			line, before := fmt.Sprintf("echo %s | hl-agent enrol --controller %s --token -", resp.GetToken(), resp.GetEnrol()), ""
+			line := fmt.Sprintf("echo %s | hl-agent enrol --controller %s --token -", resp.GetToken(), resp.GetEnrol())
+			before := ""
 			start := " && systemctl enable --now hl-agent"
 			if req.GetRole() == pki.RoleController {
 				line = fmt.Sprintf("echo %s | hl-controller enrol --controller %s --token - --etcd-endpoints https://IP:PORT", resp.GetToken(), resp.GetEnrol())

@@ -124,7 +124,8 @@ func (h *Host) Have(version string) {
 	h.Files[kept] = Deb(version)
 	_, _ = h.dpkg("--install", kept)
 	h.done = nil
-	h.Files[onhost.AgentConfig], h.Files["/var/lib/hl-agent/ssh_key"] = "name: "+h.Hostname+"\n", "a key"
+	h.Files[onhost.AgentConfig] = "name: " + h.Hostname + "\n"
+	h.Files["/var/lib/hl-agent/ssh_key"] = "a key"
 	*h.Units[onhost.AgentService] = Unit{Active: true, Enabled: true}
 }
 
@@ -211,7 +212,8 @@ func (h *Host) run(c remotetest.Command) int {
 	cut := h.CutAt != "" && strings.HasPrefix(line, h.CutAt)
 	out, err := h.answer(line, argv, string(input))
 	if _, _, size, ok := c.Put(); ok && err == nil && fmt.Sprint(len(input)) == size {
-		h.Files[argv[1]], h.Modes[argv[1]] = string(input), argv[2]
+		h.Files[argv[1]] = string(input)
+		h.Modes[argv[1]] = argv[2]
 	} else if ok {
 		err = fault{1, "it is not all of it"}
 	}
@@ -249,7 +251,8 @@ func words(c remotetest.Command) ([]string, error) {
 	if file, mode, _, ok := c.Put(); ok {
 		return []string{"put", file, mode}, nil
 	}
-	argv, script := c.Argv, onhost.DpkgArgv()
+	argv := c.Argv
+	script := onhost.DpkgArgv()
 	if len(argv) < 3 || argv[0] != "env" || argv[1] != "LC_ALL=C" {
 		return nil, fmt.Errorf("it speaks another language: %q", argv)
 	}

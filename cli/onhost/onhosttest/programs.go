@@ -115,7 +115,9 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 		if !ok {
 			return "", fault{2, "dpkg: error: cannot access archive '" + what + "'"}
 		}
-		h.Installed, h.Half, h.leftovers = version, false, ""
+		h.Installed = version
+		h.Half = false
+		h.leftovers = ""
 		said = "Setting up homelab (" + version + ") ...\n"
 		for _, conf := range []string{onhost.AgentConfig, onhost.ControllerConfig} {
 			if _, ok := h.Files[conf]; !ok {
@@ -131,9 +133,11 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 		if h.Installed != "" {
 			h.leftovers = h.Installed
 		}
-		h.Installed, h.Half = "", false
+		h.Installed = ""
+		h.Half = false
 		if verb == "--purge" {
-			h.leftovers, said = "", h.purge()
+			h.leftovers = ""
+			said = h.purge()
 		}
 	default:
 		return "", fault{2, "dpkg: error: unknown option " + verb}

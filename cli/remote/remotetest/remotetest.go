@@ -79,7 +79,8 @@ func (s *Server) run(c sshtest.Command) int {
 		return 2
 	}
 	s.Lock()
-	run, uid := s.Run, s.UID
+	run := s.Run
+	uid := s.UID
 	s.Unlock()
 	switch {
 	case strings.Join(argv, " ") == "id -u":
@@ -106,11 +107,13 @@ func (c Command) Put() (path, mode, size string, ok bool) {
 func words(line string) ([]string, error) {
 	var list []string
 	var word strings.Builder
-	inside, begun := false, false
+	inside := false
+	begun := false
 	for i := 0; i < len(line); i++ {
 		switch c := line[i]; {
 		case c == '\'':
-			inside, begun = !inside, true
+			inside = !inside
+			begun = true
 		case inside:
 			word.WriteByte(c)
 		case c == '\\' && i+1 < len(line):
