@@ -95,7 +95,8 @@ func TestAGuestIsTakenOutOfItsPark(t *testing.T) {
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)
 	_, err := c.Store.Guests.Change(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
-		g.Failures, g.Attempts = 3, []records.Attempt{{Action: homelabv1.Action_ACTION_START, At: fleettest.Noon}}
+		g.Failures = 3
+		g.Attempts = []records.Attempt{{Action: homelabv1.Action_ACTION_START, At: fleettest.Noon}}
 		return nil
 	})
 	if err != nil {
@@ -127,7 +128,10 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 	f.stopped()
 	// The third making in a row came to nothing.
 	rec, err := c.Store.Guests.Change(t.Context(), nil, "k3s-2", func(g *records.Guest) error {
-		g.Generation, g.ReadyAt, g.Failures, g.Began = 4, time.Time{}, 2, c.Now()
+		g.Generation = 4
+		g.ReadyAt = time.Time{}
+		g.Failures = 2
+		g.Began = c.Now()
 		return nil
 	})
 	if err != nil {

@@ -47,8 +47,14 @@ func (f *fakeFleet) up() *running {
 	c.noSync = true
 	c.Now = f.clock.now
 	timing := &c.engine.Timing
-	timing.Poll, timing.HostGone, timing.GuestBusy, timing.StepsInFlight = 5*time.Millisecond, 2*time.Second, 50*time.Millisecond, 20*time.Second
-	timing.EvidencePoll, timing.EvidenceSlack, timing.RunLock, timing.SnapshotRetry = 5*time.Millisecond, 20*time.Millisecond, 0, 0
+	timing.Poll = 5 * time.Millisecond
+	timing.HostGone = 2 * time.Second
+	timing.GuestBusy = 50 * time.Millisecond
+	timing.StepsInFlight = 20 * time.Second
+	timing.EvidencePoll = 5 * time.Millisecond
+	timing.EvidenceSlack = 20 * time.Millisecond
+	timing.RunLock = 0
+	timing.SnapshotRetry = 0
 	timing.Answer = 50 * time.Millisecond
 	if f.tune != nil {
 		f.tune(c)
@@ -103,7 +109,8 @@ func (r *running) ask(ctx context.Context, req *controllerv1.ApplyRequest) outco
 	stream, err := r.client.Apply(ctx, req)
 	for o.err = err; o.err == nil; {
 		var part *controllerv1.ApplyResponse
-		if part, o.err = stream.Recv(); o.err != nil {
+		part, o.err = stream.Recv()
+		if o.err != nil {
 			break
 		}
 		if e := part.GetEvent(); e != nil {
@@ -249,7 +256,8 @@ func TestASecondApplyAtOnceIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
-	working, goOn := make(chan struct{}), make(chan struct{})
+	working := make(chan struct{})
+	goOn := make(chan struct{})
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_CREATE {
 			close(working)
@@ -439,7 +447,8 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 	if text := strings.Join(said, "\n"); strings.Contains(text, "did not succeed") {
 		t.Errorf("the rest was dropped for another reason:\n%s", text)
 	}
-	f.waits, f.at = nil, func(string, string, *homelabv1.Step) {}
+	f.waits = nil
+	f.at = func(string, string, *homelabv1.Step) {}
 	if o := c.apply(t.Context(), fleettest.Spec(1), "", true); o.err != nil || o.summary.GetFailed() != 0 {
 		t.Errorf("again: %v, %v", o.err, o.summary)
 	}
@@ -463,7 +472,8 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 	}
 	c.apply(ctx, fleettest.Spec(1), "", true)
 	c.reconciler.Wait()
-	if f.mu.Lock(); tried != 1 {
+	f.mu.Lock()
+	if tried != 1 {
 		t.Errorf("tried %d times", tried)
 	}
 	f.mu.Unlock()
@@ -471,7 +481,8 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 
 func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 	t.Parallel()
-	hosts, text := hostNames(3), fleettest.Spec(3)
+	hosts := hostNames(3)
+	text := fleettest.Spec(3)
 	var boundaries []string
 	{
 		f := newFleet(t, hosts...)

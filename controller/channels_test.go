@@ -31,7 +31,8 @@ func TestOneHostWithInternetResolvesAChannelOnce(t *testing.T) {
 		asked.Add(1)
 		return map[string]string{"stable": "v1.35.2+k3s1", "latest": "v1.36.0-rc1+k3s1", "v1.34": "v1.24.17+k3s1"}[channel], nil
 	}
-	c, sp := f.up(), fleettest.Parse(t, fleettest.Spec(3))
+	c := f.up()
+	sp := fleettest.Parse(t, fleettest.Spec(3))
 	for range 2 {
 		if got, err := c.api.Chooser.ChannelVersion(t.Context(), sp, k3s.Stable); got != "v1.35.2+k3s1" || asked.Load() != 1 {
 			t.Errorf("stable is %q, %v, after %d questions", got, err, asked.Load())
@@ -59,7 +60,8 @@ func TestOldAgentsCannotResolveAChannel(t *testing.T) {
 func TestStatusNamesANewerPatchAndNeverWaitsForIt(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	asked, answer := make(chan string, 10), make(chan string)
+	asked := make(chan string, 10)
+	answer := make(chan string)
 	f.channels = func(_, channel string) (string, error) {
 		asked <- channel
 		return <-answer, nil

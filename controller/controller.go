@@ -142,7 +142,9 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		return nil, err
 	}
 	if n := c.notifier; n != nil {
-		n.Fleet, n.Log, n.Now = c.Name, log, func() time.Time { return c.Now() }
+		n.Fleet = c.Name
+		n.Log = log
+		n.Now = func() time.Time { return c.Now() }
 		n.Go = c.inBackground
 	}
 	if c.heartbeat, err = notify.NewHeartbeat(cfg.Notify, log, c.inBackground); err != nil {
@@ -218,14 +220,16 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	}
 	defer st.Close()
 	defer c.Agents.Close()
-	c.Store, c.engine.Metrics = st, c.metrics
+	c.Store = st
+	c.engine.Metrics = c.metrics
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
 	shutDown := func() {
 		c.reconciler.Shutdown()
 		endLife()
 	}
 	defer shutDown()
-	c.life, c.api.Life = life, life
+	c.life = life
+	c.api.Life = life
 	if err := c.openRecords(ctx); err != nil {
 		return err
 	}
@@ -251,7 +255,8 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		return err
 	}
 	c.listens <- server.Addr().String()
-	began, whole := daemon.RecordStart(c.cfg.State, c.Log), ctx
+	began := daemon.RecordStart(c.cfg.State, c.Log)
+	whole := ctx
 	defer func() { began.RecordExit(whole, err) }()
 	c.Log.Info("serving", "name", c.cfg.Name, "address", server.Addr().String(), "fleet", c.Name, "version", c.version, "because", began.StartReason)
 	supervisor := daemon.SystemdSupervisor(c.Log)

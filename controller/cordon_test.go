@@ -46,7 +46,8 @@ func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
 		t.Errorf("a name that is no guest's: %v", o.err)
 	}
 	recreate.IgnoreBudgets = []string{"k3s-1"}
-	if c.ask(t.Context(), recreate); f.sent("stop") {
+	c.ask(t.Context(), recreate)
+	if f.sent("stop") {
 		t.Fatal("the name of another guest was enough")
 	}
 	recreate.IgnoreBudgets = []string{"k3s-2"}

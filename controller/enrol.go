@@ -39,7 +39,9 @@ func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 				}
 			}
 			in := func(file string) string { return filepath.Join(d.State, file) }
-			cfg.FleetKey, cfg.IssuingCA, cfg.IssuingKey = in("fleet.key"), in("issuing-ca.pem"), in("issuing-ca.key")
+			cfg.FleetKey = in("fleet.key")
+			cfg.IssuingCA = in("issuing-ca.pem")
+			cfg.IssuingKey = in("issuing-ca.key")
 			cfg.Etcd = EtcdConfig{Endpoints: endpoints, CA: in("etcd-ca.crt"), Cert: in("etcd.crt"), Key: in("etcd.key")}
 			return nil
 		},

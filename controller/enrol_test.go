@@ -49,7 +49,8 @@ func TestAFurtherControllerEnrolsAndFindsItsConfigurationWhole(t *testing.T) {
 
 	id := pki.Identity{Fleet: fleetName, Role: pki.RoleController, Name: "c2"}
 	token := must(pki.NewToken(id, pki.RootHash(f.CA.Certificate())))
-	state, file := filepath.Join(f.Dir, "state"), filepath.Join(f.Dir, "etc", "controller.yaml")
+	state := filepath.Join(f.Dir, "state")
+	file := filepath.Join(f.Dir, "etc", "controller.yaml")
 	packaged := must(os.ReadFile("../deploy/packages/controller.yaml"))
 	if err := os.MkdirAll(state, 0o700); err != nil {
 		t.Fatal(err)

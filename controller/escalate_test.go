@@ -22,10 +22,12 @@ func (f *fakeFleet) hangsUntil(verb string) {
 	f.stopped()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	vm, cured := f.agents["pve2"].vms[202], false
+	vm := f.agents["pve2"].vms[202]
+	cured := false
 	f.fail = func(s *homelabv1.Step) error {
 		cured = cured || s.GetId() == verb+"/pve2/k3s-2"
-		if vm.mute = !cured; s.GetId() == "boot/pve2/k3s-2" && !cured {
+		vm.mute = !cured
+		if s.GetId() == "boot/pve2/k3s-2" && !cured {
 			return errLate{}
 		}
 		if s.GetId() == "join/pve2/k3s-2" && f.nodes["k3s-2"] != nil {
@@ -58,7 +60,8 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 			f.hangsUntil(cure)
 			_, req := c.confirmed(t, repairing(), nil)
 			o := c.ask(t.Context(), req)
-			if o.did(t); f.repairs() != want || o.summary.GetContinues() {
+			o.did(t)
+			if f.repairs() != want || o.summary.GetContinues() {
 				t.Fatalf("%s, want %s; %v", f.repairs(), want, o.summary)
 			}
 			if after := c.guest(t, "k3s-2"); cure == "destroy" {

@@ -42,7 +42,9 @@ func same(vm *fakeVM, id *homelabv1.Identity) error {
 // carryMore does the steps that take something away, or bring it back. known is
 // false for others. The fleet's mutex is held.
 func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
-	f, s, id := a.f, req.GetStep(), req.GetWant().GetIdentity()
+	f := a.f
+	s := req.GetStep()
+	id := req.GetWant().GetIdentity()
 	vm := a.vms[id.GetVmid()]
 	if len(req.GetImagePeers()) > 0 && req.GetSnapshot() != nil && s.GetThrough() != "" { // a copy of another host's
 		a.keepSnapshot(req.GetSnapshot(), req.GetKeepSnapshots())
@@ -78,11 +80,14 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			return true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is another one", id.GetVmid())
 		}
 		change("qm", "set", "--description")
-		vm.id, vm.shut = id, false
+		vm.id = id
+		vm.shut = false
 		if s.GetWas() != "" {
 			vm.name = id.GetGuest()
 		}
-		result.Learned.MachineId, result.Learned.HostKeys, result.Learned.User = "machine-"+id.GetUuid(), []string{"ssh-ed25519 BBBB"}, "debian"
+		result.Learned.MachineId = "machine-" + id.GetUuid()
+		result.Learned.HostKeys = []string{"ssh-ed25519 BBBB"}
+		result.Learned.User = "debian"
 		return true, nil
 	case homelabv1.Action_ACTION_MIGRATE:
 		if err := same(vm, id); err != nil || vm == nil {
@@ -164,7 +169,8 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 
 // powerOff stops a VM as a person or a power cut does. The fleet's mutex is held.
 func (f *fakeFleet) powerOff(vm *fakeVM) {
-	vm.power, vm.booted = homelabv1.Power_POWER_STOPPED, false
+	vm.power = homelabv1.Power_POWER_STOPPED
+	vm.booted = false
 	f.unserved(vm)
 }
 
@@ -267,14 +273,16 @@ func (a *fakeAgent) ListSnapshots(context.Context, *agentv1.ListSnapshotsRequest
 // keepSnapshot stores a snapshot, and rotates the others. The fleet's mutex is held.
 func (a *fakeAgent) keepSnapshot(snap *homelabv1.Snapshot, most int32) *homelabv1.Snapshot {
 	if a.knowsNoClusters {
-		snap.Cluster, snap.Spec = "", ""
+		snap.Cluster = ""
+		snap.Spec = ""
 	}
 	a.snaps = append(a.snaps, snap)
 	for i := len(a.snaps) - 1; i >= 0; i-- {
 		if a.snaps[i].GetCluster() != snap.GetCluster() {
 			continue
 		}
-		if most--; most < 0 {
+		most--
+		if most < 0 {
 			a.snaps = slices.Delete(a.snaps, i, i+1)
 		}
 	}

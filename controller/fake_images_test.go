@@ -12,7 +12,8 @@ import (
 
 // carryImage does a step about an image or a template. The fleet's mutex is held.
 func (a *fakeAgent) carryImage(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
-	f, s := a.f, req.GetStep()
+	f := a.f
+	s := req.GetStep()
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_FETCH:
 		return a.fetch(req, result, change)
@@ -48,7 +49,8 @@ func (a *fakeAgent) ResolveImage(context.Context, *agentv1.ResolveImageRequest) 
 // fetch gives the host the image that is asked for: what a peer holds, else what
 // the source has now.
 func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
-	f, want := a.f, req.GetImage().GetSha256()
+	f := a.f
+	want := req.GetImage().GetSha256()
 	var held *homelabv1.ImageCopy
 	for _, c := range a.images {
 		if want != "" && c.GetSha256() == want {
@@ -73,7 +75,8 @@ func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, c
 		return []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: req.GetStep().GetId(), Host: a.Name, ImageFault: f.fault}},
 			errdefs.Errorf(errdefs.ErrRefused, "%s", f.fault)
 	default:
-		if f.read++; want != "" && source != want {
+		f.read++
+		if want != "" && source != want {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "its SHA-256 is %s and should be %s", source, want)
 		}
 	}
@@ -88,6 +91,7 @@ func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, c
 		}
 		a.images = append(a.images, held)
 	}
-	result.Learned.ImageSha256, result.Learned.Image = held.GetSha256(), held
+	result.Learned.ImageSha256 = held.GetSha256()
+	result.Learned.Image = held
 	return nil, nil
 }

@@ -250,7 +250,8 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	// One PVE cluster: each host reads the others' configurations in /etc/pve.
 	nodes := slices.Sorted(maps.Keys(f.agents))
 	if f.apart {
-		o.PveClusterName, nodes = "", []string{a.Name}
+		o.PveClusterName = ""
+		nodes = []string{a.Name}
 	}
 	for _, name := range nodes {
 		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: name, Online: !f.agents[name].off})
@@ -297,16 +298,23 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	if vm.mute {
 		mute := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "it does not answer"}
 		l.Ssh, l.SshWhy, l.GuestAgent = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "timeout"}, "timeout", noFact()
-		l.Booted, l.CloudInit, l.K3S = mute, mute, &homelabv1.K3SLook{Looked: mute}
+		l.Booted = mute
+		l.CloudInit = mute
+		l.K3S = &homelabv1.K3SLook{Looked: mute}
 		return l
 	}
 	if vm.shut {
 		unseen := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "SSH refuses the key"}
-		l.Ssh, l.SshWhy, l.CloudInit, l.Booted, l.K3S = noFact(), "auth", unseen, unseen, &homelabv1.K3SLook{Looked: unseen}
+		l.Ssh = noFact()
+		l.SshWhy = "auth"
+		l.CloudInit = unseen
+		l.Booted = unseen
+		l.K3S = &homelabv1.K3SLook{Looked: unseen}
 		return l
 	}
 	if vm.booted {
-		l.MachineId, l.Addresses = "machine-"+vm.id.GetUuid(), []string{vm.address + "/24"}
+		l.MachineId = "machine-" + vm.id.GetUuid()
+		l.Addresses = []string{vm.address + "/24"}
 	}
 	if vm.booted && f.maintains {
 		l.Packages = vm.system.observed(f.clock.now())
@@ -327,7 +335,8 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 // Run carries a step out on its own, as a real agent does: the caller's end is
 // not the step's.
 func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
-	f, s := a.f, req.GetStep()
+	f := a.f
+	s := req.GetStep()
 	if s.GetAction() == homelabv1.Action_ACTION_ADMIT {
 		return errdefs.Errorf(errdefs.ErrUnsupported, "as an older agent")
 	}
@@ -390,7 +399,9 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 
 // carry does a step, safely repeatable. The fleet's mutex is held.
 func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*homelabv1.Event, error) {
-	f, s, want := a.f, req.GetStep(), req.GetWant()
+	f := a.f
+	s := req.GetStep()
+	want := req.GetWant()
 	f.steps = append(f.steps, s.GetId())
 	a.asked[s.GetId()] = req
 	if f.fail != nil {
@@ -455,7 +466,8 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 		}
 	case homelabv1.Action_ACTION_BOOT:
 		vm.booted = true
-		result.Learned.MachineId, result.Learned.Addresses = "machine-"+id.GetUuid(), []string{vm.address}
+		result.Learned.MachineId = "machine-" + id.GetUuid()
+		result.Learned.Addresses = []string{vm.address}
 		result.Learned.HostKeys = []string{"ssh-ed25519 AAAA"}
 	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN:
 		if s.GetAction() == homelabv1.Action_ACTION_RESTORE {
@@ -486,7 +498,8 @@ func (f *fakeFleet) hasK3sOf(node string) bool {
 }
 
 func (a *fakeAgent) member(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
-	f, node := a.f, req.GetWant().GetNodeName()
+	f := a.f
+	node := req.GetWant().GetNodeName()
 	if f.nodes[node] != nil && vm.k3s == node {
 		if member := f.members[node]; member != nil && f.serversReturn {
 			f.nodes[node].Ready = yesFact()

@@ -124,7 +124,9 @@ func TestAnOldHlctlGetsOnePartForEachRequest(t *testing.T) {
 	t.Parallel()
 	f, c, req := restorable(t)
 	planned := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
-	req.AllParts, req.GoalId, req.Digest = false, "", planned.GetDigest()
+	req.AllParts = false
+	req.GoalId = ""
+	req.Digest = planned.GetDigest()
 	c.ask(t.Context(), req).did(t)
 	if planned.GetNext() != nil || f.ran("restore") {
 		t.Fatalf("next %v, steps %v", planned.GetNext(), f.steps)

@@ -46,7 +46,8 @@ func measureGrowth(t *testing.T, hosts int) (got fare) {
 		names = append(names, fmt.Sprintf("pve%d", i))
 	}
 	f := newFleet(t, names...)
-	f.apart, f.takesBackups = true, true
+	f.apart = true
+	f.takesBackups = true
 	for _, name := range names {
 		f.stop(name)
 		f.start(name)
@@ -55,7 +56,8 @@ func measureGrowth(t *testing.T, hosts int) (got fare) {
 	text := largeSpec(hosts, 10)
 	apply := func() (wall, cpu time.Duration) {
 		t.Helper()
-		start, used := time.Now(), plantest.ProcessorTime(t)
+		start := time.Now()
+		used := plantest.ProcessorTime(t)
 		o := c.apply(t.Context(), text, "", true)
 		if o.err != nil || o.summary.GetFailed()+o.summary.GetSkipped()+o.summary.GetRefused() > 0 {
 			t.Fatalf("%d hosts: %v %v", hosts, o.err, o.summary)
@@ -66,9 +68,11 @@ func measureGrowth(t *testing.T, hosts int) (got fare) {
 	got.second, got.secondCPU = apply()
 	for range 3 { // the garbage collector's turn comes at any time
 		wall, cpu := apply()
-		got.second, got.secondCPU = min(got.second, wall), min(got.secondCPU, cpu)
+		got.second = min(got.second, wall)
+		got.secondCPU = min(got.secondCPU, cpu)
 	}
-	start, used := time.Now(), plantest.ProcessorTime(t)
+	start := time.Now()
+	used := plantest.ProcessorTime(t)
 	status, err := c.client.Status(t.Context(), &controllerv1.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)

@@ -45,7 +45,9 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	// A look that was under way when all was paused begins a run that finds it so, and
 	// the controller rests after it.
 	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery, c.watcher.CheckEvery, c.engine.Timing.HealRetry = 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
+		c.watcher.ObserveEvery = 20 * time.Millisecond
+		c.watcher.CheckEvery = 20 * time.Millisecond
+		c.engine.Timing.HealRetry = 20 * time.Millisecond
 	}
 	c := f.up()
 	c.apply(t.Context(), healing(), "", true).did(t)

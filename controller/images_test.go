@@ -348,7 +348,8 @@ func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 	if got := f.agents["pve3"].asked["create/pve3/k3s-3"].GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("created from %s", got)
 	}
-	planned, told := f.fetches()["pve3"].GetStep().GetReason(), o.texts(homelabv1.EventKind_EVENT_KIND_NOTE)
+	planned := f.fetches()["pve3"].GetStep().GetReason()
+	told := o.texts(homelabv1.EventKind_EVENT_KIND_NOTE)
 	if !strings.Contains(planned, "no host has the build") || !strings.Contains(told, "has a new file") {
 		t.Errorf("the plan says %q, and the run %q", planned, told)
 	}
@@ -405,7 +406,8 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	// Another digest in the Spec: a guest is recreated from its own, from the template.
 	f.mu.Lock()
 	f.agents["pve1"].vms[251].power = homelabv1.Power_POWER_STOPPED
-	f.agents["pve1"].images, f.agents["pve2"].images = nil, nil
+	f.agents["pve1"].images = nil
+	f.agents["pve2"].images = nil
 	f.mu.Unlock()
 	c.apply(t.Context(), bytes.Replace(text, []byte(digest), []byte(newDigest), 1), "", true).did(t)
 	if want := f.agents["pve1"].asked["create/pve1/web-1"].GetWant(); want.GetTemplate().GetUuid() != template.id.GetUuid() || want.GetIdentity().GetGeneration() != 2 {

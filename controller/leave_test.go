@@ -87,13 +87,15 @@ const rotatedToken = "K10bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
 func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.kubeSystem, f.kubeSystemAt = "uid-of-the-cluster", time.Now()
+	f.kubeSystem = "uid-of-the-cluster"
+	f.kubeSystemAt = time.Now()
 	c := whole(t, f)
 	if r, err := c.Store.Cluster.Get(t.Context(), store.FirstSpec); err != nil || r.GetUid() != "uid-of-the-cluster" {
 		t.Fatalf("remembered %v, %v", r, err)
 	}
 	f.mu.Lock()
-	f.token, f.kubeSystem = rotatedToken, "another"
+	f.token = rotatedToken
+	f.kubeSystem = "another"
 	f.mu.Unlock()
 	o := c.operate(t, opRejoin, "k3s-2")
 	if texts := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED); !strings.Contains(texts, "belongs to another cluster") {

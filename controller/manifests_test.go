@@ -19,7 +19,8 @@ func TestAServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
 	f.manifests = []*homelabv1.Manifest{{Path: k3s.ManifestsDir + "hl-a.yaml", Objects: []string{"configmap/a/web", "namespace/a"}}} // an update was postponed
 	f.mu.Unlock()
 	c.operate(t, opRecreate, "k3s-2").did(t)
-	files, got := f.agents["pve2"].asked["join/pve2/k3s-2"].GetK3S().GetFiles(), c.guest(t, "k3s-2").K3sFiles
+	files := f.agents["pve2"].asked["join/pve2/k3s-2"].GetK3S().GetFiles()
+	got := c.guest(t, "k3s-2").K3sFiles
 	if len(files) != 1 || files[0].GetPath() != k3s.ManifestsDir+"hl-b.yaml" || len(got) != 1 || got["manifests.b"] == "" {
 		t.Errorf("it got %v, and remembered is %v", files, got)
 	}

@@ -157,7 +157,11 @@ func TestAGuestIsRenamed(t *testing.T) {
 		}
 	}
 	after := c.guest(t, "worker")
-	before.Name, before.Addresses, before.HostKeys, before.MachineID, before.User = after.Name, after.Addresses, after.HostKeys, after.MachineID, after.User
+	before.Name = after.Name
+	before.Addresses = after.Addresses
+	before.HostKeys = after.HostKeys
+	before.MachineID = after.MachineID
+	before.User = after.User
 	if diff := cmp.Diff(before, after, protocmp.Transform()); diff != "" {
 		t.Errorf("remembered (-before +after):\n%s", diff)
 	}

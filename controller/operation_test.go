@@ -234,7 +234,8 @@ func (r *running) shows(t *testing.T, guests int, dropped ...string) {
 	}
 	var names []string
 	for _, g := range status.GetDropped() {
-		if names = append(names, g.GetName()); !g.GetDropped() || g.GetVmid() == 0 || !strings.Contains(g.GetReason(), "hlctl guests delete "+g.GetName()) {
+		names = append(names, g.GetName())
+		if !g.GetDropped() || g.GetVmid() == 0 || !strings.Contains(g.GetReason(), "hlctl guests delete "+g.GetName()) {
 			t.Errorf("%v", g)
 		}
 	}
@@ -337,7 +338,8 @@ func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
-	working, goOn := make(chan struct{}), make(chan struct{})
+	working := make(chan struct{})
+	goOn := make(chan struct{})
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			close(working)

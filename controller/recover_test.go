@@ -159,7 +159,8 @@ func TestARecordFromABackupGivesWayToTheClusterThatRuns(t *testing.T) {
 		t.Run(uid, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(3)...)
-			f.kubeSystem, f.kubeSystemAt = "first", time.Now()
+			f.kubeSystem = "first"
+			f.kubeSystemAt = time.Now()
 			c := whole(t, f)
 			old := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
 			old.Id = "its snapshots"
@@ -167,7 +168,8 @@ func TestARecordFromABackupGivesWayToTheClusterThatRuns(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.mu.Lock()
-			f.token, f.kubeSystem = rotatedToken, uid
+			f.token = rotatedToken
+			f.kubeSystem = uid
 			f.mu.Unlock()
 			c.apply(t.Context(), withDisk(), "", true)
 			now := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))

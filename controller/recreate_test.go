@@ -101,7 +101,9 @@ func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
 		t.Errorf("what was saved: %q at %s, volumes %v", after.SavedConfig, after.SavedAt, after.Volumes)
 	}
 	a := f.agents["pve2"].asked
-	stop, destroy, create := a["stop/pve2/k3s-2"], a["destroy/pve2/k3s-2"], a["create/pve2/k3s-2"]
+	stop := a["stop/pve2/k3s-2"]
+	destroy := a["destroy/pve2/k3s-2"]
+	create := a["create/pve2/k3s-2"]
 	detach, attach := a["detach/pve2/k3s-2"], a["attach/pve2/k3s-2"]
 	if stop.GetForce() || destroy.GetNamed() || destroy.GetPurge() || len(destroy.GetDataDisks()) != 1 {
 		t.Errorf("stop %v\ndestroy %v", stop, destroy)
@@ -300,7 +302,8 @@ func TestWhatSpeaksAgainstAStopIsSeenAgainWhenItIsRepeated(t *testing.T) {
 	sent := 0
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_STOP {
-			if sent++; sent == 1 {
+			sent++
+			if sent == 1 {
 				f.mu.Lock()
 				f.members["k3s-3"].Healthy = noFact()
 				f.mu.Unlock()
@@ -382,14 +385,16 @@ func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 		f.stopped()
 		c.apply(t.Context(), withDisk(), "", true).did(t)
 	}
-	if repair(); gotOurs() {
+	repair()
+	if gotOurs() {
 		t.Error("a repair renames its interface")
 	}
 	o := c.operate(t, opRecreate, "k3s-2")
 	if !gotOurs() || !strings.Contains(fmt.Sprint(o.plan.GetNotes()), "flannel-iface: eth0") {
 		t.Errorf("a recreation that a person asked for: %v, %v", o.err, o.plan.GetNotes())
 	}
-	if repair(); !gotOurs() {
+	repair()
+	if !gotOurs() {
 		t.Error("the next repair goes back to the data of Proxmox")
 	}
 }

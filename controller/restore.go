@@ -52,7 +52,9 @@ func (c *Controller) importBackup(ctx context.Context) (*restore, error) {
 func (c *Controller) markRecovered(ctx context.Context) error {
 	all, err := c.Store.Specs.All(ctx)
 	for _, one := range all.Applied {
-		if one.Recovered, one.GivenUpFor = true, ""; err == nil {
+		one.Recovered = true
+		one.GivenUpFor = ""
+		if err == nil {
 			err = c.Store.Specs.Put(ctx, nil, one)
 		}
 	}

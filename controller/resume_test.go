@@ -111,7 +111,9 @@ func TestARestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) {
 	t.Parallel()
 	f, c, req := restorable(t)
-	req.Spec, req.Digest, req.Yes = bytes.Replace(req.GetSpec(), []byte("name: lab\n"), []byte("name: lab\nheal: auto\n"), 1), "", true
+	req.Spec = bytes.Replace(req.GetSpec(), []byte("name: lab\n"), []byte("name: lab\nheal: auto\n"), 1)
+	req.Digest = ""
+	req.Yes = true
 	f.before(homelabv1.Action_ACTION_HALT, func() { c.stopGoal(t) })
 	c.ask(t.Context(), req)
 	f.mu.Lock()
@@ -123,7 +125,8 @@ func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) 
 		t.Fatalf("after Ctrl-C: problems %v, last run %v", ids, c.listed(t)[0])
 	}
 	req.GoalId = "again"
-	if c.ask(t.Context(), req).did(t); len(c.problems(t)) > 0 || !f.ran("restore") {
+	c.ask(t.Context(), req).did(t)
+	if len(c.problems(t)) > 0 || !f.ran("restore") {
 		t.Errorf("problems %v after %v", c.problems(t), f.steps)
 	}
 }
@@ -178,12 +181,14 @@ func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {
 		f.powerOff(f.agents["pve4"].vms[204])
 	}
 	stop()
-	if c.upkeep(t); len(c.listed(t)) != 1 || !slices.Contains(c.problems(t), "spec-recovered") {
+	c.upkeep(t)
+	if len(c.listed(t)) != 1 || !slices.Contains(c.problems(t), "spec-recovered") {
 		t.Fatalf("runs %v, problems %v", c.listed(t), c.problems(t))
 	}
 	c.apply(t.Context(), text, "", true).did(t)
 	stop()
-	if c.upkeep(t); c.listed(t)[0].GetBy() != reconcile.ByHeal || slices.Contains(c.problems(t), "spec-recovered") {
+	c.upkeep(t)
+	if c.listed(t)[0].GetBy() != reconcile.ByHeal || slices.Contains(c.problems(t), "spec-recovered") {
 		t.Errorf("last run %v, problems %v", c.listed(t)[0], c.problems(t))
 	}
 }

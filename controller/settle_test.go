@@ -127,7 +127,8 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 func TestAnApplyWithNothingToDoObservesOnce(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c, text := f.up(), fleettest.Spec(1)
+	c := f.up()
+	text := fleettest.Spec(1)
 	if first := c.apply(t.Context(), text, "", true); first.err != nil {
 		t.Fatal(first.err)
 	}

@@ -95,11 +95,14 @@ func TestNoCommandForOneSpecChangesAnythingOfAnother(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			f, c := twoSpecs(t)
-			r, names, done := rand.New(rand.NewPCG(seed, 43)), []string{"home", "trial"}, 0
+			r := rand.New(rand.NewPCG(seed, 43))
+			names := []string{"home", "trial"}
+			done := 0
 			for range 40 {
 				i := r.IntN(2)
 				name, other := names[i], names[1-i]
-				before, req := belongings(t, f, c, other), anyCommand(r, name, 210+10*i)
+				before := belongings(t, f, c, other)
+				req := anyCommand(r, name, 210+10*i)
 				wasDestroyed := before != "" && must(c.Specs(t.Context())).Named(other).Destroyed
 				o := c.ask(rpc.WithSpec(t.Context(), name), req)
 				done += int(min(o.summary.GetDone(), 1))
@@ -169,7 +172,8 @@ func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 		}
 		return n
 	}
-	if c.ask(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_DRAIN)).did(t); running() != 0 || len(c.problems(t)) > 0 {
+	c.ask(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_DRAIN)).did(t)
+	if running() != 0 || len(c.problems(t)) > 0 {
 		t.Fatalf("%d guests run; problems %v", running(), c.problems(t))
 	}
 	older := onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)

@@ -29,7 +29,8 @@ func (f *fakeFleet) snapshotsOn(host string) string {
 func TestAnOlderAgentRotatesOnlyWhileItHasOneCluster(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2")
-	f.agents["pve1"].knowsNoClusters, f.agents["pve2"].knowsNoClusters = true, true
+	f.agents["pve1"].knowsNoClusters = true
+	f.agents["pve2"].knowsNoClusters = true
 	f.agents["pve2"].snaps = []*homelabv1.Snapshot{{Name: "other", Guest: "server-1", At: timestamppb.Now()}}
 	c := f.up()
 	c.apply(t.Context(), []byte(strings.Replace(string(fleettest.Spec(2)), "k3s1}", "k3s1, snapshots: {keep: 1}}", 1)), "", true).did(t)

@@ -15,7 +15,8 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2")
 	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery, c.watcher.CheckEvery = 20*time.Millisecond, 20*time.Millisecond
+		c.watcher.ObserveEvery = 20 * time.Millisecond
+		c.watcher.CheckEvery = 20 * time.Millisecond
 	}
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)

@@ -115,7 +115,8 @@ func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
 	guest := func(name, vmid, more string) string {
 		return "  " + name + ": {host: pve1, vmid: " + vmid + ", networks: [{network: lan, ip: 10.0.0." + vmid + "/24}]" + more + "}\n"
 	}
-	web, db := guest("web", "201", ""), guest("db", "202", ", dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]")
+	web := guest("web", "201", "")
+	db := guest("db", "202", ", dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]")
 	c.apply(t.Context(), text("lab", web+db), "", true).did(t)
 	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("lab", web), Yes: true, Prune: true, Destroy: []string{"db"}}).did(t)
 	c.apply(t.Context(), text("lab", web), "", true)

@@ -15,7 +15,8 @@ import (
 
 // itself is how a controller is called by strangers.
 func (r *running) itself(f *fakeFleet) rpctest.Server {
-	ca, key := filepath.Join(f.Dir, "ca.pem"), filepath.Join(f.Dir, "ca.key")
+	ca := filepath.Join(f.Dir, "ca.pem")
+	key := filepath.Join(f.Dir, "ca.key")
 	if err := f.CA.Write(ca, key); err != nil {
 		f.T.Fatal(err)
 	}
@@ -34,7 +35,8 @@ func TestAControllerDoesNothingForStrangers(t *testing.T) {
 	if o := c.apply(t.Context(), fleettest.Spec(1), "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
-	steps, calls := len(f.steps), f.calls
+	steps := len(f.steps)
+	calls := f.calls
 	c.itself(f).CheckRejectsUnauthorized(t)
 	if len(f.steps) != steps || f.calls != calls {
 		t.Errorf("something was done: %v", f.steps[steps:])
@@ -69,7 +71,8 @@ func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T
 	}
 	c := f.up()
 	at := c.itself(f)
-	at.Address, at.Services = c.token(t, "pve9").GetEnrol(), []string{trustv1.EnrolService_ServiceDesc.ServiceName}
+	at.Address = c.token(t, "pve9").GetEnrol()
+	at.Services = []string{trustv1.EnrolService_ServiceDesc.ServiceName}
 	at.CheckServesNoOtherMethods(t)
 	at.NotRenewed(t, trustv1.EnrolService_Renew_FullMethodName)
 	issued, err := c.Store.Certificates.All(t.Context())

@@ -95,7 +95,8 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 		t.Errorf("without a guest: %v %s", o.err, o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
 	}
 	o := c.apply(t.Context(), alone(), "", true)
-	if o.did(t); !strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "its old system disk is kept in VM") {
+	o.did(t)
+	if !strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "its old system disk is kept in VM") {
 		t.Errorf("made again: %s", o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
 	}
 	c.operate(t, undo, "k3s-1").did(t)

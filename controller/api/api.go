@@ -71,7 +71,8 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 	if err != nil || rpc.SpecOf(ctx) == "" {
 		return resp, err
 	}
-	if resp = status.Only(resp, chosen.Name); resp == nil {
+	resp = status.Only(resp, chosen.Name)
+	if resp == nil {
 		return nil, errUnreadable
 	}
 	return resp, nil

@@ -83,8 +83,13 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		return err
 	}
 	what, _ := operationText(in)
-	req.Digest, req.Yes, req.NewSpec, req.RenamesSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec(), in.GetRenamesSpec()
-	req.GoalID, req.By, req.What = in.GetGoalId(), caller.String(), cut(what, maxAuditText)
+	req.Digest = in.GetDigest()
+	req.Yes = in.GetYes()
+	req.NewSpec = in.GetNewSpec()
+	req.RenamesSpec = in.GetRenamesSpec()
+	req.GoalID = in.GetGoalId()
+	req.By = caller.String()
+	req.What = cut(what, maxAuditText)
 	return s.Reconciler.Apply(ctx, req, stream.Send)
 }
 

@@ -53,7 +53,9 @@ func (s *Service) BeginAudit(ctx context.Context, who, method, what string, on [
 	s.logAudit(a)
 	return func(o rpc.Outcome) {
 		defer s.Backups.Check() // every change of records or trust is audited
-		a.Ended, a.Result, a.Text = s.Fleet.Now().UTC(), rpc.KindName(o.Err), cut(o.Summary, maxAuditText)
+		a.Ended = s.Fleet.Now().UTC()
+		a.Result = rpc.KindName(o.Err)
+		a.Text = cut(o.Summary, maxAuditText)
 		switch {
 		case o.Err != nil:
 			a.Text = cut(errorText(o.Err), maxAuditText)

@@ -105,7 +105,8 @@ func holderTargets(who string) []string {
 func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 	op := req.GetOperation()
 	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
-		if what = "apply"; req.GetSpecName() != "" {
+		what = "apply"
+		if req.GetSpecName() != "" {
 			what += " " + cutName(path.Base(req.GetSpecName()))
 		}
 		if req.GetPrune() {
@@ -116,7 +117,8 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 	if isUpkeep(op) {
 		return upkeepText(req), nil
 	}
-	if what = strings.ReplaceAll(human.Word(op.GetKind(), "OPERATION_KIND_"), "-", " "); op.GetAll() {
+	what = strings.ReplaceAll(human.Word(op.GetKind(), "OPERATION_KIND_"), "-", " ")
+	if op.GetAll() {
 		what += " all guests"
 	}
 	if op.GetGuest() != "" {

@@ -56,7 +56,8 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	markPossibleDataDisks(resp.GetOrphans(), mem.Guests)
 	if sp != nil {
 		st := s.Fleet.Assess(withHosts(sp, hosts), fleet.State{Stored: mem, Hosts: hosts})
-		resp.Holders, resp.Kept = holders(st), st.KeptDisks()
+		resp.Holders = holders(st)
+		resp.Kept = st.KeptDisks()
 		markMovedDisks(resp.GetOrphans(), st)
 	}
 	return resp, nil

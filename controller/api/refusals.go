@@ -19,14 +19,17 @@ func (s *Service) AuditRefusal(r authority.Refusal) {
 	}
 	write := func(a store.AuditEntry) func(int) {
 		return func(count int) {
-			a.Time, a.Result, a.Count = s.Fleet.Now().UTC(), string(errdefs.ErrDenied), count
+			a.Time = s.Fleet.Now().UTC()
+			a.Result = string(errdefs.ErrDenied)
+			a.Count = count
 			a.Ended = a.Time
 			s.appendAudit(a)
 		}
 	}
 	a := store.AuditEntry{Who: "stranger at " + cutName(r.Source), Method: strings.ToLower(r.Call), Text: cut(r.Reason, maxAuditText)}
 	if r.Who != "" {
-		a.What, a.On = "as "+cutName(r.Who), holderTargets(r.Who)
+		a.What = "as " + cutName(r.Who)
+		a.On = holderTargets(r.Who)
 	}
 	s.refusals.Report(key, write(a), write(store.AuditEntry{Who: "strangers", Method: a.Method, Text: "from too many addresses to name them"}))
 }

@@ -49,7 +49,8 @@ func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 		if err != nil && s.Life.Err() != nil {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", engine.ErrShutdown)
 		}
-		if run = record.GetNextRun(); err != nil || run == 0 || req.GetRun() != 0 || !req.GetFollow() {
+		run = record.GetNextRun()
+		if err != nil || run == 0 || req.GetRun() != 0 || !req.GetFollow() {
 			return err
 		}
 		if begun, err := s.awaitRun(ctx, run); !begun {

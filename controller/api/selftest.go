@@ -11,7 +11,8 @@ import (
 
 // HoldSelftest reserves the selftest until the caller disconnects. So a second one cannot take the guests of the first for leftovers.
 func (s *Service) HoldSelftest(_ *controllerv1.HoldSelftestRequest, stream controllerv1.ControllerService_HoldSelftestServer) error {
-	ctx, table := stream.Context(), s.Fleet.Store.SelftestLock
+	ctx := stream.Context()
+	table := s.Fleet.Store.SelftestLock
 	caller, err := rpc.PeerIdentity(ctx)
 	if err != nil {
 		return err

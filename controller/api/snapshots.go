@@ -43,7 +43,8 @@ func (s *Service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapsho
 // listSnapshots lists the etcd snapshots on all hosts and in the backups. If verify names a snapshot, each host reads
 // its copy back, and unusable says by host why that copy cannot be restored.
 func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify string) (resp *controllerv1.ListSnapshotsResponse, unusable map[string]string, err error) {
-	resp, unusable = new(controllerv1.ListSnapshotsResponse), map[string]string{}
+	resp = new(controllerv1.ListSnapshotsResponse)
+	unusable = map[string]string{}
 	var mu sync.Mutex
 	resp.Unknown = s.Fleet.AskAll(ctx, s.Fleet.Observer.Observe(ctx, s.Fleet.Targets(ctx, sp)), func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
 		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{Verify: verify})
@@ -66,7 +67,8 @@ func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify strin
 	if err != nil {
 		return nil, nil, err
 	}
-	resp.Snapshots, resp.Specs = append(resp.Snapshots, s.Backups.Snapshots(ctx, resp.GetSnapshots())...), clusters.SpecNames()
+	resp.Snapshots = append(resp.Snapshots, s.Backups.Snapshots(ctx, resp.GetSnapshots())...)
+	resp.Specs = clusters.SpecNames()
 	clusters.Identify(resp.GetSnapshots())
 	slices.SortFunc(resp.GetSnapshots(), func(a, b *homelabv1.Snapshot) int {
 		return cmp.Or(b.GetAt().AsTime().Compare(a.GetAt().AsTime()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetName(), b.GetName()))
@@ -134,7 +136,8 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 // compareClusters completes a restore with whose cluster its snapshot is of. A cluster that goes back to its own snapshot
 // keeps its id. A copy of another Spec's cluster gets a new id, so that it never rotates the snapshots of the original.
 func compareClusters(op *assess.Operation, sp *spec.Spec, clusters fleet.Clusters) {
-	snap, own := op.Snapshot, fleet.Cluster{Spec: sp}
+	snap := op.Snapshot
+	own := fleet.Cluster{Spec: sp}
 	op.OtherSpec = ""
 	for _, c := range clusters {
 		fromItsGuest := snap.GetCluster() == "" && c.Record != nil && c.Spec.Guests[snap.GetGuest()] != nil
@@ -146,11 +149,15 @@ func compareClusters(op *assess.Operation, sp *spec.Spec, clusters fleet.Cluster
 	}
 	switch {
 	case own.Has(snap):
-		op.OtherCluster, op.OtherSpec, op.NextCluster = false, "", snap.GetCluster()
+		op.OtherCluster = false
+		op.OtherSpec = ""
+		op.NextCluster = snap.GetCluster()
 	case op.OtherSpec == "" && own.Had(snap):
-		op.OtherCluster, op.NextCluster = snapshot.ClusterID(own.Record) != "", snap.GetCluster()
+		op.OtherCluster = snapshot.ClusterID(own.Record) != ""
+		op.NextCluster = snap.GetCluster()
 	default:
-		op.OtherCluster, op.NextCluster = true, fleet.NewClusterID()
+		op.OtherCluster = true
+		op.NextCluster = fleet.NewClusterID()
 	}
 }
 

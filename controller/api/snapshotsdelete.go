@@ -119,7 +119,9 @@ func (s *Service) correctLastSnapshots(ctx context.Context, clusters fleet.Clust
 		last := store.SnapshotStatus{Cluster: deleted[gone].GetCluster()}
 		onAHost := func(r snapshot.Row) bool { return r.GetCluster() == last.Cluster && r.GetHost() != backups.InBackup }
 		if i := slices.IndexFunc(rows, onAHost); i >= 0 && last.Cluster != "" {
-			last.Name, last.At, last.Hosts = rows[i].GetName(), rows[i].GetAt().AsTime(), rows[i].Hosts
+			last.Name = rows[i].GetName()
+			last.At = rows[i].GetAt().AsTime()
+			last.Hosts = rows[i].Hosts
 		}
 		if err := s.Fleet.Store.Snapshots.Put(ctx, cluster.ID, last); err != nil {
 			return err

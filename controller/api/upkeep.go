@@ -42,7 +42,8 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	var all, meant []*spec.Spec
 	for _, one := range set.Managed() {
 		byDefault := rpc.SpecOf(ctx) == "" && !one.Temporary()
-		if all = append(all, one.Complete); byDefault || one == chosen {
+		all = append(all, one.Complete)
+		if byDefault || one == chosen {
 			meant = append(meant, one.Complete)
 		}
 	}
@@ -54,7 +55,8 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	if err := s.checkDespite(ctx, ask.Despite); err != nil {
 		return req, err
 	}
-	ask.NoRestart, req.Options.NoRestart = in.GetNoRestart(), in.GetNoRestart()
+	ask.NoRestart = in.GetNoRestart()
+	req.Options.NoRestart = in.GetNoRestart()
 	last := func(host string) int { return map[bool]int{true: 1}[s.Fleet.RunsController(host)] }
 	slices.SortFunc(ask.Hosts, func(a, b string) int { return cmp.Or(last(a)-last(b), strings.Compare(a, b)) })
 	if len(ask.Hosts) == 0 {
@@ -112,7 +114,8 @@ func upkeepOf(op *controllerv1.Operation, all []*spec.Spec) (plan.Upkeep, error)
 	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
 	what := "guest or enabled host"
 	if ask.Reboots {
-		guests, what = nil, "enabled host"
+		guests = nil
+		what = "enabled host"
 	}
 	for _, name := range op.GetNames() {
 		if !slices.Contains(guests, name) && !slices.Contains(hosts, name) {
@@ -145,11 +148,13 @@ func typedCommand(in planFields, specName string) *goal.Command {
 
 // upkeepText returns an update or a reboot as it was typed, without hlctl.
 func upkeepText(req *controllerv1.ApplyRequest) string {
-	op, words := req.GetOperation(), []string{"update"}
+	op := req.GetOperation()
+	words := []string{"update"}
 	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT {
 		words = []string{"hosts reboot"}
 	}
-	if words = append(words, strings.Fields(strings.ReplaceAll(cutNames(op.GetNames()), ",", ""))...); op.GetAll() {
+	words = append(words, strings.Fields(strings.ReplaceAll(cutNames(op.GetNames()), ",", ""))...)
+	if op.GetAll() {
 		words = append(words, "--hosts")
 	}
 	for _, name := range op.GetDespite() {

@@ -23,7 +23,8 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 	if err != nil {
 		return nil, err
 	}
-	sp, resp := cmp.Or(set.Owner(name), set.Default).Complete, new(controllerv1.WhyResponse)
+	sp := cmp.Or(set.Owner(name), set.Default).Complete
+	resp := new(controllerv1.WhyResponse)
 	if sp != nil && sp.Guests[name] != nil {
 		w, err := s.Fleet.Look(ctx, sp, true, true)
 		if err != nil {

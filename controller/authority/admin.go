@@ -34,7 +34,8 @@ func IssueAdmin(cfg Config, name string, now time.Time) (*pki.Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	if issuing = issuing.ChainingTo(roots); issuing == nil {
+	issuing = issuing.ChainingTo(roots)
+	if issuing == nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s was not signed by any root in %s", cfg.IssuingCA, cfg.CA)
 	}
 	return issuing.Issue(pki.Identity{Role: pki.RoleAdmin, Name: name}, adminLife, now)

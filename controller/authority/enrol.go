@@ -84,7 +84,8 @@ func (a enrolService) Enrol(ctx context.Context, req *trustv1.EnrolRequest) (*tr
 // useToken issues a certificate for the token with this secret, and marks the token as used by the key. The same
 // key gets the same certificate again. If the token is refused, why holds the reason for the log.
 func (a *Authority) useToken(ctx context.Context, secret []byte, key crypto.PublicKey) (t store.Token, why string, err error) {
-	hash, by := pki.SecretHash(secret), keyHash(key)
+	hash := pki.SecretHash(secret)
+	by := keyHash(key)
 	for range enrolAttempts {
 		t, err = a.store.Tokens.Get(ctx, pki.TokenID(hash))
 		wrongSecret := err == nil && t.Hash != hash
@@ -122,7 +123,10 @@ func (a *Authority) useToken(ctx context.Context, secret []byte, key crypto.Publ
 		if err != nil {
 			return t, "", err
 		}
-		t.UsedBy, t.At, t.Serial, t.Certificate = by, a.now().UTC(), given.Serial, cert
+		t.UsedBy = by
+		t.At = a.now().UTC()
+		t.Serial = given.Serial
+		t.Certificate = cert
 		if ok, err := a.store.Tokens.Use(ctx, t, given); ok || err != nil {
 			return t, "", err
 		}

@@ -158,8 +158,10 @@ func TestWhoGetsNoCertificate(t *testing.T) {
 
 // A token that somebody else's controller gets to see must stay secret.
 func TestASecretIsNotSentToWhoIsNotBelowTheTokensRoot(t *testing.T) {
-	f, other := newFleet(t, "pve1"), newFleet(t, "pve1")
-	ours, theirs := f.up(), other.up()
+	f := newFleet(t, "pve1")
+	other := newFleet(t, "pve1")
+	ours := f.up()
+	theirs := other.up()
 	token := ours.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	_, err := newStranger(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
 	if !errors.Is(err, errdefs.ErrDenied) || !strings.Contains(err.Error(), "nothing was sent to it") {

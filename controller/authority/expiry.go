@@ -23,7 +23,8 @@ func (a *Authority) Ending(ctx context.Context) ([]*controllerv1.CertificateStat
 	if err != nil {
 		return nil, err
 	}
-	now, latest := a.now(), roots[len(roots)-1] // older roots are about to be dropped
+	now := a.now()
+	latest := roots[len(roots)-1] // older roots are about to be dropped
 	var list []*controllerv1.CertificateStatus
 	authority := func(ca *x509.Certificate, role string) {
 		if now.Add(authoritySoon).After(ca.NotAfter) {

@@ -129,7 +129,8 @@ func (f *fleet) serve(ctx context.Context, listens chan<- *Authority) error {
 		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state"), GossipKeys: f.Path("gossip.keys")},
 		IssuingCA: f.Path("issuing-ca.pem"), IssuingKey: f.Path("issuing-ca.key"), CertificateLife: time.Hour,
 	}
-	creds, log := f.Creds("controller-1"), slog.New(slog.DiscardHandler)
+	creds := f.Creds("controller-1")
+	log := slog.New(slog.DiscardHandler)
 	creds.Now = f.now
 	conns := &connections{creds: creds, log: log, all: make(map[string]*grpc.ClientConn)}
 	defer conns.close()

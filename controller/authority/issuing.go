@@ -47,12 +47,15 @@ func (i *issuing) signing() (*pki.CA, []*x509.Certificate) {
 func (i *issuing) signWith(use *pki.CA, roots []*x509.Certificate) (undo func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	wasUse, wasRoots := i.use, i.roots
-	i.use, i.roots = use, roots
+	wasUse := i.use
+	wasRoots := i.roots
+	i.use = use
+	i.roots = roots
 	return func() {
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		i.use, i.roots = wasUse, wasRoots
+		i.use = wasUse
+		i.roots = wasRoots
 	}
 }
 
@@ -94,7 +97,9 @@ func (a *Authority) setIssuing(ca *pki.CA) error {
 	}
 	a.issuing.mu.Lock()
 	defer a.issuing.mu.Unlock()
-	a.issuing.all, a.issuing.use, a.issuing.roots = ca, use, roots
+	a.issuing.all = ca
+	a.issuing.use = use
+	a.issuing.roots = roots
 	return nil
 }
 

@@ -47,7 +47,8 @@ func newLimiter(now func() time.Time) *limiter {
 func (l *limiter) admit(source string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, of := l.now(), l.by[source]
+	now := l.now()
+	of := l.by[source]
 	if of == nil {
 		of = rate.NewLimiter(rate.Every(sourceEvery), sourceBurst)
 		if len(l.by) >= maxSources && now.Sub(l.swept) >= sourceEvery {

@@ -93,7 +93,8 @@ func (a *Authority) renewOwnWithRoots(ctx context.Context, bundle []byte) error 
 // useOwnIssuingCA renews this controller's certificate if another controller has signed it.
 // That controller may be removed some day, and its issuing CA revoked.
 func (a *Authority) useOwnIssuingCA(ctx context.Context) error {
-	leaf, ca := a.creds.Leaf(), a.issuing.current()
+	leaf := a.creds.Leaf()
+	ca := a.issuing.current()
 	if ca == nil || leaf.CheckSignatureFrom(ca.Certificate()) == nil {
 		return nil
 	}

@@ -115,7 +115,8 @@ func TestARevokedCertificateIsNotRenewed(t *testing.T) {
 }
 
 func TestACertificateOfStrangersIsNotRenewed(t *testing.T) {
-	f, other := newFleet(t, "pve1"), newFleet(t, "pve1")
+	f := newFleet(t, "pve1")
+	other := newFleet(t, "pve1")
 	c := f.up()
 	other.aged(pki.RoleAgent, "pve8", time.Now(), time.Hour)
 	// It knows our root, and has a certificate of another of the same fleet's name.

@@ -136,7 +136,8 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 			return serial, nil
 		}
 		if strings.HasPrefix(k, serial) {
-			meant, names = append(meant, k), append(names, k+" ("+of+")")
+			meant = append(meant, k)
+			names = append(names, k+" ("+of+")")
 		}
 	}
 	switch {
@@ -191,7 +192,8 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 		if holder == last {
 			continue
 		}
-		if last = holder; cert.Issuer == title {
+		last = holder
+		if cert.Issuer == title {
 			return nil, fmt.Sprintf("its issuing CA stays valid, because it signed the certificate of %s; %v",
 				holder, wayout.Revoke.To("run this again when that is renewed, or revoke the CA and everything it signed", pki.Serial(cas[i]))), nil
 		}

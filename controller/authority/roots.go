@@ -93,7 +93,8 @@ func (a *Authority) syncRoots(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		is, have := pki.BundleNumber(stored), pki.BundleNumber(mine)
+		is := pki.BundleNumber(stored)
+		have := pki.BundleNumber(mine)
 		if is > have {
 			if err := a.adoptRoots(ctx, stored); err != nil {
 				return err

@@ -41,7 +41,8 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	if err != nil {
 		return nil, err
 	}
-	root, key := given[0], a.key.Derive(proofPurpose)
+	root := given[0]
+	key := a.key.Derive(proofPurpose)
 	if !hmac.Equal(pki.OfferProof(key, root), req.GetProof()) {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "the new root does not match this fleet's key; name the right file with --fleet-key")
 	}
@@ -67,7 +68,8 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	if err != nil {
 		return nil, err
 	}
-	resp, issuing := new(controllerv1.OfferRootResponse), make(map[string][]byte)
+	resp := new(controllerv1.OfferRootResponse)
+	issuing := make(map[string][]byte)
 	for _, i := range all {
 		certs := pki.CertificatesIn(i.Certificates)
 		if len(certs) == 0 {
@@ -362,7 +364,8 @@ func trustHolders(all []store.Certificate, root string, alive map[string]bool, n
 			holders = append(holders, h)
 		}
 		if h := holders[len(holders)-1]; slices.Contains(i.Roots, root) && h.GetState() != controllerv1.TrustState_TRUST_STATE_RENEWED {
-			h.State, h.NotAfter = controllerv1.TrustState_TRUST_STATE_RENEWED, timestamppb.New(i.NotAfter)
+			h.State = controllerv1.TrustState_TRUST_STATE_RENEWED
+			h.NotAfter = timestamppb.New(i.NotAfter)
 		}
 	}
 	return holders

@@ -365,7 +365,8 @@ func TestAControllerThatIsTakenBackStaysSoWhileTheRootChanges(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	ended, listens := make(chan error, 1), make(chan *Authority, 1)
+	ended := make(chan error, 1)
+	listens := make(chan *Authority, 1)
 	go func() { ended <- f.serve(ctx, listens) }()
 	select {
 	case err := <-ended:

@@ -97,7 +97,9 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 		return nil, err
 	}
 	t.Hash = pki.SecretHash(token.Secret)
-	t.ID, t.Name, t.Role = pki.TokenID(t.Hash), id.Name, id.Role
+	t.ID = pki.TokenID(t.Hash)
+	t.Name = id.Name
+	t.Role = id.Role
 	if err := a.store.Tokens.Put(ctx, t); err != nil {
 		return nil, err
 	}

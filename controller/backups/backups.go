@@ -196,7 +196,8 @@ func (b *Backups) record(ctx context.Context, k kind, p store.BackupPlace, resul
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if p.Failed = ""; result != nil {
+	p.Failed = ""
+	if result != nil {
 		p.Failed = result.Error()
 		b.fleet.Log.Warn("backup failed", "place", k.String(), "error", result)
 	}

@@ -35,7 +35,8 @@ type host struct {
 // for a backup.
 func (b *Backups) hosts(ctx context.Context) []host {
 	var others, own []host
-	all, removed := b.fleet.Observer.All(), b.cfg.Removed(ctx)
+	all := b.fleet.Observer.All()
+	removed := b.cfg.Removed(ctx)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !fleet.Answers(all[name]) || removed[name] {
 			continue
@@ -99,7 +100,9 @@ func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.
 	}
 	switch {
 	case len(keepers) > 0 && (last.Name != file.Name || !slices.Equal(keepers, last.Hosts)):
-		last.Name, last.At, last.Hosts = file.Name, b.fleet.Now().UTC(), keepers
+		last.Name = file.Name
+		last.At = b.fleet.Now().UTC()
+		last.Hosts = keepers
 	case failure == nil && last.Failed == "":
 		return nil
 	}

@@ -42,10 +42,12 @@ func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
 		where := cmp.Or(way.GetFolder(), way.GetS3Url())
 		i := slices.IndexFunc(all, func(o *offSite) bool { return o.same(where) })
 		if i < 0 {
-			i, all = len(all), append(all, &offSite{where: where})
+			i = len(all)
+			all = append(all, &offSite{where: where})
 		}
 		o := all[i]
-		if o.keep = max(o.keep, c.Spec.Backups.Keep); c.Recovered {
+		o.keep = max(o.keep, c.Spec.Backups.Keep)
+		if c.Recovered {
 			o.keep = max(o.keep, keepAll)
 		}
 		if !slices.ContainsFunc(o.ways, func(w *homelabv1.BackupPlace) bool { return w.GetS3Credentials() == way.GetS3Credentials() }) {
@@ -115,7 +117,9 @@ func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupSt
 		}
 		by, err := o.through(b.hosts(ctx), func(a backup.Agent) error { return b.send(ctx, a, file, o.keep) })
 		if err == nil {
-			last.Name, last.At, last.Hosts = file.Name, b.fleet.Now().UTC(), []string{by}
+			last.Name = file.Name
+			last.At = b.fleet.Now().UTC()
+			last.Hosts = []string{by}
 		}
 		failure = cmp.Or(failure, b.record(ctx, k, last, err))
 	}

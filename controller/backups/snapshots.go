@@ -75,7 +75,8 @@ func (b *Backups) snapshotCopies(ctx context.Context) []snapshotCopy {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, snap := range resp.GetSnapshots() {
-				snap.Host, snap.Path = "", ""
+				snap.Host = ""
+				snap.Path = ""
 				found = append(found, snapshotCopy{snap, h.name, false, func(ctx context.Context) (io.ReadCloser, k3s.Secret, error) { return h.getSnapshot(ctx, snap) }})
 			}
 		})
@@ -130,7 +131,8 @@ func (b *Backups) Snapshots(ctx context.Context, onHosts []*homelabv1.Snapshot) 
 		if !listed[c.GetName()] {
 			listed[c.GetName()] = true
 			snap := proto.CloneOf(c.Snapshot)
-			snap.Host, snap.Path = InBackup, filepath.Join(b.cfg.Dir, c.origin)
+			snap.Host = InBackup
+			snap.Path = filepath.Join(b.cfg.Dir, c.origin)
 			only = append(only, snap)
 		}
 	}

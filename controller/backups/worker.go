@@ -40,9 +40,11 @@ func (w *worker) run(ctx context.Context, work func() error) {
 		case <-time.After(pause):
 		}
 		if w.do(ctx, work) == nil {
-			pause, retry = idleCheck, firstRetry
+			pause = idleCheck
+			retry = firstRetry
 		} else {
-			pause, retry = retry, min(2*retry, idleCheck)
+			pause = retry
+			retry = min(2*retry, idleCheck)
 		}
 	}
 }

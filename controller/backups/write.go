@@ -42,7 +42,8 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	if err != nil || !set.Default.Stored() {
 		return nil, cmp.Or(err, errNoSpec)
 	}
-	applied, selftest := set.Default, store.Owner{ID: spec.SelftestName}
+	applied := set.Default
+	selftest := store.Owner{ID: spec.SelftestName}
 	if one := set.Named(spec.SelftestName); one != nil {
 		selftest.Guests = one.Guests()
 	}
@@ -121,8 +122,10 @@ func (b *Backups) write(ctx context.Context, d *draft) (file *homelabv1.BackupFi
 	if err != nil {
 		return nil, nil, err
 	}
-	last, c := status.Places[onController], d.contents
-	c.Controller, c.Written = b.cfg.Controller, b.fleet.Now().UTC()
+	last := status.Places[onController]
+	c := d.contents
+	c.Controller = b.cfg.Controller
+	c.Written = b.fleet.Now().UTC()
 	name := b.nextName(ctx, status, c.Written)
 	if c.Records, err = st.Export(ctx); err == nil {
 		maps.DeleteFunc(c.Records, func(key string, _ []byte) bool { return d.selftest.Has(key) })
@@ -159,13 +162,15 @@ func (b *Backups) nextName(ctx context.Context, status store.BackupStatus, now t
 // writeWithBestSnapshots writes the file with the first candidate of each cluster that can be read. lacks says why that is
 // not the newest snapshot of a cluster.
 func (b *Backups) writeWithBestSnapshots(ctx context.Context, name string, c backup.Contents, all []candidates) (held []*homelabv1.Snapshot, lacks, err error) {
-	untried, failures := slices.Clone(all), make([]error, len(all))
+	untried := slices.Clone(all)
+	failures := make([]error, len(all))
 	for {
 		var from []snapshotCopy
 		var of []int // the index in all of each of from
 		for i, copies := range untried {
 			if len(copies) > 0 {
-				from, of = append(from, copies[0]), append(of, i)
+				from = append(from, copies[0])
+				of = append(of, i)
 			}
 		}
 		err = b.writeFile(ctx, name, c, from)
@@ -178,7 +183,8 @@ func (b *Backups) writeWithBestSnapshots(ctx context.Context, name string, c bac
 			continue
 		}
 		for n, i := range of {
-			if held = append(held, from[n].Snapshot); from[n].GetSha256() == all[i][0].GetSha256() {
+			held = append(held, from[n].Snapshot)
+			if from[n].GetSha256() == all[i][0].GetSha256() {
 				failures[i] = nil
 			}
 		}
@@ -206,7 +212,8 @@ func (b *Backups) writeFile(ctx context.Context, name string, c backup.Contents,
 		if err != nil {
 			return &backup.SnapshotError{Index: i, Err: err}
 		}
-		readers, closers = append(readers, data), append(closers, data)
+		readers = append(readers, data)
+		closers = append(closers, data)
 		c.AddSnapshot(backup.Snapshot{Snapshot: one.Snapshot, Token: token})
 	}
 	if err := b.own.Create(name, func(w io.Writer) error { return backup.Write(w, b.cfg.Key, c, readers...) }); err != nil {

@@ -51,7 +51,8 @@ func (c *channels) beginCheck(ch k3s.Channel, now time.Time) bool {
 	if ch == c.checkedFor && now.Sub(c.checked) < patchCheckEvery {
 		return false
 	}
-	c.checked, c.checkedFor = now, ch
+	c.checked = now
+	c.checkedFor = ch
 	return true
 }
 
@@ -109,7 +110,8 @@ func (c *Chooser) NewerPatch(sp *spec.Spec, nodes []*homelabv1.Node) string {
 func newestOf(nodes []*homelabv1.Node) (newest k3s.Version, ok bool) {
 	for _, n := range nodes {
 		if v, err := k3s.ParseVersion(n.GetVersion()); err == nil && v.Compare(newest) > 0 {
-			newest, ok = v, true
+			newest = v
+			ok = true
 		}
 	}
 	return newest, ok

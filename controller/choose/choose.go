@@ -57,7 +57,8 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 	if len(faults) > 0 {
 		return specs.Invalid(faults)
 	}
-	req.Spec, req.Short = sp, &request.Short{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
+	req.Spec = sp
+	req.Short = &request.Short{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
 	if len(result.New) > 0 {
 		req.Short.Notes = append(req.Short.Notes, newWarnings(short, sp)...)
 	}
@@ -85,7 +86,8 @@ func (c *Chooser) resolveInput(ctx context.Context, short *spec.Spec) (resolve.I
 
 // fleetTargets returns the hosts of a Spec, and all others that ever answered.
 func (c *Chooser) fleetTargets(ctx context.Context, sp *spec.Spec) []fleet.Target {
-	targets, gossiped := c.Targets(ctx, sp), c.Observer.AgentPeers()
+	targets := c.Targets(ctx, sp)
+	gossiped := c.Observer.AgentPeers()
 	for name, s := range c.Observer.All() {
 		if _, listed := gossiped[name]; !listed && sp.Hosts[name] == nil && !s.LastSeen.IsZero() {
 			targets = append(targets, fleet.Target{Name: name})
@@ -108,7 +110,8 @@ func setHosts(in *resolve.Input, hosts map[string]fleet.HostState) {
 
 // resolveFully resolves until nothing more is needed. Each round answers something for good, so it ends.
 func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[string]fleet.HostState) (result resolve.Result, err error) {
-	in.InUse, in.Unprobed = map[netip.Addr]bool{}, map[string]string{}
+	in.InUse = map[netip.Addr]bool{}
+	in.Unprobed = map[string]string{}
 	for ctx.Err() == nil {
 		result = resolve.Resolve(in)
 		switch questions := result.Questions.String(); {

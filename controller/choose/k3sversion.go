@@ -34,7 +34,8 @@ func (c *Chooser) answerVersion(ctx context.Context, in *resolve.Input, result r
 		if in.K3sVersion, err = c.runningVersion(ctx, sp); err != nil && last == "" {
 			return orPin(err, sp, channel)
 		}
-		if in.K3sRuns = in.K3sVersion != "" && channel.Allows(in.K3sVersion); !in.K3sRuns {
+		in.K3sRuns = in.K3sVersion != "" && channel.Allows(in.K3sVersion)
+		if !in.K3sRuns {
 			in.K3sVersion = last
 		}
 		if in.K3sVersion != "" {
@@ -107,8 +108,10 @@ func (c *Chooser) UpgradeSpec(ctx context.Context, sp *spec.Spec, op *assess.Ope
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Spec keeps k3s at %s, so it cannot get %s\n  %v", open, v,
 			wayout.Edit("k3s.version", string(v.Channel()), fmt.Sprintf("write k3s.version: %s (%s:%d)", v.Channel(), sp.File, line)).Then(wayout.Apply))
 	}
-	with, cluster := *sp, *sp.K3s
-	cluster.Version, with.K3s = op.Version, &cluster
+	with := *sp
+	cluster := *sp.K3s
+	cluster.Version = op.Version
+	with.K3s = &cluster
 	return &with, nil
 }
 
@@ -126,7 +129,9 @@ func (c *Chooser) followChannel(ctx context.Context, sp *spec.Spec, op *assess.O
 	if err != nil {
 		return wayout.Errorf("%w\n  %v", err, wayout.Upgrade.To("name the version, such as", has.String()))
 	}
-	op.Channel, op.Release, op.Version = channel, release.String(), release.String()
+	op.Channel = channel
+	op.Release = release.String()
+	op.Version = release.String()
 	if release.Compare(has) < 0 {
 		op.Version = has.String()
 	}

@@ -75,7 +75,8 @@ func (c *Chooser) answerProbes(ctx context.Context, probes []resolve.Probe, host
 
 // probe asks the agents for the MACs of the machines that answer at addresses. failed has the errors, by host.
 func (c *Chooser) probe(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState) (macs map[netip.Addr]string, failed map[string]string) {
-	macs, failed = map[netip.Addr]string{}, map[string]string{}
+	macs = map[netip.Addr]string{}
+	failed = map[string]string{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, p := range probes {
@@ -83,7 +84,8 @@ func (c *Chooser) probe(ctx context.Context, probes []resolve.Probe, hosts map[s
 			found, err := c.probeOne(ctx, p, hosts[p.Host].Address)
 			mu.Lock()
 			defer mu.Unlock()
-			if maps.Copy(macs, found); err != nil {
+			maps.Copy(macs, found)
+			if err != nil {
 				failed[p.Host] = err.Error()
 			}
 		})

@@ -121,8 +121,10 @@ func (c *clusterRecord) refresh(ctx context.Context, server fleet.Server, hash s
 	}
 	switch sameCA := cmp.Or(old.GetCaHash(), hash) == hash; {
 	case sameCA, err == nil && isCluster(old, id):
-		next.Uid, next.Created = cmp.Or(id.UID, old.GetUid()), cmp.Or(old.GetCreated(), next.GetCreated())
-		next.FirstGuest, next.Id = old.GetFirstGuest(), old.GetId()
+		next.Uid = cmp.Or(id.UID, old.GetUid())
+		next.Created = cmp.Or(old.GetCreated(), next.GetCreated())
+		next.FirstGuest = old.GetFirstGuest()
+		next.Id = old.GetId()
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "ask %s which cluster it is in: %w", server.Guest, err)
 	}
@@ -137,7 +139,8 @@ func (d *Dispatcher) RefreshCluster(ctx context.Context) {
 	if err := d.joiner.cluster.dropUnusedRestore(ctx); err != nil {
 		d.run.fleet.Log.Warn("unused snapshot not dropped from the cluster's record", "error", err)
 	}
-	r, record := d.run, d.joiner.cluster.get()
+	r := d.run
+	record := d.joiner.cluster.get()
 	recorded := record != nil && !record.GetStale()
 	ownCluster := r.sp.K3s != nil && r.sp.K3s.Existing == nil
 	if recorded || !ownCluster || r.cluster.Split != "" {

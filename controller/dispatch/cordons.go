@@ -64,7 +64,8 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
 		return nil, nil
 	}
-	guest, judged := s.GetGuest(), result.GetLearned().GetDrainJudged()
+	guest := s.GetGuest()
+	judged := result.GetLearned().GetDrainJudged()
 	if rec, known := c.guests.lookup(guest); known && c.ours.get(guest) {
 		// A cordon that an older agent set keeps its field manager.
 		older := rec.Cordoned && !rec.CordonManaged && c.node(c.run.state, guest).GetCordoned()

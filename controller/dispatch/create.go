@@ -29,7 +29,8 @@ type creator struct {
 }
 
 func newCreator(r *run, guests *guestRecords, progress *progress, images *images) *creator {
-	st, lost := r.assess(r.state), map[string]*assess.LostVM{}
+	st := r.assess(r.state)
+	lost := map[string]*assess.LostVM{}
 	for _, g := range st.Guests {
 		if g.Lost != nil {
 			lost[g.Name] = g.Lost
@@ -49,7 +50,8 @@ func (c *creator) allAgents(can func(*homelabv1.Observation) bool) bool {
 // prepare stores the record of a guest before its VM is created, and returns it. Every further attempt then creates the
 // same VM, and never a second one.
 func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.Beginning) (records.Guest, error) {
-	g, old := c.run.sp.Guests[s.GetGuest()], c.guests.get(s.GetGuest())
+	g := c.run.sp.Guests[s.GetGuest()]
+	old := c.guests.get(s.GetGuest())
 	if g == nil {
 		return old, errdefs.Errorf(errdefs.ErrInvalid, "guest %s is not in the Spec", s.GetGuest())
 	}

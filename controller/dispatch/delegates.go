@@ -35,9 +35,11 @@ func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, 
 		return d.snapshots.fill(ctx, s, req)
 	}
 	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER {
-		req.Through.Verify, req.Through.VerifyTimeout = d.run.sp.K3s.Verify, req.GetWant().GetVerifyTimeout()
+		req.Through.Verify = d.run.sp.K3s.Verify
+		req.Through.VerifyTimeout = req.GetWant().GetVerifyTimeout()
 	}
-	if req.Member = d.members.get(s.GetId()); req.GetMember() == nil {
+	req.Member = d.members.get(s.GetId())
+	if req.GetMember() == nil {
 		if req.Member, err = d.memberOf(ctx, s, w); err != nil {
 			return err
 		}

@@ -26,7 +26,8 @@ func (d *disks) fillHolder(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	seen, err := mark.Parse(d.run.HolderVM(s).GetMark())
 	switch {
 	case err == nil && seen.Guest == assess.HolderName(s.GetGuest()): // a guest may have several holders, but its record names one
-		rec.Name, rec.Holder = s.GetGuest(), records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
+		rec.Name = s.GetGuest()
+		rec.Holder = records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
 	case s.GetHolderVmid() == 0:
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s names no holder VM", s.GetId())
 	case have.UUID != "" && have.VMID == s.GetHolderVmid() && (s.GetHolderUuid() == "" || s.GetHolderUuid() == have.UUID):
@@ -57,7 +58,8 @@ func (d *disks) fillKeeper(s *homelabv1.Step, req *agentv1.RunRequest) error {
 
 // fillRename adds the old and the new identity of a holder or keeper VM.
 func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
-	if req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.run.HolderVM(s), s.GetWas(), s.GetGuest()); req.GetHolder() == nil {
+	req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.run.HolderVM(s), s.GetWas(), s.GetGuest())
+	if req.GetHolder() == nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s does not keep a disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetWas())
 	}
 	return nil
@@ -74,7 +76,8 @@ func (d *disks) fillUndo(s *homelabv1.Step, req *agentv1.RunRequest) (err error)
 // dataDisks returns one disk for each distinct slot. Storage and size come from the guest's record, else from the
 // Spec, else they stay empty.
 func (d *disks) dataDisks(guest string, slots []string) []*homelabv1.Disk {
-	sp, known := d.run.sp, d.guests.get(guest).DataDisks
+	sp := d.run.sp
+	known := d.guests.get(guest).DataDisks
 	if g := sp.Guests[guest]; g != nil && sp.Hosts[g.Host] != nil {
 		known = append(slices.Clone(known), records.DataDisks(sp, g)...)
 	}
@@ -83,7 +86,8 @@ func (d *disks) dataDisks(guest string, slots []string) []*homelabv1.Disk {
 	for _, slot := range slices.Compact(slots) {
 		disk := &homelabv1.Disk{Slot: slot}
 		if i := slices.IndexFunc(known, func(k records.Disk) bool { return k.Slot == slot }); i >= 0 {
-			disk.Storage, disk.SizeBytes = known[i].Storage, known[i].Size
+			disk.Storage = known[i].Storage
+			disk.SizeBytes = known[i].Size
 		}
 		list = append(list, disk)
 	}

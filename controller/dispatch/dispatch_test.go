@@ -25,7 +25,8 @@ func TestLeftoversAreNamedOnlyByWhoClearsOrphans(t *testing.T) {
 	step := &homelabv1.Step{Id: "rollback/pve1/k3s-1", Action: homelabv1.Action_ACTION_ROLLBACK, Guest: "k3s-1", Host: "pve1", Vmid: 201, Uuid: "u"}
 	for op, named := range map[assess.OperationKind]bool{"": false, assess.OpRecreate: false, assess.OpClearOrphans: true} {
 		r := &run{fleet: &fleet.Fleet{Signer: fleet.NewSigner(fleettest.Name, key)}, sp: sp}
-		r.Run, r.fleet.Now = records.NewRun(fleettest.Name, sp, records.Purpose{}, nil, nil), time.Now
+		r.Run = records.NewRun(fleettest.Name, sp, records.Purpose{}, nil, nil)
+		r.fleet.Now = time.Now
 		d := &Dispatcher{run: r, preflight: &preflight{run: r}, guests: newGuestRecords(r), subjects: &subjects{run: r, guests: newGuestRecords(r)}}
 		d.Release = newRelease(r, nil, &releaseFiles{run: r})
 		r.state.Hosts = map[string]fleet.HostState{"pve1": {Observation: &homelabv1.Observation{Intents: []*homelabv1.Intent{{
@@ -45,7 +46,8 @@ func TestFreshHardwareAddressesAreProxmoxsAndNobodyElses(t *testing.T) {
 	sp := fleettest.Parse(t, fleettest.Spec(2))
 	r := &run{sp: sp}
 	pool := &macPool{run: r, guests: newGuestRecords(r)}
-	form, seen := regexp.MustCompile(`^BC:24:11(:[0-9A-F]{2}){3}$`), map[string]bool{}
+	form := regexp.MustCompile(`^BC:24:11(:[0-9A-F]{2}){3}$`)
+	seen := map[string]bool{}
 	for i := range 500 {
 		mac := pool.generate()
 		if !form.MatchString(mac) || seen[mac] {

@@ -62,9 +62,12 @@ func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image
 	}
 	src := fleet.ImageSource(image, role.digest)
 	if t.peersOnly {
-		src.Url, src.Mirrors = "", nil
+		src.Url = ""
+		src.Mirrors = nil
 	}
-	req.Image, req.Wan, req.ImagePeers = src, role.wan, f.run.peers(role.peers)
+	req.Image = src
+	req.Wan = role.wan
+	req.ImagePeers = f.run.peers(role.peers)
 	req.Needs, req.DiskBytes = storageNeeds(f.run, s, role.digest)
 	return nil
 }
@@ -80,7 +83,8 @@ func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 	case old:
 		digest = records.Image{SHA256: s.GetImageSha256(), Verification: homelabv1.Verification_VERIFICATION_NO}
 	case s.GetNewest():
-		before, digest = digest.SHA256, records.Image{}
+		before = digest.SHA256
+		digest = records.Image{}
 	case s.GetTemplateDisk() != nil && s.GetImageSha256() == "" && image.SHA512 == "":
 		digest = records.Image{}
 	}
@@ -91,7 +95,10 @@ func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 		}
 	}
 	t := newTransfer(image, digest, complete)
-	t.peersOnly, t.newest, t.before, t.now = old, s.GetNewest(), before, r.fleet.Now
+	t.peersOnly = old
+	t.newest = s.GetNewest()
+	t.before = before
+	t.now = r.fleet.Now
 	t.build = cmp.Or(s.GetTemplateDisk().GetBuild(), digest.Build)
 	t.held = func(ctx context.Context, hosts []string) map[string]int64 { return f.bytesHeld(ctx, hosts, t) }
 	return t
@@ -176,7 +183,8 @@ func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*age
 
 // record stores the file that a fetch brought, before other hosts are told to copy it.
 func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Learned) error {
-	digest, key := l.GetImageSha256(), imageKey(s)
+	digest := l.GetImageSha256()
+	key := imageKey(s)
 	if digest == "" || key == "" {
 		return nil
 	}
@@ -184,7 +192,8 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 	defer f.recording.Unlock()
 	r := f.run
 	f.images.fetched.set(s.GetHost()+"/"+key, digest)
-	image, t := r.sp.Images[s.GetImage()], f.transfers.of(key)
+	image := r.sp.Images[s.GetImage()]
+	t := f.transfers.of(key)
 	if image == nil || t == nil {
 		return nil
 	}
@@ -228,7 +237,8 @@ func resolvedText(name, old, now string) wayout.Text {
 
 // AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.
 func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause error) {
-	t, host := f.transfers.of(imageKey(s)), s.GetHost()
+	t := f.transfers.of(imageKey(s))
+	host := s.GetHost()
 	if t == nil {
 		return
 	}

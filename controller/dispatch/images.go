@@ -144,6 +144,7 @@ func (im *images) fillNextGeneration(s *homelabv1.Step, rec records.Guest, want 
 		return nil
 	}
 	create := im.run.steps[i]
-	rec.ImageSHA256, rec.CDROMSHA256 = im.digestOf(create), im.cdromDigest(s.GetHost(), g, rec)
+	rec.ImageSHA256 = im.digestOf(create)
+	rec.CDROMSHA256 = im.cdromDigest(s.GetHost(), g, rec)
 	return im.fillGuest(create, rec, want)
 }

@@ -45,6 +45,8 @@ func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.
 // fillRestore is fillInit with the data of an etcd snapshot.
 func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	from := f.cluster.get().GetRestoration()
-	req.Restoration, req.Snapshot, req.ImagePeers = from.GetId(), snapshotRef(from.GetSnapshot()), f.run.peers(from.GetHosts())
+	req.Restoration = from.GetId()
+	req.Snapshot = snapshotRef(from.GetSnapshot())
+	req.ImagePeers = f.run.peers(from.GetHosts())
 	return f.fillInit(ctx, s, req)
 }

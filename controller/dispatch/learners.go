@@ -53,7 +53,8 @@ func (l *Learners) removeStale(ctx context.Context, s *homelabv1.Step, through f
 // hasStale reports whether a guest has a learner, or a member that never started, without a running k3s behind it.
 // A learner whose k3s runs must stay, because it will be promoted.
 func (l *Learners) hasStale(guest string) bool {
-	r, rec := l.run, l.guests.get(guest)
+	r := l.run
+	rec := l.guests.get(guest)
 	g := rec.AsCreated(r.sp.Guests[guest])
 	member := r.cluster.Member(g.NodeName(), fleet.Addresses(r.sp, g, rec))
 	startedVoter := !member.GetLearner() && member.GetName() != ""
@@ -67,7 +68,9 @@ func (l *Learners) hasStale(guest string) bool {
 // remove has the host of a healthy server remove the guest's learner, or its member that never started. The agent
 // never removes a voter.
 func (l *Learners) remove(ctx context.Context, guest string, through fleet.Server) error {
-	r, rec, host := l.run, l.guests.get(guest), through.Record.Host
+	r := l.run
+	rec := l.guests.get(guest)
+	host := through.Record.Host
 	address, known := fleet.GuestAddress(r.sp, rec.AsCreated(r.sp.Guests[guest]), rec.Addresses)
 	if !known {
 		return nil // a guest without an address has never joined

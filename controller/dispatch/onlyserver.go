@@ -21,7 +21,8 @@ func (c *clusterRecord) expectRestore(ctx context.Context, server string, snap *
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the cluster is not identified yet, because its token could not be read; %v", wayout.K3sStatus.See())
 	}
 	record := proto.CloneOf(c.record)
-	record.FirstGuest, record.Restoration = server, &homelabv1.Restoration{Id: rand.Text(), Snapshot: snap, Hosts: hosts}
+	record.FirstGuest = server
+	record.Restoration = &homelabv1.Restoration{Id: rand.Text(), Snapshot: snap, Hosts: hosts}
 	return c.putLocked(ctx, record)
 }
 

@@ -31,7 +31,8 @@ type preflight struct {
 // Other steps are checked once: a second check would only find the effects of the first attempt. The agent compares
 // identities on every attempt.
 func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, error) {
-	retry, info := p.passed.get(s.GetId()), action.Of(s.GetAction())
+	retry := p.passed.get(s.GetId())
+	info := action.Of(s.GetAction())
 	checkedOnce := retry && !info.StopsK3s
 	fresh := p.run.fleet.Now().Sub(p.observed) < info.MaxObservationAge
 	if info.Check == action.NoCheck || checkedOnce || fresh {

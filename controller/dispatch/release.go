@@ -205,7 +205,8 @@ func (r *Release) supplyGuest(ctx context.Context, guest string, g *guestSupply)
 		return
 	}
 	req := r.files.request(h.name, "into:"+guest)
-	req.Want, req.K3S.Release = want, h.release
+	req.Want = want
+	req.K3S.Release = h.release
 	// The join repeats a copy that failed, and reports its error.
 	_, _ = r.files.send(ctx, req, r.forward(h, func(s *homelabv1.Step) bool { return s.GetGuest() == guest }))
 }

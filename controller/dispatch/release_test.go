@@ -20,7 +20,8 @@ func releaseRun(t *testing.T, from spec.Source, cache *homelabv1.K3SCache, actio
 	t.Helper()
 	notes := new([]string)
 	r := &run{sp: fleettest.Parse(t, fleettest.Spec(1)), emit: func(e *homelabv1.Event) { *notes = append(*notes, e.GetText()) }}
-	r.sp.K3s.Source, r.sp.K3s.Version = from, "v1.35.0+k3s1"
+	r.sp.K3s.Source = from
+	r.sp.K3s.Version = "v1.35.0+k3s1"
 	r.state.Guests = map[string]records.Guest{"k3s-1": {Name: "k3s-1", Joined: true}}
 	r.state.Hosts = map[string]fleet.HostState{"pve1": {Observation: &homelabv1.Observation{K3SCache: cache}}}
 	for _, a := range actions {

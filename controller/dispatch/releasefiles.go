@@ -76,7 +76,8 @@ func (f *releaseFiles) cacheOf(host string) *homelabv1.K3SCache {
 // source describes a file for a host like an image of the Spec. It returns nil if the file does not come from the
 // internet.
 func (f *releaseFiles) source(host string, file releaseFile) *spec.Image {
-	k, arch := f.run.sp.K3s, k3s.Arch(f.cacheOf(host).GetArch())
+	k := f.run.sp.K3s
+	arch := k3s.Arch(f.cacheOf(host).GetArch())
 	url := func(name string) string {
 		return k3s.ReleaseURL(cmp.Or(k.Source.Releases, k3s.OfficialReleases), k.Version, name)
 	}
@@ -140,12 +141,15 @@ func (f *releaseFiles) fetch(ctx context.Context, host string, file releaseFile,
 
 // attempt has a host fetch a file once, in the role that the transfer gives it.
 func (f *releaseFiles) attempt(ctx context.Context, t *transfer, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (string, error) {
-	host, name := req.GetStep().GetHost(), t.image.Name
+	host := req.GetStep().GetHost()
+	name := t.image.Name
 	role, err := t.join(ctx, host, f.run.stopped, nil)
 	if err != nil {
 		return "", err
 	}
-	req.Image, req.Wan, req.ImagePeers = fleet.ImageSource(t.image, role.digest), role.wan, f.run.peers(role.peers)
+	req.Image = fleet.ImageSource(t.image, role.digest)
+	req.Wan = role.wan
+	req.ImagePeers = f.run.peers(role.peers)
 	req.Image.Type = homelabv1.ImageType_IMAGE_TYPE_K3S
 	result, err := f.send(ctx, req, func(e *homelabv1.Event) {
 		if e.GetImageFault() != "" {
@@ -203,7 +207,8 @@ func (f *releaseFiles) begin(ctx context.Context, src *spec.Image, key string) (
 		}
 		answering = append(answering, host)
 		if c := f.copyOn(host, src); c != nil && (len(whole) == 0 || c.GetSha256() == digest.SHA256) {
-			digest, whole = digestOf(c), append(whole, host)
+			digest = digestOf(c)
+			whole = append(whole, host)
 		}
 	}
 	if len(whole) == 0 && src.Checksums != "" {
@@ -212,7 +217,8 @@ func (f *releaseFiles) begin(ctx context.Context, src *spec.Image, key string) (
 		}
 	}
 	t = newTransfer(src, digest, whole)
-	t.listed, t.now = true, f.run.fleet.Now
+	t.listed = true
+	t.now = f.run.fleet.Now
 	t.held = func(ctx context.Context, hosts []string) map[string]int64 { return f.fetches.bytesHeld(ctx, hosts, t) }
 	return f.fetches.transfers.get(key, func() *transfer { return t }), nil
 }
@@ -239,7 +245,8 @@ func (f *releaseFiles) resolve(ctx context.Context, hosts []string, src *spec.Im
 	}
 	last := answer{err: errdefs.Errorf(errdefs.ErrUnavailable, "no host answers")}
 	for range hosts {
-		if last = <-answers; last.err == nil {
+		last = <-answers
+		if last.err == nil {
 			break
 		}
 	}

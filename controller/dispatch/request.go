@@ -64,7 +64,9 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 	}
 	err = d.fillGuestStep(ctx, s, w, rec, req)
 	if op := d.run.state.Request.Op; op != nil && op.DataDisks && d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH) == nil {
-		req.DataDisks, req.Want.Hardware.DataDisks = nil, nil // they go with the VM, as the step's loss says
+		// They go with the VM, as the step's loss says.
+		req.DataDisks = nil
+		req.Want.Hardware.DataDisks = nil
 	}
 	return req, err
 }
@@ -104,7 +106,8 @@ func (d *Dispatcher) fillClusterStep(ctx context.Context, s *homelabv1.Step, w f
 
 // fillGuestStep adds what the step's action needs besides the guest.
 func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fleet.State, rec records.Guest, req *agentv1.RunRequest) (err error) {
-	guest, op := s.GetGuest(), d.run.state.Request.Op
+	guest := s.GetGuest()
+	op := d.run.state.Request.Op
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_CREATE:
 		err = d.creator.fill(s, rec, req.GetWant())
@@ -144,14 +147,16 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		}
 	case homelabv1.Action_ACTION_DESTROY:
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), s.GetSlots()...))
-		req.Named, req.Purge = d.run.namedForDestroy(guest), op.Deletes() || d.run.Purges(guest)
+		req.Named = d.run.namedForDestroy(guest)
+		req.Purge = op.Deletes() || d.run.Purges(guest)
 		if err = d.images.fillNextGeneration(s, rec, req.GetWant()); err == nil && s.GetKept() != nil {
 			err = d.disks.fillKeeper(s, req)
 		}
 	case homelabv1.Action_ACTION_SAVE:
 		// A save changes nothing in the VM. The agent uses it to check what the later steps need.
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), d.run.StepOf(guest, homelabv1.Action_ACTION_DETACH).GetSlots()...))
-		req.Named, req.Purge = d.run.namedForDestroy(guest), op.Deletes() || d.run.Purges(guest)
+		req.Named = d.run.namedForDestroy(guest)
+		req.Purge = op.Deletes() || d.run.Purges(guest)
 		err = errors.Join(d.images.fillNextGeneration(s, rec, req.GetWant()), d.joiner.fillRejoinCheck(s, req), tryNewHost(ctx, d.run, s, req.GetWant().GetIdentity()))
 	case homelabv1.Action_ACTION_ROLLBACK:
 		// Named lets the agent also free the leftovers of a VM that a person removed.
@@ -168,7 +173,8 @@ func (d *Dispatcher) fillImageStep(ctx context.Context, s *homelabv1.Step, req *
 	if s.GetAction() == homelabv1.Action_ACTION_PRUNE {
 		return d.images.fillPrune(s, req)
 	}
-	image, host := d.run.sp.Images[s.GetImage()], d.run.sp.Hosts[s.GetHost()]
+	image := d.run.sp.Images[s.GetImage()]
+	host := d.run.sp.Hosts[s.GetHost()]
 	if image == nil || host == nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "image %s or host %s is not in the Spec", s.GetImage(), s.GetHost())
 	}

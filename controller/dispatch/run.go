@@ -38,7 +38,8 @@ func newRun(cfg Config) *run {
 		state: cfg.State, steps: cfg.Plan.GetSteps(),
 	}
 	want, seen := r.inputs(r.state)
-	r.Run, r.cluster = plan.RunOf(want, seen, cfg.Plan), assess.ClusterOf(want, seen)
+	r.Run = plan.RunOf(want, seen, cfg.Plan)
+	r.cluster = assess.ClusterOf(want, seen)
 	return r
 }
 

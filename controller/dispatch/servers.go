@@ -24,7 +24,8 @@ type servers struct {
 func (sv *servers) healthy(except string) []fleet.Server {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
-	r, names := sv.run, slices.Clone(sv.joined)
+	r := sv.run
+	names := slices.Clone(sv.joined)
 	for _, name := range append(r.fleet.HealthyServerNames(r.sp, r.state), sv.recovered...) {
 		if !slices.Contains(names, name) {
 			names = append(names, name)

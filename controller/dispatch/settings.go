@@ -41,7 +41,8 @@ func setAddresses(sp *spec.Spec, s *homelabv1.Step, rec records.Guest, h *homela
 		} else if nic.GetAddress() != now.GetAddress() {
 			now.NextAddress = cmp.Or(now.GetAddress(), "dhcp")
 		}
-		now.Address, now.Gateway = nic.GetAddress(), nic.GetGateway()
+		now.Address = nic.GetAddress()
+		now.Gateway = nic.GetGateway()
 	}
 	return nil
 }

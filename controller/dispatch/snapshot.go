@@ -58,14 +58,16 @@ func (sn *snapshots) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	default:
 		snap.Name = op.Snapshot.GetName()
 	}
-	req.Snapshot, req.KeepSnapshots = snap, sn.keepOn(ctx, s.GetHost())
+	req.Snapshot = snap
+	req.KeepSnapshots = sn.keepOn(ctx, s.GetHost())
 	return nil
 }
 
 // keepOn returns how many snapshots a host keeps. An older agent counts those of all clusters together, so it may delete
 // only while all that it has are of this cluster.
 func (sn *snapshots) keepOn(ctx context.Context, host string) int32 {
-	r, record := sn.run, sn.cluster.get()
+	r := sn.run
+	record := sn.cluster.get()
 	if r.state.Request.Op.Is(assess.OpRestore) || record.GetRestoring() != "" {
 		return keepAll // the oldest snapshot may be the one to restore
 	}
@@ -120,7 +122,8 @@ func (c *clusterRecord) fixID(ctx context.Context) (string, error) {
 // snapshotRef returns a snapshot without its host and path, which is how other hosts are asked for it.
 func snapshotRef(snap *homelabv1.Snapshot) *homelabv1.Snapshot {
 	ref := proto.CloneOf(snap)
-	ref.Host, ref.Path = "", ""
+	ref.Host = ""
+	ref.Path = ""
 	return ref
 }
 
@@ -132,7 +135,8 @@ func (sn *snapshots) record(ctx context.Context, s *homelabv1.Step, snap *homela
 	}
 	r := sn.run
 	snap = snapshotRef(snap) // an older agent returns it without its cluster
-	snap.Cluster, snap.Spec = cmp.Or(snap.GetCluster(), sn.cluster.get().GetId()), r.sp.Name
+	snap.Cluster = cmp.Or(snap.GetCluster(), sn.cluster.get().GetId())
+	snap.Spec = r.sp.Name
 	taken := store.SnapshotStatus{Name: snap.GetName(), At: snap.GetAt().AsTime(), Hosts: []string{s.GetHost()}, Cluster: snap.GetCluster()}
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "there is no other host that answers")
 	text := ""

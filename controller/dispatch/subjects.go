@@ -68,7 +68,11 @@ func (su *subjects) halfBuilt(s *homelabv1.Step) (records.Guest, error) {
 	rec := su.guests.get(s.GetGuest())
 	for _, i := range su.run.state.Hosts[s.GetHost()].Observation.GetIntents() {
 		if id := i.GetIdentity(); id.GetVmid() == s.GetVmid() && id.GetGuest() == s.GetGuest() {
-			rec.Name, rec.Host, rec.VMID, rec.UUID, rec.Generation = id.GetGuest(), s.GetHost(), id.GetVmid(), id.GetUuid(), id.GetGeneration()
+			rec.Name = id.GetGuest()
+			rec.Host = s.GetHost()
+			rec.VMID = id.GetVmid()
+			rec.UUID = id.GetUuid()
+			rec.Generation = id.GetGeneration()
 			return rec, nil
 		}
 	}
@@ -85,7 +89,11 @@ func (su *subjects) purged(s *homelabv1.Step, w fleet.State) (records.Guest, err
 		return su.existing(s)
 	}
 	if !known || rec.UUID == "" {
-		rec.Name, rec.Host, rec.VMID, rec.UUID, rec.Generation = s.GetGuest(), s.GetHost(), s.GetVmid(), s.GetUuid(), s.GetGeneration()
+		rec.Name = s.GetGuest()
+		rec.Host = s.GetHost()
+		rec.VMID = s.GetVmid()
+		rec.UUID = s.GetUuid()
+		rec.Generation = s.GetGeneration()
 	}
 	return rec, nil
 }

@@ -54,7 +54,8 @@ func (t *tokens) await(ctx context.Context, joining string) (fleet.Tokens, fleet
 // read returns the token of the first healthy server that has it, else that of the Spec's existing cluster. It does
 // not ask the joining guest.
 func (t *tokens) read(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
-	r, last := t.run, errNoServer
+	r := t.run
+	last := errNoServer
 	for _, sv := range t.servers.healthy(joining) {
 		secret, err := t.readFrom(ctx, sv)
 		if err == nil {

@@ -124,7 +124,8 @@ func (t *transfer) readList(ctx context.Context, host string, list func(context.
 	case err != nil:
 		return err
 	}
-	t.listed, t.digest = true, digest
+	t.listed = true
+	t.digest = digest
 	return nil
 }
 
@@ -147,11 +148,14 @@ func (t *transfer) assign(ctx context.Context, host string) role {
 		t.reader = ""
 	}
 	if t.reader == "" && !t.peersOnly && t.needsReader(host) {
-		t.reader, t.promised = host, time.Time{}
+		t.reader = host
+		t.promised = time.Time{}
 		if next := furthest(t.order, held); next != "" && held[next] > held[host] {
-			t.reader, t.promised = next, t.now()
+			t.reader = next
+			t.promised = t.now()
 		} else if next := t.replacement(host, held); next != "" {
-			t.reader, t.promised = next, t.now()
+			t.reader = next
+			t.promised = t.now()
 		}
 		t.readerLost = false
 		t.order = append([]string{t.reader}, slices.DeleteFunc(t.order, func(h string) bool { return h == t.reader })...)
@@ -230,7 +234,9 @@ func (t *transfer) attemptFailed(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.reader == host && t.promised.IsZero() {
-		t.reader, t.readerLost, t.failed = "", true, host
+		t.reader = ""
+		t.readerLost = true
+		t.failed = host
 	} else if t.reader != host && len(t.whole) > 0 {
 		t.copyFailures[host]++
 	}
@@ -255,12 +261,15 @@ func (t *transfer) downloadFailed(host string, held int64, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if held > t.mostBytes {
-		t.mostBytes, t.stalled, t.tried = held, 0, nil
+		t.mostBytes = held
+		t.stalled = 0
+		t.tried = nil
 	}
 	if !slices.Contains(t.tried, host) {
 		t.tried = append(t.tried, host)
 	}
-	if t.stalled++; t.stalled >= sourceAttempts && t.fault == nil {
+	t.stalled++
+	if t.stalled >= sourceAttempts && t.fault == nil {
 		t.fault = errdefs.Errorf(errdefs.ErrUnavailable, "%s read its source %d times: %w", strings.Join(t.tried, ", "), t.stalled, why)
 		t.wake()
 	}
@@ -286,7 +295,8 @@ func (t *transfer) leave(host string) {
 	defer t.mu.Unlock()
 	t.order = slices.DeleteFunc(t.order, func(h string) bool { return h == host })
 	if t.reader == host {
-		t.reader, t.readerLost = "", true
+		t.reader = ""
+		t.readerLost = true
 	}
 	t.wake()
 }
@@ -301,7 +311,8 @@ func (t *transfer) arrived(host string, digest records.Image) {
 		t.whole = append(t.whole, host)
 	}
 	if t.reader == host {
-		t.reader, t.readerLost = "", false
+		t.reader = ""
+		t.readerLost = false
 	}
 	t.wake()
 }

@@ -54,7 +54,8 @@ func TestOneHostReadsTheSourceAndTheRestFormATree(t *testing.T) {
 
 func TestWhoHoldsItAlreadyIsAskedAndTheSourceIsNot(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, digestA, []string{"pve8", "pve9"})
-	first, second := mustJoin(t, tr, "pve1"), mustJoin(t, tr, "pve2")
+	first := mustJoin(t, tr, "pve1")
+	second := mustJoin(t, tr, "pve2")
 	if first.wan || second.wan {
 		t.Error("the source is read although hosts hold the image")
 	}

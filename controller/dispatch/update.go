@@ -49,7 +49,8 @@ func (u *updater) fillCheck(s *homelabv1.Step, req *agentv1.RunRequest) {
 		return o.GetAction() == s.GetAction() && r.sp.Guests[o.GetGuest()].IsServer()
 	})
 	if op := r.state.Request.Op; op != nil && op.Kind == assess.OpRestore && first >= 0 && r.steps[first].GetId() == s.GetId() {
-		req.Snapshot, req.ImagePeers = snapshotRef(op.Snapshot), r.peers(op.SnapshotOn)
+		req.Snapshot = snapshotRef(op.Snapshot)
+		req.ImagePeers = r.peers(op.SnapshotOn)
 	}
 }
 

@@ -128,7 +128,8 @@ func (r *run) forwardEvent(e *homelabv1.Event) {
 // awaitHost waits until a step may be sent again: its host answers, and runs no step for the guest. A host that
 // does not come back counts as down.
 func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) outcome {
-	hostGone, overall := time.NewTimer(r.timing.HostGone), time.NewTimer(r.timing.StepsInFlight)
+	hostGone := time.NewTimer(r.timing.HostGone)
+	overall := time.NewTimer(r.timing.StepsInFlight)
 	defer hostGone.Stop()
 	defer overall.Stop()
 	tick := time.NewTimer(r.timing.Poll)

@@ -56,7 +56,8 @@ func checkCreationLimits(t *testing.T, limits creationLimits) {
 		}
 		var most creationLimits
 		for second := range 12 {
-			busy, created := 0, 0
+			busy := 0
+			created := 0
 			for i := range 5 {
 				guest := fmt.Sprintf("/pve1/new-%d", i)
 				if second == begun["create"+guest] {

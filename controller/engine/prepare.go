@@ -53,7 +53,8 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.beginMaintenance(w, p); err != nil {
 		return err
 	}
-	r.stopped, r.fence = ctx.Done(), fence
+	r.stopped = ctx.Done()
+	r.fence = fence
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.timing.Poll, HostTimeout: r.timing.HostGone,

@@ -29,7 +29,8 @@ func (r *run) begin(ctx context.Context) error {
 	if r.record != nil {
 		return nil
 	}
-	f, what := r.fleet, r.req.Description()
+	f := r.fleet
+	what := r.req.Description()
 	if r.restoring != "" {
 		what = request.Stage{Request: request.Request{What: "restore " + r.restoring}, Number: 2, Resumed: r.req.Resumed}.Description()
 	}
@@ -76,7 +77,8 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *r
 	sum := proto.CloneOf(&r.sum)
 	sum.MutatingCalls = r.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(r.fleet.Assess(r.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
-	sum.ApiSilent, sum.Continues = r.apiSilent(w), next != nil
+	sum.ApiSilent = r.apiSilent(w)
+	sum.Continues = next != nil
 	if next != nil && len(r.req.Stages) > 0 {
 		sum.NextTitle = next.Options.Op.Upkeep.Title
 	}
@@ -84,7 +86,8 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *r
 	state := FinalState(sum)
 	text := auditSummary(r.record.GetRun(), sum)
 	if interrupted != nil {
-		state, text = store.StateInterrupted, strings.Join(slices.Concat([]string{text}, r.abandoned, []string{interrupted.Error()}), "; ")
+		state = store.StateInterrupted
+		text = strings.Join(slices.Concat([]string{text}, r.abandoned, []string{interrupted.Error()}), "; ")
 	}
 	if next != nil {
 		r.record.NextRun = r.record.GetRun() + 1 // the lock is still held, so no other run takes that number
@@ -111,7 +114,8 @@ func (r *run) abort(ctx context.Context, err error) error {
 	if r.record == nil {
 		return err
 	}
-	state, text := store.StateFailed, "the plan changed while it waited; nothing was done"
+	state := store.StateFailed
+	text := "the plan changed while it waited; nothing was done"
 	sum := &homelabv1.Summary{Took: durationpb.New(r.fleet.Now().Sub(r.began))}
 	if err != nil {
 		text = "nothing was done: " + err.Error()
@@ -128,10 +132,13 @@ func (r *run) abort(ctx context.Context, err error) error {
 }
 
 func (r *run) finishRecord(state string, text wayout.Text, sum *homelabv1.Summary) {
-	f, now := r.fleet, r.fleet.Now()
+	f := r.fleet
+	now := r.fleet.Now()
 	r.journal.add(worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Took: durationpb.New(now.Sub(r.began))}, text))
 	r.journal.close()
-	r.record.State, r.record.Ended, r.record.Summary = state, timestamppb.New(now), sum
+	r.record.State = state
+	r.record.Ended = timestamppb.New(now)
+	r.record.Summary = sum
 	// This write does not need the lock, which may be lost: no other run has this number.
 	ctx := context.WithoutCancel(r.life)
 	if err := f.Store.Runs.Put(ctx, nil, r.record); err != nil {
@@ -166,7 +173,8 @@ func (r *run) apiSilent(w fleet.State) bool {
 		return false
 	}
 	return slices.ContainsFunc(sp.GuestNames(), func(name string) bool {
-		g, rec := sp.Guests[name], w.Guests[name]
+		g := sp.Guests[name]
+		rec := w.Guests[name]
 		joinedServer := g.IsServer() && g.IsMember() && rec.Joined
 		return joinedServer && fleet.Answers(w.Hosts[rec.Host]) &&
 			slices.ContainsFunc(w.Hosts[rec.Host].Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool {

@@ -41,7 +41,8 @@ func (r *run) reportPlan(p *homelabv1.Plan) {
 
 // addPlanToStories writes into the story of each guest what is planned for it, and why.
 func (r *run) addPlanToStories(p *homelabv1.Plan) {
-	reasons, words := make(map[string]string), make(map[string][]string)
+	reasons := make(map[string]string)
+	words := make(map[string][]string)
 	for _, s := range p.GetSteps() {
 		if s.GetGuest() == "" {
 			continue
@@ -82,7 +83,9 @@ func (r *run) reportSkipped(s *homelabv1.Step, reason string) {
 
 // report adds an event about a step.
 func (r *run) report(s *homelabv1.Step, e *homelabv1.Event) {
-	e.Step, e.Guest, e.Host = s.GetId(), s.GetGuest(), s.GetHost()
+	e.Step = s.GetId()
+	e.Guest = s.GetGuest()
+	e.Host = s.GetHost()
 	r.journal.add(e)
 }
 

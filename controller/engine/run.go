@@ -122,7 +122,8 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 
 	complete := len(r.succeeded)+r.needless == len(p.GetSteps())
 	if p.GetForgetsCluster() {
-		if complete = r.flawless() && r.forgetCluster(w); complete {
+		complete = r.flawless() && r.forgetCluster(w)
+		if complete {
 			w.Cluster = r.req.NextCluster()
 		}
 	}

@@ -179,7 +179,8 @@ func (q *scheduler) release(s *homelabv1.Step) {
 	if !q.open(s) {
 		return
 	}
-	if q.missing[s.GetId()]--; q.missing[s.GetId()] == 0 {
+	q.missing[s.GetId()]--
+	if q.missing[s.GetId()] == 0 {
 		q.ready = append(q.ready, s)
 	}
 }

@@ -69,7 +69,8 @@ func step(id string, after ...string) *homelabv1.Step {
 	}
 	s := &homelabv1.Step{Id: id, Action: actions[parts[0]], Host: parts[1], Guest: parts[2], After: after}
 	if s.GetAction() == homelabv1.Action_ACTION_FETCH {
-		s.Guest, s.Image = "", parts[2]
+		s.Guest = ""
+		s.Image = parts[2]
 	}
 	return s
 }

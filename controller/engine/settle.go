@@ -24,7 +24,8 @@ func (r *run) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, e
 		r.fleet.TrackGuests(ctx, r.req.Spec, &w, true)
 		return w, p, nil
 	}
-	flight, busy := r.fleet.Now().Add(r.timing.StepsInFlight), r.fleet.Now().Add(r.timing.GuestBusy)
+	flight := r.fleet.Now().Add(r.timing.StepsInFlight)
+	busy := r.fleet.Now().Add(r.timing.GuestBusy)
 	deadlines := make(map[string]time.Time)
 	var answerBy time.Time
 	reported := ""
@@ -48,10 +49,12 @@ func (r *run) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, e
 		}
 		wait := waiting{interval: r.timing.Poll}
 		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
-			wait.text, wait.until = waitingFor(steps[0]), flight
+			wait.text = waitingFor(steps[0])
+			wait.until = flight
 			wait.key = wait.text
 		} else if note := busyNote(p); note != "" {
-			wait.text, wait.until = "waiting: "+note, busy
+			wait.text = "waiting: " + note
+			wait.until = busy
 			wait.key = wait.text
 		} else if !r.req.Options.Heal {
 			wait = r.evidenceWait(p, deadlines)
@@ -133,15 +136,18 @@ func (r *run) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waitin
 		}
 		keys = append(keys, key)
 		texts = append(texts, strings.TrimSpace(n.GetGuest()+" "+n.GetText()))
-		wait.guest, wait.host = n.GetGuest(), n.GetHost()
+		wait.guest = n.GetGuest()
+		wait.host = n.GetHost()
 	}
 	if len(texts) == 0 {
 		return wait
 	}
 	if len(texts) > 1 {
-		wait.guest, wait.host = "", ""
+		wait.guest = ""
+		wait.host = ""
 	}
-	wait.key, wait.text = strings.Join(keys, " "), "waiting: "+strings.Join(texts, "; ")
+	wait.key = strings.Join(keys, " ")
+	wait.text = "waiting: " + strings.Join(texts, "; ")
 	return wait
 }
 

@@ -16,7 +16,8 @@ import (
 
 // RecordSnapshotFailure stores why an attempt after the last snapshot has failed.
 func RecordSnapshotFailure(ctx context.Context, f *fleet.Fleet, id store.SpecID, last store.SnapshotStatus, failure string) {
-	last.Failed, last.Tried = failure, f.Now().UTC()
+	last.Failed = failure
+	last.Tried = f.Now().UTC()
 	if err := f.Store.Snapshots.Put(ctx, id, last); err != nil {
 		f.Log.Warn("failed snapshot not stored", "error", err)
 	}

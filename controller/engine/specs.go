@@ -22,7 +22,8 @@ func (r *run) checkOwners(w fleet.State) error {
 
 // storeSpec stores the Spec of an apply, unless the plan refuses the Spec. Then it adds a note to the plan.
 func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
-	sp, table := r.req.Spec, r.fleet.Store.Specs
+	sp := r.req.Spec
+	table := r.fleet.Store.Specs
 	var updates []store.Spec
 	if record, ok := w.Specs.OwnersToRecord(); ok {
 		updates = append(updates, record)
@@ -65,9 +66,14 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 func (r *run) specRecord(w fleet.State) (record store.Spec, err error) {
 	now := r.fleet.Now().UTC()
 	record = w.Specs.Record(r.req.Spec, now)
-	record.Destroyed, record.Recovered = false, false
+	record.Destroyed = false
+	record.Recovered = false
 	if len(r.req.Text) > 0 {
-		record.File, record.Text, record.Choices, record.By, record.At = r.req.File, r.req.Text, nil, r.req.By, now
+		record.File = r.req.File
+		record.Text = r.req.Text
+		record.Choices = nil
+		record.By = r.req.By
+		record.At = now
 	}
 	if r.req.Short != nil {
 		record.Choices, err = json.Marshal(r.req.Short.Choices)
@@ -81,10 +87,12 @@ func (r *run) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 	if p.GetSpecChange() == nil || r.req.Options.Op != nil {
 		return false
 	}
-	want, seen := r.fleet.Want(sp, w), fleet.Seen(sp, w)
+	want := r.fleet.Want(sp, w)
+	seen := fleet.Seen(sp, w)
 	if want.Last == nil { // a new Spec is compared with one that has no guests
 		empty := *sp
-		empty.Guests, empty.K3s = nil, nil
+		empty.Guests = nil
+		empty.K3s = nil
 		want.Last = &empty
 	}
 	refused := r.req.RefusedVersion(r.fleet, w).Blocks() || plan.RefusesSpec(r.req.WithoutChoices(p), want, seen, r.fleet.Now())
@@ -126,7 +134,10 @@ func (r *run) noteResult() {
 	err := r.changeSpec(r.life, func(record *store.Spec) bool {
 		destroyed := r.req.Is(assess.OpDestroy) && !record.Destroyed
 		repaired := r.req.Options.Op == nil && record.GivenUpFor != ""
-		if record.Destroyed = record.Destroyed || destroyed; repaired {
+		if destroyed {
+			record.Destroyed = true
+		}
+		if repaired {
 			record.GivenUpFor = ""
 		}
 		return destroyed || repaired

@@ -56,7 +56,8 @@ func (r *run) storeVersion(ctx context.Context, version string) error {
 	var invalid error
 	err := r.changeSpec(ctx, func(record *store.Spec) bool {
 		var choices spec.Choices
-		if invalid = json.Unmarshal(record.Choices, &choices); invalid == nil {
+		invalid = json.Unmarshal(record.Choices, &choices)
+		if invalid == nil {
 			choices.K3sVersion = version
 			record.Choices, invalid = json.Marshal(choices)
 		}

@@ -137,7 +137,8 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 	}
 	left := goal.BlockedGuests(p)
 	for _, n := range p.GetNotes() {
-		if first, _, _ := strings.Cut(n.GetText(), "\n"); left[n.GetGuest()] && len(lines) < mostNames {
+		if left[n.GetGuest()] && len(lines) < mostNames {
+			first, _, _ := strings.Cut(n.GetText(), "\n")
 			lines = append(lines, "- "+n.GetGuest()+": "+first)
 		}
 	}

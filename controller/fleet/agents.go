@@ -91,7 +91,9 @@ func RunStep(ctx context.Context, client agentv1.AgentServiceClient, req *agentv
 		switch part := resp.GetPart().(type) {
 		case *agentv1.RunResponse_Event:
 			// An agent may only report on the step that it was given.
-			part.Event.Step, part.Event.Guest, part.Event.Host = req.GetStep().GetId(), req.GetStep().GetGuest(), req.GetStep().GetHost()
+			part.Event.Step = req.GetStep().GetId()
+			part.Event.Guest = req.GetStep().GetGuest()
+			part.Event.Host = req.GetStep().GetHost()
 			emit(part.Event)
 		case *agentv1.RunResponse_Result:
 			return part.Result, nil

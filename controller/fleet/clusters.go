@@ -76,7 +76,8 @@ func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
 		for _, other := range copies {
 			knowsMore := other.GetSpec() != "" || snap.GetCluster() == ""
 			if snap.GetSpec() == "" && knowsMore && snapshot.Same(snap, other) {
-				snap.Cluster, snap.Spec = other.GetCluster(), other.GetSpec()
+				snap.Cluster = other.GetCluster()
+				snap.Spec = other.GetSpec()
 			}
 		}
 		if i := slices.IndexFunc(all, func(c Cluster) bool { return c.Has(snap) }); i >= 0 {

@@ -34,7 +34,8 @@ func (g *Growth) Restore(samples map[string]store.StorageUse) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for host, use := range samples {
-		g.samples[host], g.perDay[host] = use, growthOf(use)
+		g.samples[host] = use
+		g.perDay[host] = growthOf(use)
 	}
 }
 
@@ -73,7 +74,8 @@ func (g *Growth) add(host string, s HostState, now time.Time) (next store.Storag
 		}
 		next.Storages[st.GetName()] = list
 	}
-	g.samples[host], g.perDay[host] = next, growthOf(next)
+	g.samples[host] = next
+	g.perDay[host] = growthOf(next)
 	return next, true
 }
 

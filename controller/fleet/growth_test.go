@@ -27,7 +27,8 @@ func TestOnlySteadyGrowthCounts(t *testing.T) {
 		{"growth that ended days ago", 240, func(h int) int64 { return int64(min(h, 100)) * gib }, 0},
 		{"it shrinks", 96, func(h int) int64 { return int64(96-h) * gib }, 0},
 	} {
-		g, start := newGrowth(), time.Date(2026, 5, 4, 0, 0, 0, 0, time.UTC)
+		g := newGrowth()
+		start := time.Date(2026, 5, 4, 0, 0, 0, 0, time.UTC)
 		for half := range 2 * c.hours { // every second observation is too soon for a sample
 			storage := &homelabv1.Storage{Name: "pool", SpaceKnown: fact.Yes(""), TotalBytes: 1000 * gib, FreeBytes: 1000*gib - c.used(half/2)}
 			g.add("pve1", HostState{

@@ -94,11 +94,15 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 		s.expiredAt = rpc.PeerExpiredAt(a.err)
 		return s
 	}
-	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
+	s.LastSeen = now
+	s.Observation = withoutLooks(a.obs)
+	s.ObservedAt = a.at
+	s.Version = a.obs.GetAgentVersion()
 	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
 	// A slow answer measures badly, but not by more than its round trip.
 	if a.rtt <= quickRoundTrip || now.Sub(s.offsetAt) > offsetAge || (a.offset-s.ClockOffset).Abs() > a.rtt {
-		s.ClockOffset, s.offsetAt = a.offset, now
+		s.ClockOffset = a.offset
+		s.offsetAt = now
 	}
 	if a.looked {
 		s.looksAt = a.at
@@ -136,7 +140,8 @@ func stateToKeep(s, next HostState, a answer) HostState {
 		return next
 	}
 	if a.looksRequested && a.at.After(s.looksAt) {
-		s.Looks, s.looksAt = next.Looks, a.at
+		s.Looks = next.Looks
+		s.looksAt = a.at
 	}
 	return s
 }
@@ -144,7 +149,9 @@ func stateToKeep(s, next HostState, a answer) HostState {
 // enter sets the state and reason of s. Since changes only if the state does.
 func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
 	if s.State != state {
-		s.Since, s.OnlineSince, s.WebAnswers = time.Time{}, time.Time{}, false
+		s.Since = time.Time{}
+		s.OnlineSince = time.Time{}
+		s.WebAnswers = false
 		switch state {
 		case homelabv1.HostState_HOST_STATE_ONLINE:
 			s.OnlineSince = since
@@ -153,7 +160,9 @@ func enter(s HostState, state homelabv1.HostState, reason string, since time.Tim
 			s.Since = since
 		}
 	}
-	s.State, s.Reason, s.otherRoot = state, reason, false
+	s.State = state
+	s.Reason = reason
+	s.otherRoot = false
 	s.expiredAt = time.Time{}
 	return s
 }

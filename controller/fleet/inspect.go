@@ -89,10 +89,12 @@ func (f *Fleet) inspectRequests(ctx context.Context, m Machines) (map[string]*ag
 		return requests[host]
 	}
 	for _, host := range m.Hosts {
-		on(host).Host, on(host).HostPackages = true, m.HostPackages
+		on(host).Host = true
+		on(host).HostPackages = m.HostPackages
 	}
 	for _, name := range m.Guests {
-		rec, owner := guests[name], set.Owner(name)
+		rec := guests[name]
+		owner := set.Owner(name)
 		if rec.UUID == "" || owner == nil || owner.Complete == nil {
 			continue
 		}
@@ -114,7 +116,8 @@ func (f *Fleet) inspectOn(ctx context.Context, host string, req *agentv1.Inspect
 				return resp
 			}
 		}
-		if why = err.Error(); rpc.IsUnknownCall(err) {
+		why = err.Error()
+		if rpc.IsUnknownCall(err) {
 			why = "the agent of " + host + " is too old for that; " + wayout.UpgradeHosts.To("to upgrade it").String()
 		}
 	}

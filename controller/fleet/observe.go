@@ -139,13 +139,15 @@ func (o *Observer) observeWithOthers(ctx context.Context, targets []Target) (ask
 	for _, t := range targets {
 		wanted[t.Name] = true
 	}
-	all, removed := slices.Clone(targets), o.removed(ctx)
+	all := slices.Clone(targets)
+	removed := o.removed(ctx)
 	for name, peer := range o.AgentPeers() {
 		if peer.Alive && !wanted[name] && !removed[name] {
 			all = append(all, Target{Name: name})
 		}
 	}
-	asked, others = o.Observe(ctx, all), o.All()
+	asked = o.Observe(ctx, all)
+	others = o.All()
 	maps.DeleteFunc(asked, func(name string, _ HostState) bool { return !wanted[name] })
 	maps.DeleteFunc(others, func(name string, _ HostState) bool { return wanted[name] })
 	return asked, others
@@ -166,7 +168,8 @@ func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]Host
 		}
 		switch {
 		case t.disabled:
-			s.State, s.Reason = homelabv1.HostState_HOST_STATE_DISABLED, ""
+			s.State = homelabv1.HostState_HOST_STATE_DISABLED
+			s.Reason = ""
 		case removed[t.Name]:
 			s = asRemoved(s, o.now())
 			s.Removed = true
@@ -223,7 +226,8 @@ func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped
 	}
 	if !gossiped || !peer.Alive {
 		if err := CheckReachable(ctx, a.address); err != nil {
-			a.err, a.reach = errdefs.Errorf(errdefs.ErrUnavailable, "%w", err), gossip.StateOf(err)
+			a.err = errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
+			a.reach = gossip.StateOf(err)
 			return a
 		}
 	}
@@ -252,7 +256,8 @@ func CheckReachable(ctx context.Context, address string) error {
 }
 
 func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, t Target, inside bool, a answer) answer {
-	timeout, looks := observeTimeout, t.looks
+	timeout := observeTimeout
+	looks := t.looks
 	if !inside {
 		looks = nil
 	}
@@ -274,7 +279,9 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 		a.err = err
 		return a
 	}
-	a.err, a.obs, a.looked = nil, resp.GetObservation(), inside
+	a.err = nil
+	a.obs = resp.GetObservation()
+	a.looked = inside
 	a.rtt = o.now().Sub(start)
 	a.offset = offset(start, a.rtt, a.obs.GetAt().AsTime())
 	return a
@@ -343,10 +350,12 @@ func (o *Observer) Restore(name string, h store.Host) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := HostState{name: name, LastSeen: h.Seen, Address: h.Address, Version: h.Version, VMIDs: h.VMIDs, Reason: h.Reason}
-	s.State, s.Since = homelabv1.HostState(h.State), h.Since
+	s.State = homelabv1.HostState(h.State)
+	s.Since = h.Since
 	if s.State == homelabv1.HostState_HOST_STATE_ONLINE || s.State == homelabv1.HostState_HOST_STATE_DEGRADED {
 		// The host's present state is unknown until it is asked.
-		s.State, s.Reason = homelabv1.HostState_HOST_STATE_UNKNOWN, notAsked
+		s.State = homelabv1.HostState_HOST_STATE_UNKNOWN
+		s.Reason = notAsked
 	}
 	o.hosts[name] = s
 }

@@ -25,8 +25,12 @@ func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
 	mute := errors.New("no answer")
 	was := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, LastSeen: fleettest.Noon.Add(-10 * time.Second), OnlineSince: fleettest.Noon.Add(-time.Hour)}
 	lostAt := gossip.Peer{Alive: false, Since: fleettest.Noon.Add(-3 * time.Second)}
-	noDriver, noPVE, notTold := wellObservation(), wellObservation(), wellObservation()
-	noDriver.Driver, noPVE.PveCluster, notTold.Quorate = fact.No(""), fact.No(""), nil
+	noDriver := wellObservation()
+	noPVE := wellObservation()
+	notTold := wellObservation()
+	noDriver.Driver = fact.No("")
+	noPVE.PveCluster = fact.No("")
+	notTold.Quorate = nil
 	for _, c := range []struct {
 		name   string
 		before HostState
@@ -66,11 +70,16 @@ func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
 		t.Fatalf("VMIDs %v", s.VMIDs)
 	}
 	gone := wellObservation()
-	gone.VmsKnown, gone.Vms, gone.ClusterVmids, gone.LeftoverVmids = fact.No(""), nil, nil, nil
-	if s = nextState(s, answer{at: fleettest.Noon, obs: gone}, fleettest.Noon); !cmp.Equal(s.VMIDs, []int32{110, 150, 201}) {
+	gone.VmsKnown = fact.No("")
+	gone.Vms = nil
+	gone.ClusterVmids = nil
+	gone.LeftoverVmids = nil
+	s = nextState(s, answer{at: fleettest.Noon, obs: gone}, fleettest.Noon)
+	if !cmp.Equal(s.VMIDs, []int32{110, 150, 201}) {
 		t.Errorf("/etc/pve gone: VMIDs %v", s.VMIDs)
 	}
-	if s = nextState(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Silent}, fleettest.Noon); len(s.VMIDs) != 3 {
+	s = nextState(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Silent}, fleettest.Noon)
+	if len(s.VMIDs) != 3 {
 		t.Errorf("silent: VMIDs %v", s.VMIDs)
 	}
 }
@@ -91,15 +100,18 @@ func TestLooksThatWereAskedForAndNotGivenAreNotReplacedByOldOnes(t *testing.T) {
 }
 
 func TestASlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testing.T) {
-	obs, later := wellObservation(), fleettest.Noon.Add(2*time.Second)
+	obs := wellObservation()
+	later := fleettest.Noon.Add(2 * time.Second)
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
 	slow := answer{at: fleettest.Noon, obs: obs, looksRequested: true, looked: true}
 	s := nextState(HostState{}, answer{at: later, obs: wellObservation()}, later)
-	if s = stateToKeep(s, nextState(s, slow, later), slow); s.Looks["k3s-1"] == nil || !s.ObservedAt.Equal(later) {
+	s = stateToKeep(s, nextState(s, slow, later), slow)
+	if s.Looks["k3s-1"] == nil || !s.ObservedAt.Equal(later) {
 		t.Errorf("looks %v, observed at %s", s.Looks, s.ObservedAt)
 	}
 	s = nextState(s, answer{at: later, obs: wellObservation(), looksRequested: true, looked: true}, later)
-	if s = stateToKeep(s, nextState(s, slow, later), slow); len(s.Looks) > 0 {
+	s = stateToKeep(s, nextState(s, slow, later), slow)
+	if len(s.Looks) > 0 {
 		t.Errorf("an earlier check replaced a later one: %v", s.Looks)
 	}
 }

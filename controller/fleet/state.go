@@ -71,7 +71,9 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 	s.Specs = set.ScopeOf(sp, specs.Usage{Guests: s.Guests, Kept: sync.OnceValue(f.keptDisks)})
-	s.LastSpec, s.Removed, s.histories = s.Specs.Own.Complete, f.Observer.removed(ctx), f.Tracker.histories()
+	s.LastSpec = s.Specs.Own.Complete
+	s.Removed = f.Observer.removed(ctx)
+	s.histories = f.Tracker.histories()
 	if s.Others, err = f.otherSpecs(ctx, s.Specs, sp); err != nil {
 		return Stored{}, err
 	}
@@ -116,20 +118,24 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask Request, keep bo
 func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []Target, keep bool) State {
 	w := State{Stored: mem}
 	w.Images = maps.Clone(mem.Images)
-	if w.Guests = maps.Clone(mem.Guests); w.Guests == nil {
+	w.Guests = maps.Clone(mem.Guests)
+	if w.Guests == nil {
 		w.Guests = make(map[string]records.Guest)
 	}
-	targets, there := slices.Clone(spare), byHost(w.Guests)
+	targets := slices.Clone(spare)
+	there := byHost(w.Guests)
 	for _, name := range sp.HostNames() {
 		t := targetOf(sp.Hosts[name], w.Others)
 		t.ofOthers = w.Specs.OfAnother
-		t.inside, t.looks = true, f.lookRequests(sp, w.Stored, there[name])
+		t.inside = true
+		t.looks = f.lookRequests(sp, w.Stored, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
 
 	byMarks := correct.Marks(f.Want(sp, w), Seen(sp, w), f.Now())
-	w.CorrectedGuests, w.FormerNames = byMarks.Guests, byMarks.FormerNames
+	w.CorrectedGuests = byMarks.Guests
+	w.FormerNames = byMarks.FormerNames
 	again := byMarks.LookAgain
 	if len(again) > 0 {
 		there = byHost(w.Guests)
@@ -145,7 +151,8 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 		maps.Copy(w.Hosts, f.Observer.Observe(ctx, more))
 	}
 	f.recoverImages(sp, &w)
-	if w.external = f.externalLook(ctx, sp, w.Hosts); keep && ctx.Err() == nil {
+	w.external = f.externalLook(ctx, sp, w.Hosts)
+	if keep && ctx.Err() == nil {
 		f.external.Store(w.SpecID(), w.external)
 	}
 	w.CorrectedGuests = append(w.CorrectedGuests, correct.Looks(f.Want(sp, w), Seen(sp, w))...)
@@ -206,7 +213,8 @@ func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) 
 		}
 		hasVIP := sp.K3s != nil && sp.K3s.VIP.IsValid()
 		if look.GetCluster() && rec.Joined && hasVIP && !mem.Cluster.GetStale() {
-			look.Vip, look.CaHash = sp.K3s.VIP.String(), mem.Cluster.GetCaHash()
+			look.Vip = sp.K3s.VIP.String()
+			look.CaHash = mem.Cluster.GetCaHash()
 		}
 		looks = append(looks, look)
 	}
@@ -224,7 +232,8 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 	for name, s := range f.Observer.All() {
 		vmids[name] = s.VMIDs
 	}
-	others, ownerless := w.OfOthers(sp), []string(nil)
+	others := w.OfOthers(sp)
+	ownerless := []string(nil)
 	if w.Request.sweeps() {
 		ownerless = w.Specs.Ownerless(others)
 	}

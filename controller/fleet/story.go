@@ -58,8 +58,11 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	}
 	// A run of another controller may be working on the guest, and then writes its story.
 	holder, held, err := f.Store.RunLock.Holder(ctx)
-	if runsElsewhere := held && holder.Controller != f.controller; err != nil || runsElsewhere {
+	if err != nil {
 		return err
+	}
+	if held && holder.Controller != f.controller {
+		return nil
 	}
 	if !known {
 		story, err := f.Store.Stories.Latest(ctx, g.Name, 0)

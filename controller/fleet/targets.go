@@ -45,7 +45,8 @@ func (f *Fleet) Targets(ctx context.Context, sp *spec.Spec) []Target {
 // targetsBeside returns the hosts that sp does not name. It omits removed hosts, which stay in the gossip for a while,
 // unless another Spec names them.
 func (f *Fleet) targetsBeside(ctx context.Context, sp *spec.Spec) []Target {
-	targets, removed := map[string]Target{}, f.Observer.removed(ctx)
+	targets := map[string]Target{}
+	removed := f.Observer.removed(ctx)
 	for name := range f.Observer.AgentPeers() {
 		if !removed[name] {
 			targets[name] = Target{Name: name}

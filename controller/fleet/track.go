@@ -108,7 +108,8 @@ func (t *Tracker) advance(track func(map[string]assess.History) map[string]asses
 		if upToDate || nothingToStore {
 			continue
 		}
-		if store[name] = h; len(h) == 0 {
+		store[name] = h
+		if len(h) == 0 {
 			delete(t.stored, name)
 		} else {
 			t.stored[name] = storedHistory{history: h, at: now}

@@ -48,14 +48,16 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 		t.Errorf("one that the Spec dropped: wrote %v, tracked %v", changed, tr.histories())
 	}
 	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
-	if tr.Forget("k3s-1"); len(tr.histories()) != 0 {
+	tr.Forget("k3s-1")
+	if len(tr.histories()) != 0 {
 		t.Errorf("not forgotten: %v", tr.histories())
 	}
 }
 
 func TestWhatAStoryTellsLast(t *testing.T) {
 	seen := func(state string) store.StoryEntry { return store.StoryEntry{Kind: kindSeen, State: state} }
-	parked, resumed := store.StoryEntry{Kind: kindParked, State: stateParked}, store.StoryEntry{Kind: KindDone, State: StateResumed}
+	parked := store.StoryEntry{Kind: kindParked, State: stateParked}
+	resumed := store.StoryEntry{Kind: KindDone, State: StateResumed}
 	for _, c := range []struct {
 		name  string
 		story []store.StoryEntry

@@ -58,7 +58,9 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 	}
 	for i, nic := range hardware.GetNics() {
 		if rec.Unused(i) {
-			nic.Address, nic.Gateway, nic.Subnet = "", "", ""
+			nic.Address = ""
+			nic.Gateway = ""
+			nic.Subnet = ""
 		} else if rec.UUID != "" {
 			nic.NextAddress = change.NextAddress(rec.Inside, i, sp.Guests[rec.Name].NICs[i].Address)
 		}

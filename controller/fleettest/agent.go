@@ -84,7 +84,8 @@ func (a *Agent) Stop() {
 	a.stop = nil
 	a.mu.Unlock()
 	p := a.f.Peer(a.Name)
-	p.Alive, p.Since = false, time.Now()
+	p.Alive = false
+	p.Since = time.Now()
 	a.f.SetPeer(a.Name, p)
 	if stop != nil {
 		stop()
@@ -118,7 +119,8 @@ func (a *Agent) Keyrings() [][][]byte {
 func (a *Agent) SetTrust(_ context.Context, req *agentv1.SetTrustRequest) (*agentv1.SetTrustResponse, error) {
 	a.writes.RLock()
 	defer a.writes.RUnlock()
-	creds, trust := a.Creds(), req.GetTrust()
+	creds := a.Creds()
+	trust := req.GetTrust()
 	if _, err := creds.SetRoots(trust.GetRoots()); err != nil {
 		return nil, err
 	}

@@ -25,10 +25,16 @@ func TestWhatAConfirmedPreviewCovers(t *testing.T) {
 		change  func(*homelabv1.Step)
 		covered bool
 	}{
-		"the same step":             {destroy, func(*homelabv1.Step) {}, true},
-		"a smaller loss":            {destroy, func(s *homelabv1.Step) { s.Loss = nil }, true},
-		"a harmless step":           {drain, func(s *homelabv1.Step) { s.Action, s.Guest = homelabv1.Action_ACTION_START, "nas" }, true},
-		"through another server":    {drain, func(s *homelabv1.Step) { s.Host, s.Through = "pve2", "k3s-2" }, true},
+		"the same step":  {destroy, func(*homelabv1.Step) {}, true},
+		"a smaller loss": {destroy, func(s *homelabv1.Step) { s.Loss = nil }, true},
+		"a harmless step": {drain, func(s *homelabv1.Step) {
+			s.Action = homelabv1.Action_ACTION_START
+			s.Guest = "nas"
+		}, true},
+		"through another server": {drain, func(s *homelabv1.Step) {
+			s.Host = "pve2"
+			s.Through = "k3s-2"
+		}, true},
 		"an outdated guest":         {destroy, func(s *homelabv1.Step) { s.Guest = "k3s-3" }, true},
 		"more of an outdated guest": {destroy, func(s *homelabv1.Step) { s.Guest, s.Loss = "k3s-3", volumes("scsi0", "scsi1") }, false},
 		"another guest":             {drain, func(s *homelabv1.Step) { s.Guest = "nas" }, false},

@@ -61,7 +61,9 @@ hlctl, and delete them here. The controller may be running or not.`,
 			if err != nil {
 				return err
 			}
-			cert, key, ca := filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"), filepath.Join(dir, "ca.pem")
+			cert := filepath.Join(dir, name+".pem")
+			key := filepath.Join(dir, name+".key")
+			ca := filepath.Join(dir, "ca.pem")
 			if err := pair.Write(cert, key); err != nil {
 				return err
 			}
@@ -94,7 +96,8 @@ etcd must already be in the state folder. hlctl hosts add --controller does all 
 			if err != nil {
 				return err
 			}
-			q.Token, q.Out = text, cmd.OutOrStdout()
+			q.Token = text
+			q.Out = cmd.OutOrStdout()
 			return controller.Enrol(cmd.Context(), q, endpoints)
 		},
 	}

@@ -97,7 +97,10 @@ func (a *Adviser) try(w wayout.Way, g *assess.Guest) (obstacles []*homelabv1.Not
 		case kind == homelabv1.NoteKind_NOTE_KIND_WAITING && n.GetUntil() != nil: // the run waits, and then acts
 			acts = acts || (own && !isOccupied(g))
 		case holdsBack(kind):
-			obstacles, refused = append(obstacles, n), refused || (own && kind == homelabv1.NoteKind_NOTE_KIND_REFUSED)
+			obstacles = append(obstacles, n)
+			if own && kind == homelabv1.NoteKind_NOTE_KIND_REFUSED {
+				refused = true
+			}
 		}
 	}
 	preparesIt := w.Command == wayout.Apply && len(steps) > 0 && len(obstacles) > 0
@@ -148,7 +151,8 @@ func subjects(w wayout.Way, g *assess.Guest) []string {
 // plan returns the plan of a way's first step. planned is false if that step runs none. The plan is nil if too many were made.
 func (a *Adviser) plan(w wayout.Way) (p *homelabv1.Plan, planned bool) {
 	want, planned := Asking(a.st.Want, w)
-	if p = a.trials[w.Line()]; !planned || p != nil {
+	p = a.trials[w.Line()]
+	if !planned || p != nil {
 		return p, planned
 	}
 	if a.exhausted() {

@@ -44,7 +44,8 @@ func Agenda(ask Upkeep, specs []*assess.State) []Part {
 	var idle []string
 	for _, host := range ask.Hosts {
 		parts := a.hostParts(host)
-		if hosts = append(hosts, parts...); len(parts) == 0 {
+		hosts = append(hosts, parts...)
+		if len(parts) == 0 {
 			idle = append(idle, host)
 		}
 	}
@@ -101,7 +102,8 @@ func (a *agenda) guestParts(hostsHaveWork bool) []Part {
 			continue
 		}
 		part := a.part(st, assess.OpUpdate, "", guests, assess.Upkeep{Title: "Update the guests"})
-		if all = append(all, part); slices.ContainsFunc(guests, func(name string) bool { return !a.isDone(st.Guest(name)) }) {
+		all = append(all, part)
+		if slices.ContainsFunc(guests, func(name string) bool { return !a.isDone(st.Guest(name)) }) {
 			working = append(working, part)
 		}
 	}
@@ -119,7 +121,8 @@ func (a *agenda) isDone(g *assess.Guest) bool {
 
 // hostParts returns the parts for a host, or none if it is known to need nothing.
 func (a *agenda) hostParts(host string) []Part {
-	pk, users := a.inspected.Hosts[host].GetPackages(), a.specsOn(host)
+	pk := a.inspected.Hosts[host].GetPackages()
+	users := a.specsOn(host)
 	var installs []string
 	if !a.Reboots && (assess.HasUpdates(pk) || !fact.IsYes(pk.GetKnown())) {
 		installs = []string{host}
@@ -136,7 +139,8 @@ func (a *agenda) hostParts(host string) []Part {
 	a.rebooting[host] = true
 	var down, up, checks []Part
 	for i, st := range users {
-		h, last := st.Fleet.Hosts[host], i == len(users)-1
+		h := st.Fleet.Hosts[host]
+		last := i == len(users)-1
 		reboot := assess.Reboot{Reason: why, BootID: h.Obs.GetBootId(), Begins: last}
 		if last {
 			_, reboot.StayOff = decide.Bystanders(st, h)

@@ -21,7 +21,8 @@ func twoSpecs(t *testing.T, guests, hosts map[string]*homelabv1.Packages) (state
 		others []string
 	}{{"lab", []string{"cp-3", "nas"}}, {"trial", []string{"cp-1", "cp-2", "w-1"}}} {
 		s := golden(t, "upkeep-fleet")
-		s.want.Spec.Name, s.want.OfOthers = one.name, map[string]bool{}
+		s.want.Spec.Name = one.name
+		s.want.OfOthers = map[string]bool{}
 		for _, name := range one.others {
 			delete(s.want.Spec.Guests, name)
 			s.want.OfOthers[name] = true
@@ -54,9 +55,11 @@ func partText(part plan.Part) string {
 func TestAnAgendaOfTwoSpecs(t *testing.T) {
 	type packages = map[string]*homelabv1.Packages
 	yes := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
-	some, kernel := &homelabv1.Packages{Known: yes, Updates: 1}, &homelabv1.Packages{Known: yes, Updates: 2, Kernel: "6.14"}
+	some := &homelabv1.Packages{Known: yes, Updates: 1}
+	kernel := &homelabv1.Packages{Known: yes, Updates: 2, Kernel: "6.14"}
 	pinned := &homelabv1.Packages{Known: yes, Updates: 2, Kernel: "6.14", KernelPinned: true}
-	everyone, hosts := []string{"cp-1", "cp-2", "cp-3", "nas", "w-1"}, []string{"pve1", "pve2", "pve3"}
+	everyone := []string{"cp-1", "cp-2", "cp-3", "nas", "w-1"}
+	hosts := []string{"pve1", "pve2", "pve3"}
 	for _, c := range []struct {
 		name          string
 		ask           plan.Upkeep
@@ -124,7 +127,8 @@ func TestAnAgendaOfTwoSpecs(t *testing.T) {
 func TestAnUnfinishedInstallationHoldsUpNeitherSpec(t *testing.T) {
 	unfinished := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Unfinished: true, RebootNeeded: "a new kernel"}
 	states := twoSpecs(t, nil, map[string]*homelabv1.Packages{"pve1": unfinished})
-	s, want := golden(t, "upkeep-fleet"), states[1].Want
+	s := golden(t, "upkeep-fleet")
+	want := states[1].Want
 	want.Inspection.Hosts["pve1"].Busy = "an installation of packages on it is unfinished"
 	want.Operation = plan.Agenda(plan.Upkeep{Hosts: []string{"pve1"}}, states)[2].Op
 	expect(t, plan.Make(want, s.seen, s.now), "", []string{"stop/pve1/nas", "reboot/pve1"}, "")

@@ -24,11 +24,14 @@ var otherOperations = map[wayout.Command]assess.OperationKind{
 // Asking returns what the planner is asked when a person types the first step of a way. It reports false for a step that
 // runs no plan, or that needs more than want has: a snapshot, another release, a name that the person chooses.
 func Asking(want assess.Want, w wayout.Way) (assess.Want, bool) {
-	want.Escalate, want.Prune, want.Destroy = true, slices.Contains(w.Args, "--prune"), map[string]bool{}
+	want.Escalate = true
+	want.Prune = slices.Contains(w.Args, "--prune")
+	want.Destroy = map[string]bool{}
 	for _, name := range w.Flag("--destroy") {
 		want.Destroy[name] = true
 	}
-	op, names := &assess.Operation{Kind: guestOperations[w.Command]}, w.Names()
+	op := &assess.Operation{Kind: guestOperations[w.Command]}
+	names := w.Names()
 	switch {
 	case w.Command == wayout.Apply:
 		return want, true

@@ -28,7 +28,8 @@ func BenchmarkMake(b *testing.B) {
 		done int
 	}{{"nothing made", 0}, {"half made", 5000}, {"all made", 10000}} {
 		w := plantest.NewFleet(1000, 10000, c.done)
-		want, seen := w.Want(), w.Seen()
+		want := w.Want()
+		seen := w.Seen()
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -71,7 +72,8 @@ func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
 // It measures as the baseline's test does: the least CPU time of three plans, with half of the guests new.
 func TestBenchALargePlan(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
-	want, seen := w.Want(), w.Seen()
+	want := w.Want()
+	seen := w.Seen()
 	best := time.Hour
 	for range 3 {
 		runtime.GC()
@@ -104,7 +106,8 @@ func loggedTime(t *testing.T, binary, test string) time.Duration {
 func buildBaseline(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	archive, binary := filepath.Join(dir, "source.tar"), filepath.Join(dir, "plan.test")
+	archive := filepath.Join(dir, "source.tar")
+	binary := filepath.Join(dir, "plan.test")
 	output(t, "git", "-C", "../..", "archive", "--output", archive, baseline)
 	output(t, "tar", "-xf", archive, "-C", dir)
 	output(t, "go", "test", "-C", dir, "-trimpath", "-tags", "grpcnotrace", "-vet=off", "-c", "-o", binary, "./controller/plan")

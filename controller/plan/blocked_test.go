@@ -35,7 +35,9 @@ func threeServers(t *testing.T) *plantest.World {
 
 func stop(w *plantest.World, host string, vmid int32) *plantest.VM {
 	vm := w.Hosts[host].VMs[vmid]
-	vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
+	vm.Power = homelabv1.Power_POWER_STOPPED
+	vm.Active = false
+	vm.Booted = false
 	return vm
 }
 
@@ -54,11 +56,15 @@ func TestWhatTakesAwayIsAskedForAgainRightBeforeIt(t *testing.T) {
 		{"nothing happened", "destroy", func(*plantest.World) {}, ""},
 		{"it came back by itself", "stop", func(w *plantest.World) {
 			vm := w.Hosts["pve2"].VMs[202]
-			vm.Power, vm.Booted, vm.Active = homelabv1.Power_POWER_RUNNING, true, true
+			vm.Power = homelabv1.Power_POWER_RUNNING
+			vm.Booted = true
+			vm.Active = true
 		}, "it is healthy again"},
 		{"somebody started it again", "leave", func(w *plantest.World) {
 			vm := w.Hosts["pve2"].VMs[202]
-			vm.Power, vm.Booted, vm.Started = homelabv1.Power_POWER_RUNNING, true, w.Now
+			vm.Power = homelabv1.Power_POWER_RUNNING
+			vm.Booted = true
+			vm.Started = w.Now
 		}, "may belong to it"},
 		{"nobody knows since when its host is up", "destroy", func(w *plantest.World) { w.Hosts["pve2"].Uptime = 0 }, "since when pve2 is up"},
 		{"another server died", "leave", func(w *plantest.World) { stop(w, "pve3", 203) }, "safety limit"},
@@ -78,7 +84,8 @@ func TestWhatTakesAwayIsAskedForAgainRightBeforeIt(t *testing.T) {
 		{"its host fell silent", "destroy", func(w *plantest.World) { w.Hosts["pve2"].Off = true }, "silent"},
 		{"the storage went off", "destroy", func(w *plantest.World) { w.Hosts["pve2"].Storages[0].Active = plantest.No("offline") }, "not active"},
 		{"the k3s API fell silent", "leave", func(w *plantest.World) {
-			w.Hosts["pve1"].VMs[201].K3sRuined, w.Hosts["pve3"].VMs[203].K3sRuined = true, true
+			w.Hosts["pve1"].VMs[201].K3sRuined = true
+			w.Hosts["pve3"].VMs[203].K3sRuined = true
 		}, "the k3s API does not answer"},
 		{"all changes were paused", "stop", func(w *plantest.World) { w.Paused = "moving house" }, "moving house"},
 	} {
@@ -161,7 +168,8 @@ func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T)
 	w := twoServers()
 	w.Apply(w.Plan(), well)
 	want := w.Want()
-	inside, address := want.Guests["k3s-1"].Inside, change.AddressOf(0)
+	inside := want.Guests["k3s-1"].Inside
+	address := change.AddressOf(0)
 	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
 	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
 	if steps := plan.Make(want, w.Seen(), w.Now).GetSteps(); len(steps) > 0 {
@@ -172,7 +180,8 @@ func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T)
 func TestAnApplyTakesBackTheAddressThatKeepsAHostFromItsDrain(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
-	inside, address := w.Want().Guests["k3s-1"].Inside, change.AddressOf(0)
+	inside := w.Want().Guests["k3s-1"].Inside
+	address := change.AddressOf(0)
 	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
 	drain := assess.Operation{Kind: assess.OpDrain, Host: "pve1", WithoutQuorum: true}
 	if p, _ := w.AskWith(drain, well); len(p.GetSteps()) > 0 {
@@ -264,12 +273,14 @@ func TestFindingsSayWhatDoesNotAgree(t *testing.T) {
 		{"a Node that takes no pods", func(w *plantest.World) { w.Members["k3s-3"].Cordoned = true }, "cordoned", "uncordon k3s-3"},
 		{"two servers", func(w *plantest.World) {
 			delete(w.Members, "k3s-3")
-			w.Hosts["pve3"].VMs[203].Data, w.Hosts["pve3"].VMs[203].Active = false, false
+			w.Hosts["pve3"].VMs[203].Data = false
+			w.Hosts["pve3"].VMs[203].Active = false
 		}, "two-servers", "add a third"},
 		{"a stopped voter", func(w *plantest.World) { stop(w, "pve3", 203) }, "stopped-voter", "hlctl k3s remove k3s-3"},
 		{"no Node", func(w *plantest.World) { w.Members["k3s-3"].NoNode = true }, "not-member", "hlctl k3s join k3s-3"},
 		{"the quorum is lost", func(w *plantest.World) {
-			w.Hosts["pve2"].VMs[202].Active, w.Hosts["pve3"].VMs[203].Active = false, false
+			w.Hosts["pve2"].VMs[202].Active = false
+			w.Hosts["pve3"].VMs[203].Active = false
 		}, "unknown", "does not answer"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -290,7 +301,8 @@ func TestFindingsSayWhatDoesNotAgree(t *testing.T) {
 
 func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
 	w := threeServers(t)
-	want, seen := w.Want(), w.Seen()
+	want := w.Want()
+	seen := w.Seen()
 	want.Spec.K3s.VIP = netip.MustParseAddr("192.0.2.50")
 	want.Cluster.Restoring = "good"
 	for _, host := range seen.Hosts {
@@ -321,7 +333,8 @@ func TestServersThatWereStartedDifferentlyAreFound(t *testing.T) {
 		t.Fatalf("%v", f)
 	}
 	odd := seen.Hosts["pve2"].Looked["k3s-2"].GetK3S()
-	odd.ConfigYaml, odd.ServingNames = "node-name: k3s-2\n", []string{"127.0.0.1"}
+	odd.ConfigYaml = "node-name: k3s-2\n"
+	odd.ServingNames = []string{"127.0.0.1"}
 	f := assess.Of(w.Want(), seen, w.Now).Findings()
 	if len(f) != 2 || f[0].Kind != "certificate" || !strings.Contains(f[0].Text, "192.168.4.79") || f[1].Kind != "config" || !strings.Contains(f[1].Text, "k3s-2: not set") {
 		t.Errorf("%v", f)
@@ -335,7 +348,9 @@ func TestNoServerIsMadeAnewBesideALearner(t *testing.T) {
 	never := w.Hosts["pve2"].VMs[202]
 	w.Watch(time.Second) // an older agent lists the volumes of a guest only while it has a Node
 	delete(w.Members, "k3s-2")
-	never.Data, never.Active, never.Mute = false, false, true
+	never.Data = false
+	never.Active = false
+	never.Mute = true
 	r := w.Memory["k3s-2"]
 	r.Joined = false
 	w.Memory["k3s-2"] = r
@@ -357,7 +372,8 @@ func TestNoServerIsMadeAnewBesideALearner(t *testing.T) {
 		t.Errorf("it is not said why k3s-2 waits: %q", text)
 	}
 	w.Members["k3s-3"].Learner = false
-	if p = w.Plan(); !slices.Contains(stepIDs(p), "destroy/pve2/k3s-2") || !slices.Contains(stepIDs(p), "join/pve2/k3s-2") {
+	p = w.Plan()
+	if !slices.Contains(stepIDs(p), "destroy/pve2/k3s-2") || !slices.Contains(stepIDs(p), "join/pve2/k3s-2") {
 		t.Errorf("without a learner it is recreated: %q", stepIDs(p))
 	}
 }

@@ -49,7 +49,8 @@ func drawWritten(t *rapid.T) *written {
 	w.text["hosts"].(map[string]any)["pve3"] = w.text["hosts"].(map[string]any)["pve1"]
 	for i := range rapid.IntRange(0, 2).Draw(t, "more guests") {
 		g := maps.Clone(guests["k3s-1"].(map[string]any))
-		g["host"], g["vmid"] = fmt.Sprintf("pve%d", 3-2*i), 210+i
+		g["host"] = fmt.Sprintf("pve%d", 3-2*i)
+		g["vmid"] = 210 + i
 		guests[fmt.Sprintf("k3s-%d", i+2)] = g
 	}
 	world := plantest.New(w.parse(t))
@@ -87,7 +88,8 @@ func (w *written) parse(t *rapid.T) *spec.Spec {
 
 // edit changes a key of the Spec; what the Spec refuses is taken back.
 func (w *written) edit() {
-	where, from := w.text, fleetChanges
+	where := w.text
+	from := fleetChanges
 	if rapid.IntRange(0, 9).Draw(w.t, "whose key") > 0 {
 		name := rapid.SampledFrom(w.Spec.GuestNames()).Draw(w.t, "guest")
 		where = w.text["guests"].(map[string]any)[name].(map[string]any)
@@ -96,7 +98,8 @@ func (w *written) edit() {
 	}
 	what := rapid.SampledFrom(from).Draw(w.t, "change")
 	w.story = append(w.story, what)
-	before, with := maps.Clone(where), map[string]any{}
+	before := maps.Clone(where)
+	with := map[string]any{}
 	read(w.t, []byte(what), &with)
 	maps.Copy(where, with)
 	maps.DeleteFunc(where, func(_ string, v any) bool { return v == nil })
@@ -249,7 +252,9 @@ func (w *written) apply(luck int) {
 	})
 	for _, name := range w.Spec.GuestNames() { // what runs boots also when nobody waits for it
 		if vm := w.vm(name); vm != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
-			vm.Booted, vm.MachineID, vm.Active = true, "m-"+vm.UUID, vm.Data
+			vm.Booted = true
+			vm.MachineID = "m-" + vm.UUID
+			vm.Active = vm.Data
 		}
 	}
 	w.story = append(w.story, "apply: "+strings.Join(stepIDs(p), " "))

@@ -51,7 +51,8 @@ func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
 	w := twoServers()
 	for _, name := range []string{"k3s-2", "k3s-3"} {
 		g := w.Spec.Guests[name]
-		g.K3s.Role, g.Timeouts.Soak = spec.RoleAgent, time.Minute
+		g.K3s.Role = spec.RoleAgent
+		g.Timeouts.Soak = time.Minute
 	}
 	w.Apply(w.Plan(), well)
 	w.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
@@ -149,13 +150,17 @@ func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
 	w := twoServers()
 	w.Spec.Guests["k3s-3"].K3s.Role = spec.RoleServer
 	agent := *w.Spec.Guests["k3s-3"]
-	agent.Name, agent.VMID, agent.K3s = "k3s-4", 204, &spec.Member{Role: spec.RoleAgent}
+	agent.Name = "k3s-4"
+	agent.VMID = 204
+	agent.K3s = &spec.Member{Role: spec.RoleAgent}
 	w.Spec.Guests[agent.Name] = &agent
 	w.Apply(w.Plan(), well)
 	w.Watch(time.Hour)
-	w.Spec.Guests["k3s-1"].K3s.Role, w.Spec.Images["noble"].SHA256 = spec.RoleAgent, "bb"
+	w.Spec.Guests["k3s-1"].K3s.Role = spec.RoleAgent
+	w.Spec.Images["noble"].SHA256 = "bb"
 	p := w.PlanWith(func(want *assess.Want) {
-		want.Operation, want.Destroy = &assess.Operation{Kind: assess.OpRecreateOutdated}, map[string]bool{"k3s-1": true}
+		want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated}
+		want.Destroy = map[string]bool{"k3s-1": true}
 	})
 	expect(t, p, "leave", []string{"leave/pve2/k3s-1", "leave/pve2/k3s-4"}, "")
 }
@@ -166,7 +171,8 @@ func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
 		h.PVE = ""
 	}
 	for _, name := range []string{"guest-00004", "guest-00005"} {
-		w.Spec.Guests[name].Host, w.Spec.Guests[name].OnUnhealthy = "pve0000", spec.PolicyRecreate
+		w.Spec.Guests[name].Host = "pve0000"
+		w.Spec.Guests[name].OnUnhealthy = spec.PolicyRecreate
 	}
 	w.Hosts["pve0000"].MemoryBytes = 7 << 30
 	expect(t, w.Plan(), "destroy", []string{"destroy/pve0001/guest-00004"}, "2 GiB for guests of this plan")
@@ -175,7 +181,8 @@ func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
 func TestNoAgentIsUpgradedWhileItsServersCannotBe(t *testing.T) {
 	w := plantest.NewFleet(3, 4, 4)
 	w.Watch(time.Hour)
-	w.Spec.K3s.Version, w.Hosts["pve0001"].Paused = "v1.36.0+k3s1", true
+	w.Spec.K3s.Version = "v1.36.0+k3s1"
+	w.Hosts["pve0001"].Paused = true
 	p := w.Plan()
 	if text := prose(p); strings.Contains(text, "update/pve0000/guest-00003") || !strings.Contains(text, "servers come first, and guest-00001 is not upgraded now") {
 		t.Errorf("%s", text)

@@ -28,7 +28,8 @@ func sumUp(decided []*decide.Decision, steps []*homelabv1.Step) []*homelabv1.Dec
 		sum := byGuest[s.GetGuest()]
 		if sum == nil {
 			sum = &homelabv1.Decision{Guest: s.GetGuest(), Kind: homelabv1.DecisionKind_DECISION_KIND_ACTION}
-			all, byGuest[s.GetGuest()] = append(all, sum), sum
+			all = append(all, sum)
+			byGuest[s.GetGuest()] = sum
 		}
 		sum.Action = action.Leading(sum.GetAction(), s)
 	}

@@ -73,7 +73,9 @@ func asSet(texts []string) string {
 // SpecDigest returns a digest of a Spec's content. Comments and the order of keys do not change it.
 func SpecDigest(sp *spec.Spec) string {
 	s := *sp
-	s.File, s.Warnings, s.Guests = "", nil, nil
+	s.File = ""
+	s.Warnings = nil
+	s.Guests = nil
 	h := sha256.New()
 	encoder := json.NewEncoder(h)
 	err := encoder.Encode(&s)
@@ -84,7 +86,9 @@ func SpecDigest(sp *spec.Spec) string {
 		line, rest = appendPlace(line[:0], sp.Guests[name], rest.NICs[:0])
 		if !rest.Equal(&before) { // many guests differ only in their places, and comparing is faster than encoding
 			text, restErr := json.Marshal(&rest)
-			before, restDigest, err = rest, sha256.Sum256(text), cmp.Or(err, restErr)
+			before = rest
+			restDigest = sha256.Sum256(text)
+			err = cmp.Or(err, restErr)
 			before.NICs = slices.Clone(rest.NICs)
 		}
 		line = append(line, restDigest[:]...)
@@ -104,10 +108,15 @@ func appendPlace(line []byte, g *spec.Guest, nics []spec.NIC) (_ []byte, rest sp
 		line = append(append(line, text...), 0)
 	}
 	rest = *g
-	rest.Name, rest.Was, rest.Host, rest.VMID, rest.NICs = "", "", "", 0, append(nics, g.NICs...)
+	rest.Name = ""
+	rest.Was = ""
+	rest.Host = ""
+	rest.VMID = 0
+	rest.NICs = append(nics, g.NICs...)
 	for i, nic := range g.NICs {
 		line = append(append(nic.Address.AppendTo(line), nic.MAC...), 0)
-		rest.NICs[i].Address, rest.NICs[i].MAC = netip.Prefix{}, ""
+		rest.NICs[i].Address = netip.Prefix{}
+		rest.NICs[i].MAC = ""
 	}
 	return line, rest
 }

@@ -48,7 +48,8 @@ func TestGoldenPlans(t *testing.T) {
 				}
 				checkWaysOut(t, p)
 				checkDecisions(t, p)
-				graphs, texts = graphs+graph(p), texts+prose(p)
+				graphs += graph(p)
+				texts += prose(p)
 			}
 			compareSection(t, archive, "graph", graphs)
 			compareSection(t, archive, "prose", texts)
@@ -105,7 +106,8 @@ func TestARestoreWarnsOfTheSnapshotOfAnotherSpec(t *testing.T) {
 		t.Fatal(err)
 	}
 	story := tell(t, archive)
-	story.want.Operation.Snapshot.Guest, story.want.OfOthers = "trial-1", map[string]bool{"trial-1": true}
+	story.want.Operation.Snapshot.Guest = "trial-1"
+	story.want.OfOthers = map[string]bool{"trial-1": true}
 	if text := prose(plan.Make(story.want, story.seen, story.now)); !strings.Contains(text, "of another cluster: it was taken from trial-1") {
 		t.Error(text)
 	}
@@ -155,7 +157,8 @@ func TestNoStepDependsOnAText(t *testing.T) {
 			}
 		}
 		for _, f := range facts {
-			f.Cause, f.Reason = block.CauseOf(f), "said in other words"
+			f.Cause = block.CauseOf(f)
+			f.Reason = "said in other words"
 		}
 		if diff := cmp.Diff(want, steps()); diff != "" {
 			t.Errorf("%s:\n%s", file, diff)

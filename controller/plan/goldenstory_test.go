@@ -37,8 +37,10 @@ func (s *story) plans() (all []*homelabv1.Plan) {
 		return []*homelabv1.Plan{s.plan()}
 	}
 	for _, part := range s.agenda {
-		want, p := s.want, &homelabv1.Plan{Title: part.Op.Upkeep.Title}
-		if want.Operation = part.Op; !part.Op.Is(assess.OpUndrain, assess.OpGate) {
+		want := s.want
+		p := &homelabv1.Plan{Title: part.Op.Upkeep.Title}
+		want.Operation = part.Op
+		if !part.Op.Is(assess.OpUndrain, assess.OpGate) {
 			p = plan.Make(want, s.seen, s.now)
 		}
 		all = append(all, p)
@@ -91,7 +93,8 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 	}
 	s.inspected(t, files["inspection.yaml"])
 	var asked struct{ Upkeep *plan.Upkeep }
-	if read(t, files["asked.yaml"], &asked); asked.Upkeep != nil {
+	read(t, files["asked.yaml"], &asked)
+	if asked.Upkeep != nil {
 		asked.Upkeep.NoRestart = s.want.NoRestart
 		s.agenda = plan.Agenda(*asked.Upkeep, []*assess.State{assess.Of(s.want, s.seen, s.now)})
 		s.want.Operation = s.agenda[0].Op
@@ -180,8 +183,11 @@ func (s *story) remember(t *testing.T, text []byte) {
 		}
 	}
 	read(t, text, &r)
-	s.want.Paused, s.want.LastVMIDs, s.want.Images = r.Paused, r.LastVMIDs, map[string]records.Image{}
-	s.want.Removed, s.want.Replaced = r.Removed, map[string]records.ReplacedVM{}
+	s.want.Paused = r.Paused
+	s.want.LastVMIDs = r.LastVMIDs
+	s.want.Images = map[string]records.Image{}
+	s.want.Removed = r.Removed
+	s.want.Replaced = map[string]records.ReplacedVM{}
 	for name, vmid := range r.Replaced {
 		s.want.Replaced[uuidOf(vmid)] = records.ReplacedVM{Guest: name, VMID: vmid, UUID: uuidOf(vmid), Generation: 1}
 	}
@@ -276,9 +282,15 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 		VolumesUnknown bool `yaml:"volumesUnknown"`
 	}
 	read(t, asked, &a)
-	s.want.Operation, s.want.HealOnly, s.want.NoRestart, s.want.Destroy = a.Operation, a.Heal, a.NoRestart, map[string]bool{}
-	s.want.IgnoreBudgets, s.want.Escalate = a.IgnoreBudgets, a.Escalate
-	s.want.Delete, s.want.Prune, s.want.OfOthers = a.Delete, a.Prune, a.OfOthers
+	s.want.Operation = a.Operation
+	s.want.HealOnly = a.Heal
+	s.want.NoRestart = a.NoRestart
+	s.want.Destroy = map[string]bool{}
+	s.want.IgnoreBudgets = a.IgnoreBudgets
+	s.want.Escalate = a.Escalate
+	s.want.Delete = a.Delete
+	s.want.Prune = a.Prune
+	s.want.OfOthers = a.OfOthers
 	if a.Snapshot.Name != "" {
 		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
 	}
@@ -407,7 +419,10 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	delete(given, "guest")
 	delete(given, "generation")
 	if g := s.want.Spec.Guests[guest]; g != nil {
-		vm.Cpus, vm.MemoryBytes, vm.Onboot, vm.Tags = int32(g.CPUs), g.Memory.Bytes, g.OnBoot, g.Tags
+		vm.Cpus = int32(g.CPUs)
+		vm.MemoryBytes = g.Memory.Bytes
+		vm.Onboot = g.OnBoot
+		vm.Tags = g.Tags
 		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", SizeBytes: g.Disk}}
 		for _, nic := range g.NICs {
 			bridge, _ := s.want.Spec.Hosts[host].Bridge(nic.Network)
@@ -417,7 +432,9 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	vm.Name = guest
 	fill(t, vm.ProtoReflect(), given)
 	if digits, ok := mark.TemplateOf(guest); ok {
-		vm.Name, vm.Template, vm.Power = "hl-template-noble", vm.GetLock() == "", homelabv1.Power_POWER_STOPPED
+		vm.Name = "hl-template-noble"
+		vm.Template = vm.GetLock() == ""
+		vm.Power = homelabv1.Power_POWER_STOPPED
 		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", Storage: "local", SizeBytes: 3584 << 20}}
 		guest = "template@" + digits
 	}
@@ -432,17 +449,20 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 // it is one of the cluster of cluster.yaml.
 func (s *story) look(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
 	t.Helper()
-	yes, no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO}
+	yes := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
+	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO}
 	l := &homelabv1.GuestLook{
 		Ssh: yes, GuestAgent: yes, CloudInit: yes, Booted: yes,
 		K3S: &homelabv1.K3SLook{Looked: yes, ServerActive: no, AgentActive: no, ServerData: no, AgentData: no},
 	}
 	if member, _ := given["member"].(bool); member {
 		if s.want.Spec.Guests[guest].IsServer() {
-			l.K3S.ServerActive, l.K3S.ServerData = yes, yes
+			l.K3S.ServerActive = yes
+			l.K3S.ServerData = yes
 			fill(t, l.GetK3S().ProtoReflect(), cluster)
 		} else {
-			l.K3S.AgentActive, l.K3S.AgentData = yes, yes
+			l.K3S.AgentActive = yes
+			l.K3S.AgentData = yes
 		}
 	}
 	delete(given, "member")

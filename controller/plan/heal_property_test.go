@@ -88,7 +88,8 @@ func breaks(t *rapid.T, w *plantest.World) {
 		h.Uptime = 2 * time.Minute
 	case kind == 5: // the controller's store is lost
 		clear(w.Memory)
-		w.Cluster, w.History = nil, nil
+		w.Cluster = nil
+		w.History = nil
 	case kind == 6: // somebody takes a VMID that is not in use
 		free := int32(rapid.IntRange(200, 215).Draw(t, "number"))
 		for _, other := range w.Hosts {
@@ -103,7 +104,9 @@ func breaks(t *rapid.T, w *plantest.World) {
 	case kind == 17:
 		vm.Plugged = []string{"scsi9"}
 	case kind <= 9:
-		vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
+		vm.Power = homelabv1.Power_POWER_STOPPED
+		vm.Active = false
+		vm.Booted = false
 	case kind == 10:
 		vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, rapid.SampledFrom([]string{"paused", "io-error", "guest-panicked"}).Draw(t, "qemu"), false
 	case kind == 11 && vm.Power == homelabv1.Power_POWER_RUNNING:
@@ -115,16 +118,24 @@ func breaks(t *rapid.T, w *plantest.World) {
 	case kind == 14:
 		vm.Snapshots = []string{"before"}
 	case kind == 15 && vm.Power == homelabv1.Power_POWER_STOPPED: // somebody starts it by hand
-		vm.Power, vm.Booted, vm.Active, vm.Started = homelabv1.Power_POWER_RUNNING, vm.MachineID != "", vm.Data, w.Now
+		vm.Power = homelabv1.Power_POWER_RUNNING
+		vm.Booted = vm.MachineID != ""
+		vm.Active = vm.Data
+		vm.Started = w.Now
 	}
 }
 
 // mend takes back what went wrong around the guests.
 func mend(w *plantest.World) {
 	for _, h := range w.Hosts {
-		h.Off, h.AgentGone, h.PVEGone, h.Clock, h.Uptime = false, false, false, 0, 24*time.Hour
+		h.Off = false
+		h.AgentGone = false
+		h.PVEGone = false
+		h.Clock = 0
+		h.Uptime = 24 * time.Hour
 		for _, vm := range h.VMs {
-			vm.Lock, vm.Snapshots = "", nil
+			vm.Lock = ""
+			vm.Snapshots = nil
 		}
 	}
 }

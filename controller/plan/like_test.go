@@ -46,7 +46,8 @@ func overlay(below, above any) any {
 		return above
 	}
 	for key, value := range changes {
-		if old[key] = overlay(old[key], value); value == nil {
+		old[key] = overlay(old[key], value)
+		if value == nil {
 			delete(old, key)
 		}
 	}

@@ -34,7 +34,8 @@ func TestManifestsThroughAnOlderAgentAreJudgedByTheLastSpec(t *testing.T) {
 		last.K3s.Manifests = tc.had
 		r := s.want.Guests["k3s-1"]
 		r.K3sFiles = k3s.Sums(last.K3s.Files(k3s.Server))
-		if s.want.Guests["k3s-1"] = r; !tc.lastLost {
+		s.want.Guests["k3s-1"] = r
+		if !tc.lastLost {
 			s.want.Last = last
 		}
 		got := render(plan.Make(s.want, s.seen, s.now))

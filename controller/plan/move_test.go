@@ -32,7 +32,8 @@ func newMover(t *testing.T) *mover {
 	}
 	m := &mover{story: tell(t, archive)}
 	m.want.Spec.Guests["web"].Host = "pve1"
-	m.from, m.to = m.seen.Hosts["pve1"].Observation, m.seen.Hosts["pve2"].Observation
+	m.from = m.seen.Hosts["pve1"].Observation
+	m.to = m.seen.Hosts["pve2"].Observation
 	m.vm = m.from.GetVms()[0]
 	for _, o := range []*homelabv1.Observation{m.from, m.to} {
 		for _, kind := range []string{"zfspool", "lvmthin", "lvm", "btrfs", "nfs"} {
@@ -49,10 +50,13 @@ func newMover(t *testing.T) *mover {
 
 // on gives the guest a full disk and a cloud-init drive on one storage, and has the Spec send it to another.
 func (m *mover) on(from, to string) {
-	m.want.Spec.Hosts["pve1"].Storages["disks"], m.want.Spec.Hosts["pve2"].Storages["disks"] = from, to
-	disk, cloudInit := from+":vm-201-disk-0", from+":vm-201-cloudinit"
+	m.want.Spec.Hosts["pve1"].Storages["disks"] = from
+	m.want.Spec.Hosts["pve2"].Storages["disks"] = to
+	disk := from + ":vm-201-disk-0"
+	cloudInit := from + ":vm-201-cloudinit"
 	if from == "local" || from == "nfs" {
-		disk, cloudInit = from+":201/vm-201-disk-0.raw", from+":201/vm-201-cloudinit.qcow2"
+		disk = from + ":201/vm-201-disk-0.raw"
+		cloudInit = from + ":201/vm-201-cloudinit.qcow2"
 	}
 	m.vm.Drives = []*homelabv1.Drive{{Slot: "scsi0", Volid: disk, SizeBytes: 20 << 30}, {Slot: "ide2", Volid: cloudInit, Cdrom: true}}
 }
@@ -62,11 +66,17 @@ func (m *mover) add(d *homelabv1.Drive) { m.vm.Drives = append(m.vm.Drives, d) }
 // drop gives the VM devices that an earlier Spec had.
 func (m *mover) drop(devices *homelabv1.Hardware) {
 	r := m.want.Guests["db"]
-	r.Applied, m.vm.Hardware.Pci, m.vm.Hardware.Usb = devices, devices.GetPci(), devices.GetUsb()
-	m.want.Guests["db"], m.vm.Hardware.Options = r, map[string]string{"ostype": "l26"}
+	r.Applied = devices
+	m.vm.Hardware.Pci = devices.GetPci()
+	m.vm.Hardware.Usb = devices.GetUsb()
+	m.want.Guests["db"] = r
+	m.vm.Hardware.Options = map[string]string{"ostype": "l26"}
 }
 
-func (m *mover) snapshot() { m.vm.Snapshots, m.vm.Drives[0].InSnapshot = []string{"before"}, true }
+func (m *mover) snapshot() {
+	m.vm.Snapshots = []string{"before"}
+	m.vm.Drives[0].InSnapshot = true
+}
 
 func (m *mover) storage(o *homelabv1.Observation, name string) *homelabv1.Storage {
 	return o.GetStorages()[slices.IndexFunc(o.GetStorages(), func(s *homelabv1.Storage) bool { return s.GetName() == name })]
@@ -102,7 +112,10 @@ func (m *mover) outcome() string {
 // Each row is a rule of QemuMigrate.pm, or of a storage plugin.
 func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 	const zfsClone = "zfspool:base-9000-disk-0/vm-201-disk-0"
-	otherCPU := func(m *mover) { m.vm.Hardware.Options, m.to.Processor = map[string]string{"cpu": "host"}, nil }
+	otherCPU := func(m *mover) {
+		m.vm.Hardware.Options = map[string]string{"cpu": "host"}
+		m.to.Processor = nil
+	}
 	option := func(key, value string) func(*mover) {
 		return func(m *mover) { m.vm.Hardware.Options = map[string]string{key: value} }
 	}
@@ -120,12 +133,14 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		}, "live"},
 		{"a linked clone without room for its copy", func(m *mover) {
 			m.on("zfspool", "zfspool")
-			m.vm.Drives[0].Volid, m.storage(m.from, "zfspool").FreeBytes = zfsClone, 5<<30
+			m.vm.Drives[0].Volid = zfsClone
+			m.storage(m.from, "zfspool").FreeBytes = 5 << 30
 		}, "storage zfspool of pve1: 20 GiB needed, 5 GiB free"},
 		{"a linked clone with a snapshot", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone; m.snapshot() }, "qm delsnapshot 201 NAME"},
 		{"a detached linked clone", func(m *mover) { m.add(&homelabv1.Drive{Slot: "unused0", Volid: zfsClone}) }, "qm set 201 --delete unused0"},
 		{"a linked clone and an older agent", func(m *mover) {
-			m.vm.Drives, m.vm.Volumes = nil, []*homelabv1.Volume{{Slot: "scsi0", Volid: zfsClone}}
+			m.vm.Drives = nil
+			m.vm.Volumes = []*homelabv1.Volume{{Slot: "scsi0", Volid: zfsClone}}
 		}, "hlctl hosts upgrade pve1"},
 
 		{"from LVM-thin to a folder", func(m *mover) { m.on("lvmthin", "local") }, "live, lvmthin to local"},
@@ -155,7 +170,8 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		{"a snapshot on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.snapshot() }, "stopped"},
 		{"a snapshot in qcow2", func(m *mover) { m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"; m.snapshot() }, "stopped"},
 		{"a snapshot in a chain of volumes", func(m *mover) {
-			m.vm.Drives[0].Volid, m.storage(m.from, "local").VolumeChain = "local:201/vm-201-disk-0.qcow2", true
+			m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"
+			m.storage(m.from, "local").VolumeChain = true
 			m.snapshot()
 		}, "does not migrate snapshots on storage local"},
 		{"a snapshot on LVM-thin", func(m *mover) { m.on("lvmthin", "lvmthin"); m.snapshot() }, "does not migrate snapshots on storage lvmthin"},
@@ -163,22 +179,28 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		{"a snapshot that is replicated", func(m *mover) {
 			m.on("zfspool", "zfspool")
 			m.snapshot()
-			m.vm.Replications, m.storage(m.to, "zfspool").FreeBytes = []*homelabv1.Replication{{Node: "pve2"}}, 1<<30
+			m.vm.Replications = []*homelabv1.Replication{{Node: "pve2"}}
+			m.storage(m.to, "zfspool").FreeBytes = 1 << 30
 		}, "live"},
 		{"replication to a third node", func(m *mover) { m.vm.Replications = []*homelabv1.Replication{{Node: "pve3"}} }, "stopped"},
 		{"replication that is being removed", func(m *mover) { m.vm.Replications = []*homelabv1.Replication{{Node: "pve2", Removing: true}} }, "removing its replication job"},
 
 		{"a PCI device", func(m *mover) { m.vm.Hardware.Pci = []string{"0000:01:00.0"} }, "it has the PCI device 0000:01:00.0 of pve1"},
-		{"a mapped device", func(m *mover) { m.vm.Hardware.Usb, m.to.Mappings = []string{"mapping=zigbee"}, []string{"usb:zigbee"} }, "stopped"},
+		{"a mapped device", func(m *mover) {
+			m.vm.Hardware.Usb = []string{"mapping=zigbee"}
+			m.to.Mappings = []string{"usb:zigbee"}
+		}, "stopped"},
 		{"a device that is not mapped there", func(m *mover) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "no known resource mapping on pve2"},
 		{"a USB device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
 		{"a PCI device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
 		{"a USB device that is new in the Spec", func(m *mover) {
-			m.want.Spec.Guests["db"].USB, m.from.UsbDevices = []string{"18d1:9302"}, []string{"18d1:9302"}
+			m.want.Spec.Guests["db"].USB = []string{"18d1:9302"}
+			m.from.UsbDevices = []string{"18d1:9302"}
 		}, "live"},
 		{"a guest that hlctl has stopped", func(m *mover) {
 			r := m.want.Guests["db"]
-			r.Resting, m.vm.Power = true, homelabv1.Power_POWER_STOPPED
+			r.Resting = true
+			m.vm.Power = homelabv1.Power_POWER_STOPPED
 			m.want.Guests["db"] = r
 		}, "stopped"},
 		{"USB through SPICE", func(m *mover) { m.vm.Hardware.Usb = []string{"spice"} }, "live"},
@@ -218,7 +240,8 @@ func TestTheStoragesOfAMoveFollowItsDisks(t *testing.T) {
 
 func TestTwoMovesDoNotTakeTheSameRoom(t *testing.T) {
 	m := newMover(t)
-	m.want.Spec.Guests["web"].Host, m.storage(m.to, "local").FreeBytes = "pve2", 30<<30
+	m.want.Spec.Guests["web"].Host = "pve2"
+	m.storage(m.to, "local").FreeBytes = 30 << 30
 	if text := prose(plan.Make(m.want, m.seen, m.now)); !strings.Contains(text, "migrate/pve1/db") || !strings.Contains(text, "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan") {
 		t.Errorf("%s", text)
 	}
@@ -234,9 +257,15 @@ func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
 		{"left behind", func(*mover) {}, "write on pve2, remove on pve1"},
 		{"the old host is off", func(m *mover) { delete(m.seen.Hosts, "pve1") }, "write on pve2"},
 		{"both have it", func(m *mover) { m.storage(m.to, "local").Snippets = []string{file} }, "remove on pve1, write on pve2"},
-		{"a copy that a person has made", func(m *mover) { m.storage(m.to, "local").Snippets, m.from.HostKeys = []string{file}, nil }, ""},
+		{"a copy that a person has made", func(m *mover) {
+			m.storage(m.to, "local").Snippets = []string{file}
+			m.from.HostKeys = nil
+		}, ""},
 		{"a clone uses it", func(m *mover) { m.from.Vms[0].Snippets = []string{volid} }, "write on pve2"},
-		{"shared storage", func(m *mover) { m.storage(m.from, "local").Shared, m.storage(m.to, "local").Shared = true, true }, ""},
+		{"shared storage", func(m *mover) {
+			m.storage(m.from, "local").Shared = true
+			m.storage(m.to, "local").Shared = true
+		}, ""},
 		{"managed by HA", func(m *mover) { m.vm.HaManaged = true }, "write on pve2, remove on pve1"},
 		{"an older agent", func(m *mover) { m.to.PlacesSnippets = false }, ""},
 		{"a paused host", func(m *mover) { m.to.Paused = true }, ""},
@@ -247,8 +276,10 @@ func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
 				m := newMover(t)
 				m.want.Spec.Guests["db"].Host, m.want.Operation = "pve1", op // the Spec does not know of the move
 				m.from.Vms, m.to.Vms, m.vm.Snippets = m.from.Vms[1:], m.from.Vms[:1], []string{volid}
-				m.from.HostKeys, m.storage(m.from, "local").Snippets = []string{"lab_db_1"}, []string{file}
-				m.to.PlacesSnippets, m.storage(m.to, "local").HookScriptsKnown = true, fact.Yes("")
+				m.from.HostKeys = []string{"lab_db_1"}
+				m.storage(m.from, "local").Snippets = []string{file}
+				m.to.PlacesSnippets = true
+				m.storage(m.to, "local").HookScriptsKnown = fact.Yes("")
 				c.change(m)
 				var got []string
 				for _, s := range plan.Make(m.want, m.seen, m.now).GetSteps() {

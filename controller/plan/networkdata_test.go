@@ -23,9 +23,12 @@ func TestOnlyANewerAgentWritesNetworkData(t *testing.T) {
 		m := newMover(t)
 		m.want.Spec.Guests["db"].Host = c.host
 		m.vm.Snippets = []string{"local:snippets/hl-lab-db-1.net", "local:snippets/hl-lab-db-1.yaml"}
-		m.from.WritesNetworkData, m.to.WritesNetworkData, m.from.PlacesSnippets = c.newer, c.newer, c.host == "pve1"
+		m.from.WritesNetworkData = c.newer
+		m.to.WritesNetworkData = c.newer
+		m.from.PlacesSnippets = c.host == "pve1"
 		local := m.storage(m.from, "local")
-		local.Snippets, local.HookScriptsKnown = []string{"hl-lab-db-1.yaml"}, fact.Yes("")
+		local.Snippets = []string{"hl-lab-db-1.yaml"}
+		local.HookScriptsKnown = fact.Yes("")
 		p := plan.Make(m.want, m.seen, m.now)
 		if acts := len(p.GetSteps()) > 0; acts != c.newer || !strings.Contains(fmt.Sprint(p), c.want) {
 			t.Errorf("%s: %v", c.name, p)

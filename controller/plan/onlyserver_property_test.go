@@ -20,10 +20,12 @@ func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
 		if w.servers() > 2 {
 			return
 		}
-		op, left := assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-1"}, rapid.IntRange(0, 14).Draw(t, "steps")
+		op := assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-1"}
+		left := rapid.IntRange(0, 14).Draw(t, "steps")
 		end := plantest.Outcome(rapid.IntRange(1, plantest.Outcomes-1).Draw(t, "end"))
 		p, _ := w.AskWith(op, func(*homelabv1.Step) plantest.Outcome {
-			if left--; left == -1 {
+			left--
+			if left == -1 {
 				return end
 			}
 			return plantest.Well
@@ -31,7 +33,8 @@ func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
 		if len(p.GetSteps()) == 0 {
 			t.Fatalf("it is not recreated:\n%s", render(p))
 		}
-		if w.Pass(10 * time.Minute); rapid.Bool().Draw(t, "again") {
+		w.Pass(10 * time.Minute)
+		if rapid.Bool().Draw(t, "again") {
 			w.Ask(op)
 		}
 		for range 3 {

@@ -20,7 +20,9 @@ import (
 // in which a controller may run it.
 func anyOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan {
 	checkOrder(t, w, p)
-	mixed, left, done := proto.CloneOf(p), slices.Clone(p.GetSteps()), map[string]bool{}
+	mixed := proto.CloneOf(p)
+	left := slices.Clone(p.GetSteps())
+	done := map[string]bool{}
 	for mixed.Steps = nil; len(left) > 0; {
 		var ready []int
 		for i, s := range left {
@@ -29,7 +31,8 @@ func anyOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan 
 			}
 		}
 		i := rapid.SampledFrom(ready).Draw(t, "next")
-		mixed.Steps, done[left[i].GetId()] = append(mixed.Steps, left[i]), true
+		mixed.Steps = append(mixed.Steps, left[i])
+		done[left[i].GetId()] = true
 		left = slices.Delete(left, i, i+1)
 	}
 	return mixed
@@ -44,11 +47,14 @@ func interrupts(s *homelabv1.Step) bool {
 // next one is interrupted, unless they go down with their host or with all guests.
 func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 	checkNoCycle(t, p)
-	waitsFor, last := map[string]map[string]bool{}, map[string]string{}
-	away, back := map[string]string{}, map[string]string{}
+	waitsFor := map[string]map[string]bool{}
+	last := map[string]string{}
+	away := map[string]string{}
+	back := map[string]string{}
 	checkHostsOfMoves(t, p)
 	for _, s := range p.GetSteps() {
-		id, guest := s.GetId(), s.GetGuest()
+		id := s.GetId()
+		guest := s.GetGuest()
 		if waitsFor[id] != nil {
 			t.Fatalf("step %s is there twice:\n%s", id, render(p))
 		}

@@ -150,7 +150,8 @@ func TestMakeChangesNothingThatItIsGiven(t *testing.T) {
 		}
 		return plantest.Well
 	})
-	want, seen := w.Want(), w.Seen()
+	want := w.Want()
+	seen := w.Seen()
 	before := map[string]proto.Message{}
 	for name, h := range seen.Hosts {
 		before[name] = proto.Clone(h.Observation)

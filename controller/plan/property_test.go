@@ -198,7 +198,9 @@ func accident(t *rapid.T, w *plantest.World) {
 		h.NoCorosync = h.PVE != ""
 	case vm == nil:
 	case kind == 12:
-		vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
+		vm.Power = homelabv1.Power_POWER_STOPPED
+		vm.Active = false
+		vm.Booted = false
 	case kind == 13:
 		vm.Mute = !vm.Mute
 	case kind == 18:
@@ -242,7 +244,9 @@ func TestPlansAreWellFormed(t *testing.T) {
 	check(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		p := w.Plan()
-		before, told, server := map[string]bool{}, map[string]bool{}, ""
+		before := map[string]bool{}
+		told := map[string]bool{}
+		server := ""
 		inits := 0
 		for _, s := range p.GetSteps() {
 			if before[s.GetId()] {
@@ -253,7 +257,8 @@ func TestPlansAreWellFormed(t *testing.T) {
 					t.Fatalf("step %s waits for %s, which does not come before it", s.GetId(), id)
 				}
 			}
-			before[s.GetId()], told[s.GetGuest()] = true, true
+			before[s.GetId()] = true
+			told[s.GetGuest()] = true
 			if strings.Contains(s.GetReason(), "\n") {
 				t.Fatalf("an agent refuses step %s, because its reason has two lines: %s", s.GetId(), s.GetReason())
 			}
@@ -399,7 +404,8 @@ func forget(t *rapid.T, w *plantest.World, seen assess.Seen) string {
 // collect gathers every Fact of a message.
 func collect(m protoreflect.Message, path string, facts *[]*homelabv1.Fact, where *[]string) {
 	if f, ok := m.Interface().(*homelabv1.Fact); ok {
-		*facts, *where = append(*facts, f), append(*where, path)
+		*facts = append(*facts, f)
+		*where = append(*where, path)
 		return
 	}
 	fields := m.Descriptor().Fields()

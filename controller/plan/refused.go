@@ -17,13 +17,15 @@ import (
 // guest alone, or that does less than the last Spec would do now. A Spec with a guest that is still to be adopted is
 // accepted too, because the adoption needs it.
 func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time.Time) bool {
-	refused, last := refusals(p), want.Last
+	refused := refusals(p)
+	last := want.Last
 	onlyRefuses := len(p.GetSteps()) == 0 && len(refused) > 0
 	if last == nil || !onlyRefuses || !slices.Equal(last.Protect, want.Spec.Protect) || last.Heal != want.Spec.Heal {
 		return false
 	}
 	st := assess.Of(want, seen, now)
-	want.Spec, want.SpecDigest = last, ""
+	want.Spec = last
+	want.SpecDigest = ""
 	before := Make(want, seen, now)
 	refusedBefore := refusals(before)
 	return len(before.GetSteps()) == 0 && slices.ContainsFunc(refused, func(name string) bool {

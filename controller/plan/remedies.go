@@ -109,7 +109,8 @@ func joinPurpose(st *assess.State, g *assess.Guest) string {
 
 // repairs returns the commands for a guest that is off or does not work, the mildest first.
 func (a *Adviser) repairs(g *assess.Guest) (ways []wayout.Way) {
-	wake, recreate := decide.ToWake("to restart it", g), wayout.Recreate.To("to recreate it", g.Name)
+	wake := decide.ToWake("to restart it", g)
+	recreate := wayout.Recreate.To("to recreate it", g.Name)
 	switch {
 	case g.Off() && g.Record.Recreating: // it may have left the cluster, and is then not started
 		ways = append(ways, wayout.Apply.To("to continue"))
@@ -120,10 +121,12 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []wayout.Way) {
 		}
 		ways = append(ways, wake)
 	default:
-		if wake.Purpose = "to start it"; g.Situation == assess.Paused {
+		wake.Purpose = "to start it"
+		if g.Situation == assess.Paused {
 			wake.Purpose = "to resume it"
 		}
-		if ways = append(ways, wake); a.applyRecreates(g) {
+		ways = append(ways, wake)
+		if a.applyRecreates(g) {
 			ways = append(ways, wayout.Apply.To("to replace it, as onUnhealthy says"))
 		}
 	}
@@ -169,7 +172,8 @@ func (a *Adviser) accepts(w wayout.Way) bool {
 }
 
 func (a *Adviser) forCluster(kind problem.Kind) []wayout.Way {
-	st, c := a.st, a.st.Cluster
+	st := a.st
+	c := a.st.Cluster
 	outage := slices.Contains([]problem.Kind{problem.ClusterDown, problem.ClusterSilent, problem.RestoreUnfinished}, kind)
 	if g := st.InRecreation; outage && g != nil && st.AwaitsRestore(g) {
 		return a.toEndRecreation(g)
@@ -251,7 +255,8 @@ func (a *Adviser) forOutage() []wayout.Way {
 		}
 	}
 	slices.SortStableFunc(repairs, func(x, y wayout.Way) int { return cmp.Compare(rankOf(x, nil), rankOf(y, nil)) })
-	logs, startAll := wayout.K3sLogs.To("to see why"), wayout.Start.To("to start all guests in order", "--all")
+	logs := wayout.K3sLogs.To("to see why")
+	startAll := wayout.Start.To("to start all guests in order", "--all")
 	switch {
 	case len(off) > 0 && len(off) < len(a.st.Guests) && allResting(a.st) && a.accepts(startAll):
 		return []wayout.Way{startAll}

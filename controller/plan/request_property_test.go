@@ -35,7 +35,8 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			written.edit()
 		}
-		if w = written.World; rapid.Bool().Draw(t, "applied") {
+		w = written.World
+		if rapid.Bool().Draw(t, "applied") {
 			apply(t, w, 1)
 		}
 	default:
@@ -62,7 +63,8 @@ func drawEdits(t *rapid.T, want *assess.Want, now time.Time) {
 	sp.Guests, want.Guests, want.Spec = maps.Clone(sp.Guests), maps.Clone(want.Guests), &sp
 	for range rapid.IntRange(0, 3).Draw(t, "edits") {
 		name := rapid.SampledFrom(sp.GuestNames()).Draw(t, "guest")
-		g, r := *sp.Guests[name], want.Guests[name]
+		g := *sp.Guests[name]
+		r := want.Guests[name]
 		sp.Guests[name] = &g
 		switch kind := rapid.IntRange(0, 12).Draw(t, "edit"); {
 		case kind == 0 && sp.K3s != nil:
@@ -89,9 +91,11 @@ func drawEdits(t *rapid.T, want *assess.Want, now time.Time) {
 		case kind == 9:
 			r.Updating = true
 		case kind == 10:
-			r.Unverified, r.ClusterUnverified = true, true
+			r.Unverified = true
+			r.ClusterUnverified = true
 		case kind == 11:
-			r.Unverified, r.VerifyFailure = true, "exit 1"
+			r.Unverified = true
+			r.VerifyFailure = "exit 1"
 		case kind == 12:
 			r.ClusterVerifyFailure = "exit 1"
 		}
@@ -112,13 +116,17 @@ var operationKinds = []assess.OperationKind{
 func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
 	guest := rapid.SampledFrom(slices.Concat(want.Spec.GuestNames(), slices.Sorted(maps.Keys(want.Guests))))
 	flag := func(name string) bool { return rapid.IntRange(0, 3).Draw(t, name) == 3 }
-	want.Operation, want.HealOnly, want.NoRestart, want.Destroy = nil, false, false, nil
+	want.Operation = nil
+	want.HealOnly = false
+	want.NoRestart = false
+	want.Destroy = nil
 	if flag("--destroy") {
 		want.Destroy = map[string]bool{guest.Draw(t, "named"): true}
 		want.IgnoreBudgets = want.Destroy
 	}
 	if rapid.Bool().Draw(t, "apply") {
-		if want.HealOnly = flag("heal"); !want.HealOnly {
+		want.HealOnly = flag("heal")
+		if !want.HealOnly {
 			want.NoRestart = flag("--no-restart")
 		}
 		return
@@ -128,7 +136,8 @@ func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
 	case assess.OpDrain, assess.OpUndrain:
 		op.Host, op.Migrate, op.WithoutQuorum = rapid.SampledFrom(want.Spec.HostNames()).Draw(t, "host"), rapid.Bool().Draw(t, "--migrate"), flag("--without-quorum")
 	case assess.OpStart, assess.OpStop, assess.OpRestart:
-		if op.Everyone = op.Kind != assess.OpRestart && flag("--all"); !op.Everyone {
+		op.Everyone = op.Kind != assess.OpRestart && flag("--all")
+		if !op.Everyone {
 			op.Guests = rapid.SliceOfNDistinct(guest, 1, len(want.Spec.Guests), rapid.ID).Draw(t, "guests")
 		}
 	case assess.OpUpdate, assess.OpDownload, assess.OpHostTurn, assess.OpGate:
@@ -150,17 +159,21 @@ func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
 // drawPart completes a part of an update or a reboot.
 func drawPart(t *rapid.T, want *assess.Want, op *assess.Operation, now time.Time) {
 	host := rapid.SampledFrom(want.Spec.HostNames()).Draw(t, "host")
-	op.Guests, op.Everyone, op.Upkeep = want.Spec.GuestNames(), true, &assess.Upkeep{Hosts: []string{host}}
+	op.Guests = want.Spec.GuestNames()
+	op.Everyone = true
+	op.Upkeep = &assess.Upkeep{Hosts: []string{host}}
 	switch op.Kind {
 	case assess.OpUpdate:
-		if want.NoRestart = rapid.Bool().Draw(t, "--no-restart"); !want.NoRestart && rapid.Bool().Draw(t, "window") {
+		want.NoRestart = rapid.Bool().Draw(t, "--no-restart")
+		if !want.NoRestart && rapid.Bool().Draw(t, "window") {
 			op.Upkeep.WindowCloses = now.Add(time.Hour)
 		}
 	case assess.OpHostTurn, assess.OpGate:
 		op.Host = host
 		op.Guests = slices.DeleteFunc(slices.Clone(op.Guests), func(name string) bool { return want.Guests[name].Host != host })
 		if op.Kind == assess.OpHostTurn {
-			op.Upkeep.Downloaded, op.Upkeep.Reboot = true, &assess.Reboot{BootID: "boot-0", Begins: true}
+			op.Upkeep.Downloaded = true
+			op.Upkeep.Reboot = &assess.Reboot{BootID: "boot-0", Begins: true}
 		}
 	default:
 	}
@@ -172,11 +185,13 @@ func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
 	t.Parallel()
 	check(t, worlds/2, func(t *rapid.T) {
 		w := drawAnyWorld(t)
-		want, seen := w.Want(), w.Seen()
+		want := w.Want()
+		seen := w.Seen()
 		want.Inspection = w.Inspect(true)
 		drawEdits(t, &want, w.Now)
 		drawRequest(t, &want, w.Now)
-		p, state := plan.Make(want, seen, w.Now), assess.Of(want, seen, w.Now)
+		p := plan.Make(want, seen, w.Now)
+		state := assess.Of(want, seen, w.Now)
 		checkNoCycle(t, p)
 		if want.Operation == nil || want.Operation.Is(assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpUndrain, assess.OpUpdate, assess.OpHostTurn) {
 			checkOrder(t, w, p)

@@ -75,7 +75,8 @@ func TestDeletionsNeverLoseTheQuorumOrADataDisk(t *testing.T) {
 		var story string
 		for _, how := range []func(*homelabv1.Step) plantest.Outcome{unlucky, unlucky, well} {
 			p, _ := w.Prune(mixed, how)
-			if story += render(p) + "\n----\n"; len(w.Violations) > 0 {
+			story += render(p) + "\n----\n"
+			if len(w.Violations) > 0 {
 				t.Fatalf("%v\n%s", w.Violations, story)
 			}
 			w.Pass(time.Hour)

@@ -22,10 +22,12 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 	t.Parallel()
 	check(t, worlds/10, func(t *rapid.T) {
 		u := drawTroubledUser(t)
-		mended, last := false, problem.ID("")
+		mended := false
+		last := problem.ID("")
 		for round := range 60 {
 			u.Pass(6 * time.Minute)
-			want, seen := u.Want(), u.Seen()
+			want := u.Want()
+			seen := u.Seen()
 			problems := problemsOf(want, seen, u.Now)
 			for _, p := range problems {
 				if why, refusal := refusedAdvice(p, want, seen, u.Now); why != "" {

@@ -36,10 +36,13 @@ func TestNoGuestMovesToAPoolWithoutMetadata(t *testing.T) {
 func TestAGuestThatAFullPoolPausedWaitsForRoom(t *testing.T) {
 	m := newMover(t)
 	db := m.want.Spec.Guests["db"]
-	db.Host, db.OnUnhealthy = "pve1", spec.PolicyRecreate
-	m.vm.Power, m.vm.QemuStatus = homelabv1.Power_POWER_PAUSED, "io-error"
+	db.Host = "pve1"
+	db.OnUnhealthy = spec.PolicyRecreate
+	m.vm.Power = homelabv1.Power_POWER_PAUSED
+	m.vm.QemuStatus = "io-error"
 	m.vm.Volumes = []*homelabv1.Volume{{Slot: "scsi0", Volid: "local:201/vm-201-disk-0.raw"}}
-	m.storage(m.from, "local").TotalBytes, m.storage(m.from, "local").FreeBytes = 200<<30, 0
+	m.storage(m.from, "local").TotalBytes = 200 << 30
+	m.storage(m.from, "local").FreeBytes = 0
 	if p := plan.Make(m.want, m.seen, m.now); len(p.GetSteps()) > 0 || !strings.Contains(p.String(), "storage local of pve1 is full") {
 		t.Errorf("without room: %v", p)
 	}

@@ -70,9 +70,13 @@ func drawFailedFleet(t *rapid.T) *plantest.World {
 			case how == "hung":
 				vm.Mute = true
 			case how == "stopped":
-				vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
+				vm.Power = homelabv1.Power_POWER_STOPPED
+				vm.Active = false
+				vm.Booted = false
 			default:
-				vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, how, false
+				vm.Power = homelabv1.Power_POWER_PAUSED
+				vm.QEMU = how
+				vm.Active = false
 			}
 		}
 	}

@@ -53,9 +53,12 @@ func drawUpdates(t *rapid.T, w *plantest.World) {
 func mendUpkeep(w *plantest.World) {
 	w.ClusterFailsFrom = 0
 	for _, h := range w.Hosts {
-		h.Ceph, h.StaysOff, h.FailingRepository = false, false, false
+		h.Ceph = false
+		h.StaysOff = false
+		h.FailingRepository = false
 		for _, vm := range h.VMs {
-			vm.FailsVerify, vm.FailingRepository = false, false
+			vm.FailsVerify = false
+			vm.FailingRepository = false
 		}
 	}
 }
@@ -133,12 +136,14 @@ func (k *keeper) trouble() {
 	name := rapid.SampledFrom(k.Spec.GuestNames()).Draw(k.t, "guest")
 	h, vm := k.Hosts[k.Spec.Guests[name].Host], k.vm(name)
 	kind := rapid.SampledFrom([]string{"verify", "verify", "k3s.verify", "breaks", "breaks", "repository", "host's repository", "Ceph", "stays off", "bad luck"}).Draw(k.t, "trouble")
-	k.story, k.calm = append(k.story, kind+" "+name), false
+	k.story = append(k.story, kind+" "+name)
+	k.calm = false
 	switch {
 	case kind == "k3s.verify":
 		k.ClusterFailsFrom = rapid.IntRange(1, 3).Draw(k.t, "from")
 	case kind == "breaks":
-		if breaks(k.t, k.World); len(k.Memory) == 0 { // only the records know of a failure
+		breaks(k.t, k.World)
+		if len(k.Memory) == 0 { // only the records know of a failure
 			clear(k.Failed)
 		}
 	case kind == "host's repository":
@@ -183,7 +188,8 @@ func (k *keeper) drawRollout() (run func() bool, ends bool) {
 		ask = plan.Upkeep{Hosts: k.Spec.HostNames(), Reboots: true}
 	case "update":
 	default:
-		ask.Hosts, ask.NoRestart = k.Spec.HostNames(), strings.HasSuffix(kind, "--no-restart")
+		ask.Hosts = k.Spec.HostNames()
+		ask.NoRestart = strings.HasSuffix(kind, "--no-restart")
 	}
 	return func() bool { return k.upkeep(ask) }, !ask.Reboots
 }
@@ -192,7 +198,8 @@ func (k *keeper) drawRollout() (run func() bool, ends bool) {
 func (k *keeper) upkeep(ask plan.Upkeep) bool {
 	limits := map[*plantest.System]int{}
 	for _, sys := range systems(k.World) {
-		if limits[sys] = sys.Boots + 1; ask.NoRestart && k.calm {
+		limits[sys] = sys.Boots + 1
+		if ask.NoRestart && k.calm {
 			limits[sys]--
 		}
 	}
@@ -219,7 +226,8 @@ func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
 			for range rapid.IntRange(0, 2).Draw(t, "troubles") {
 				k.trouble()
 			}
-			k.story, k.steps = append(k.story, "run"), 0
+			k.story = append(k.story, "run")
+			k.steps = 0
 			switch ok := run(); {
 			case len(k.Violations) > 0:
 				k.fail(strings.Join(k.Violations, "\n"))

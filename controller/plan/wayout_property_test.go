@@ -76,7 +76,8 @@ func (u *user) mendOutside() {
 func (u *user) beyondRepair(ways ...wayout.Way) bool {
 	voters, _, _ := u.Quorum()
 	return slices.ContainsFunc(ways, func(w wayout.Way) bool {
-		restores, addsServer := w.Command == wayout.Snapshots, w.Kind == wayout.KindEdit && w.Key == "guests"
+		restores := w.Command == wayout.Snapshots
+		addsServer := w.Kind == wayout.KindEdit && w.Key == "guests"
 		return (restores && u.QuorumIsRuined()) || (addsServer && voters == 2)
 	})
 }
@@ -148,16 +149,19 @@ func (u *user) trouble() {
 		g.K3s = &spec.Member{Role: spec.RoleAgent}
 	case vm == nil || vm.Guest != g.Name || vm.Power != homelabv1.Power_POWER_RUNNING:
 	case kind == "fails verify":
-		g.Verify, vm.FailsVerify = commands, true
+		g.Verify = commands
+		vm.FailsVerify = true
 		u.Ask(assess.Operation{Kind: assess.OpRestart, Guest: g.Name})
 	case kind == "needs a reboot":
 		vm.NeedsReboot = true
 	case kind == "hangs":
 		vm.Mute = true
 	case kind == "ruined":
-		vm.Mute, vm.Ruined = true, true
+		vm.Mute = true
+		vm.Ruined = true
 	case kind == "k3s ruined" && vm.Data:
-		vm.Active, vm.K3sRuined = false, true
+		vm.Active = false
+		vm.K3sRuined = true
 	case kind == "stopped on purpose":
 		u.Ask(assess.Operation{Kind: assess.OpStop, Guest: g.Name})
 	case kind == "claims" && vm.Data:
@@ -171,8 +175,10 @@ func (u *user) applyUntilStuck() *homelabv1.Plan {
 	for same, applies := 0, 0; ; applies++ {
 		u.Pass(20 * time.Minute)
 		p := u.Plan()
-		if same++; p.GetDigest() != last {
-			same, last = 0, p.GetDigest()
+		same++
+		if p.GetDigest() != last {
+			same = 0
+			last = p.GetDigest()
 		}
 		switch {
 		case same == 4 || len(p.GetSteps())+len(openNotes(p)) == 0:
@@ -196,7 +202,8 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 			best = w
 		}
 	}
-	if u.typed[best.String()]++; !best.Exists() || u.typed[best.String()] > often {
+	u.typed[best.String()]++
+	if !best.Exists() || u.typed[best.String()] > often {
 		return false
 	}
 	for w := &best; w != nil; w = w.Next {
@@ -238,7 +245,8 @@ func (u *user) step(w wayout.Way) *homelabv1.Plan {
 	switch destroyed := w.Flag("--destroy"); {
 	case w.Command == wayout.Resume:
 		r := u.Memory[w.Args[0]]
-		r.Failures, r.Attempts = 0, nil
+		r.Failures = 0
+		r.Attempts = nil
 		u.Memory[w.Args[0]] = r
 	case slices.Contains(w.Args, "uncordon"):
 		u.Members[w.Args[len(w.Args)-1]].Cordoned = false

@@ -50,7 +50,8 @@ func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
 			r, held := locked(t, c.holder, c.alive)
 			calls := 0
 			r.fleet.Now = func() time.Time {
-				if calls++; calls == 3 { // after the first attempt
+				calls++
+				if calls == 3 { // after the first attempt
 					held.Unlock()
 				}
 				return fleettest.Noon

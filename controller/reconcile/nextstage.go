@@ -70,7 +70,8 @@ func (r *Reconciler) escalation(res engine.Result) *request.Stage {
 		return nil
 	}
 	req := res.Stage.Request
-	req.Digest, req.Yes = "", false
+	req.Digest = ""
+	req.Yes = false
 	return &request.Stage{Request: req, Number: res.Stage.Number + 1, Approval: goal.Remaining(confirmed, res.Succeeded)}
 }
 

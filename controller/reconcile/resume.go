@@ -21,7 +21,8 @@ const ByGoal = "goal"
 // resume goes on with a Spec's interrupted goal in the background, as soon as that can make progress. Like any later stage, it
 // stops before it destroys or interrupts anything that was not confirmed.
 func (r *Reconciler) resume(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	g, u := w.Specs.Own.Goal, r.tasksOf(w.SpecID())
+	g := w.Specs.Own.Goal
+	u := r.tasksOf(w.SpecID())
 	if g == nil || u.resuming.running.Load() || !r.lockIsFree(ctx) {
 		return
 	}
@@ -78,7 +79,8 @@ func (r *Reconciler) postpone(ctx context.Context, one *specs.Spec, kind goal.Ev
 // readyToResume inspects the machines of an interrupted update or reboot, and reports whether it has. It does not while an
 // install still runs, or so often that a goal which waits would keep the machines busy.
 func (r *Reconciler) readyToResume(ctx context.Context, req *request.Request, w fleet.State) bool {
-	u, began := &r.tasksOf(w.SpecID()).resuming, r.fleet.Now()
+	u := &r.tasksOf(w.SpecID()).resuming
+	began := r.fleet.Now()
 	if len(fleet.StepsInFlight(w.Hosts)) > 0 || began.UnixNano() < u.after.Load() {
 		return false
 	}
@@ -108,7 +110,8 @@ func onceOnly(o fleet.Request, g *goal.Goal, w fleet.State) fleet.Request {
 	if postponed && w.Guests[o.Op.Guest].Began.Before(g.Since) {
 		return o
 	}
-	o.Op, o.Destroy = new(*o.Op), nil
+	o.Op = new(*o.Op)
+	o.Destroy = nil
 	o.Op.Finishes = true
 	return o
 }

@@ -30,7 +30,8 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
 		return err
 	}
-	state, failure := "", ""
+	state := ""
+	failure := ""
 	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
 		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 			failure = wayout.TextIn(event).Fact()

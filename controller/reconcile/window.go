@@ -17,7 +17,8 @@ const ByWindow = "window"
 // UpdateInWindow updates the Spec's guests in the background, once in each of its windows. Of several controllers, the one that gets
 // the run lock does.
 func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	u, own := &r.tasksOf(w.SpecID()).updating, w.Specs.Own
+	u := &r.tasksOf(w.SpecID()).updating
+	own := w.Specs.Own
 	_, closes, open := sp.Window.At(r.fleet.Now())
 	settled := w.Paused == "" && !own.Unsettled() && len(own.FailedGoals) == 0 && !own.Recovered && !own.Destroyed
 	if !open || !settled || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {

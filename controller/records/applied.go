@@ -88,7 +88,8 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 		if len(s.GetChanges()) > 0 {
 			rec.Changed(want, r.VM(s).GetHardware(), s.GetChanges())
 		} else {
-			rec.Applied, rec.DataDisks = want, DataDisks(r.sp, &here)
+			rec.Applied = want
+			rec.DataDisks = DataDisks(r.sp, &here)
 		}
 	}
 	inside := change.Inside(r.sp, g)

@@ -67,14 +67,19 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b Beginning) ([]Write, er
 // intent notes that a step is part of a recreation, or stops the guest on purpose. If the run is interrupted, the next run
 // then finishes the recreation, or starts the guest instead of recreating it.
 func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
-	guest, info := s.GetGuest(), action.Of(s.GetAction())
+	guest := s.GetGuest()
+	info := action.Of(s.GetAction())
 	switch recreated := r.Recreates(guest); {
 	case !recreated && info.StopsVM && !r.Purges(guest):
 		return []Write{Update(guest, func(rec *Guest) {
-			rec.Resting, rec.Restarting = true, r.StepOf(guest, homelabv1.Action_ACTION_START) != nil
+			rec.Resting = true
+			rec.Restarting = r.StepOf(guest, homelabv1.Action_ACTION_START) != nil
 		})}
 	case recreated && !rec.Recreating && info.Disruptive:
-		return []Write{Update(guest, func(rec *Guest) { rec.Recreating, rec.Found = true, r.VM(s).GetHardware() })}
+		return []Write{Update(guest, func(rec *Guest) {
+			rec.Recreating = true
+			rec.Found = r.VM(s).GetHardware()
+		})}
 	}
 	return nil
 }
@@ -83,7 +88,8 @@ func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
 // either, and either must be removed when it leaves the Spec.
 func (r *Run) settings(s *homelabv1.Step, b Beginning) Change {
 	return func(rec *Guest) error {
-		stated, have := r.sp.Guests[s.GetGuest()], r.VM(s).GetHardware()
+		stated := r.sp.Guests[s.GetGuest()]
+		have := r.VM(s).GetHardware()
 		if stated == nil || (have == nil && slices.ContainsFunc(s.GetChanges(), needsHardware)) {
 			return errdefs.Errorf(errdefs.ErrRefused, "the settings of guest %s are unknown", s.GetGuest())
 		}
@@ -167,7 +173,8 @@ func newKeeper(s *homelabv1.Step, b Beginning) Write {
 func (r *Run) ObservedKeeper(s *homelabv1.Step) (Keeper, error) {
 	vm := r.HolderVM(s)
 	m, err := mark.Parse(vm.GetMark())
-	if kept, ok := mark.KeptOf(m.Guest); err != nil || !ok || kept.Guest != s.GetGuest() {
+	kept, ok := mark.KeptOf(m.Guest)
+	if err != nil || !ok || kept.Guest != s.GetGuest() {
 		return Keeper{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s does not keep a disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetGuest())
 	}
 	return Keeper{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
@@ -180,7 +187,12 @@ func (r *Run) undo(s *homelabv1.Step) (Write, error) {
 	return Update(s.GetGuest(), func(rec *Guest) {
 		rec.Disk = DiskOf{UUID: kept.UUID, Generation: keeper.Generation}
 		rec.restoreSystem(keeper)
-		rec.MachineID, rec.Made, rec.Joined, rec.ReadyAt = "", false, s.GetRestores(), time.Time{}
-		rec.Image, rec.ImageSHA256 = "", "" // the disk may come from an older image
+		rec.MachineID = ""
+		rec.Made = false
+		rec.Joined = s.GetRestores()
+		rec.ReadyAt = time.Time{}
+		// The disk may come from an older image.
+		rec.Image = ""
+		rec.ImageSHA256 = ""
 	}), err
 }

@@ -25,7 +25,11 @@ func (r *Run) creation(s *homelabv1.Step, b Beginning) Change {
 			return errdefs.Errorf(errdefs.ErrInvalid, "guest %s is not in the Spec", s.GetGuest())
 		}
 		if b.VM.Replaces != "" && rec.UUID == b.VM.Replaces {
-			rec.Holder, rec.Keeper, rec.KeptHostKeys, rec.KeptSystems = Holder{}, Keeper{}, nil, nil // they were on the same host
+			// They were on the same host.
+			rec.Holder = Holder{}
+			rec.Keeper = Keeper{}
+			rec.KeptHostKeys = nil
+			rec.KeptSystems = nil
 		}
 		rec.OwnNetworkData = b.VM.OwnNetworkData
 		// A record that was recovered from a mark proves nothing about the VM's contents, and must not start to.
@@ -38,17 +42,24 @@ func (r *Run) creation(s *homelabv1.Step, b Beginning) Change {
 		}
 		next.setNodeName(g.NodeName(), *rec)
 		*rec = next
-		rec.Role, rec.User, rec.OwnNetworkData = RoleOf(g), g.User, b.VM.OwnNetworkData
-		rec.Inside, rec.DataDisks = change.Inside(r.sp, g), DataDisks(r.sp, g)
+		rec.Role = RoleOf(g)
+		rec.User = g.User
+		rec.OwnNetworkData = b.VM.OwnNetworkData
+		rec.Inside = change.Inside(r.sp, g)
+		rec.DataDisks = DataDisks(r.sp, g)
 		rec.MACs = assignMACs(g, rec.MACs, b.NewMAC)
 		if b.VM.MemoryBytes > 0 {
 			rec.MemoryBytes = b.VM.MemoryBytes
 		}
 		if b.VM.ImageSHA256 != "" {
-			rec.Image, rec.ImageSHA256 = g.Image, b.VM.ImageSHA256
+			rec.Image = g.Image
+			rec.ImageSHA256 = b.VM.ImageSHA256
 		}
-		rec.CDROM, rec.CDROMSHA256 = g.CDROM, b.VM.CDROMSHA256
-		rec.Made, rec.Unverified, rec.Deleted = true, len(g.Verify) > 0, false
+		rec.CDROM = g.CDROM
+		rec.CDROMSHA256 = b.VM.CDROMSHA256
+		rec.Made = true
+		rec.Unverified = len(g.Verify) > 0
+		rec.Deleted = false
 		return nil
 	}
 }

@@ -27,12 +27,18 @@ func Attempted(s *homelabv1.Step, now time.Time) []Write {
 
 // Drained notes that a drain has cordoned the guest's Node. For managed, see Guest.CordonManaged.
 func Drained(guest string, managed bool) Write {
-	return Update(guest, func(rec *Guest) { rec.Cordoned, rec.CordonManaged = true, managed })
+	return Update(guest, func(rec *Guest) {
+		rec.Cordoned = true
+		rec.CordonManaged = managed
+	})
 }
 
 // Uncordoned notes that our cordon of the guest's Node has ended.
 func Uncordoned(guest string) Write {
-	return Update(guest, func(rec *Guest) { rec.Cordoned, rec.CordonManaged = false, false })
+	return Update(guest, func(rec *Guest) {
+		rec.Cordoned = false
+		rec.CordonManaged = false
+	})
 }
 
 // Resumed notes that earlier failures of a guest no longer count.
@@ -41,19 +47,24 @@ func Resumed(guest string) Write {
 		if rec.UUID == "" {
 			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; %v", guest, wayout.Guests.See())
 		}
-		rec.Failures, rec.Attempts = 0, nil
+		rec.Failures = 0
+		rec.Attempts = nil
 		return nil
 	}}
 }
 
 // Restored notes that a record comes from a backup. Its VM may have booted since.
 func Restored(guest string) Write {
-	return Update(guest, func(rec *Guest) { rec.Stale, rec.Made = true, rec.Made && !rec.Fresh() })
+	return Update(guest, func(rec *Guest) {
+		rec.Stale = true
+		rec.Made = rec.Made && !rec.Fresh()
+	})
 }
 
 // GiveUp notes that a member's cluster was given up, and that it may still have that cluster's k3s.
 func GiveUp(rec *Guest) error {
-	rec.Joined, rec.GivenUp = false, true
+	rec.Joined = false
+	rec.GivenUp = true
 	return nil
 }
 
@@ -63,7 +74,9 @@ func (r *Guest) Healthy(now time.Time) bool {
 	if !r.ReadyAt.IsZero() && len(r.Attempts) == 0 && !r.Resting && !r.Recreating {
 		return false
 	}
-	r.Attempts, r.Resting, r.Recreating = nil, false, false
+	r.Attempts = nil
+	r.Resting = false
+	r.Recreating = false
 	if r.ReadyAt.IsZero() {
 		r.ReadyAt = now
 	}

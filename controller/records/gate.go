@@ -12,7 +12,8 @@ import (
 // closeGate notes, before a step interrupts a guest, which commands the plan or a later part runs afterwards. If the run does not
 // get that far, the next one runs them.
 func (r *Run) closeGate(s *homelabv1.Step, known Lookup) []Write {
-	guest, a := s.GetGuest(), s.GetAction()
+	guest := s.GetGuest()
+	a := s.GetAction()
 	interrupts := action.Of(a).Disruptive || a == homelabv1.Action_ACTION_MIGRATE || a == homelabv1.Action_ACTION_CREATE
 	own := r.follows(s, homelabv1.Action_ACTION_VERIFY) || r.verifiesAfterReboot(s, known)
 	cluster := r.follows(s, homelabv1.Action_ACTION_VERIFY_CLUSTER)
@@ -20,7 +21,12 @@ func (r *Run) closeGate(s *homelabv1.Step, known Lookup) []Write {
 		return nil
 	}
 	return []Write{Update(guest, func(rec *Guest) {
-		rec.Unverified, rec.ClusterUnverified = rec.Unverified || own, rec.ClusterUnverified || cluster
+		if own {
+			rec.Unverified = true
+		}
+		if cluster {
+			rec.ClusterUnverified = true
+		}
 	})}
 }
 
@@ -53,7 +59,10 @@ func Failed(s *homelabv1.Step, why string) []Write {
 	why, _, _ = strings.Cut(why, "\n")
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_VERIFY:
-		return []Write{Update(s.GetGuest(), func(rec *Guest) { rec.Unverified, rec.VerifyFailure = true, why })}
+		return []Write{Update(s.GetGuest(), func(rec *Guest) {
+			rec.Unverified = true
+			rec.VerifyFailure = why
+		})}
 	case homelabv1.Action_ACTION_VERIFY_CLUSTER:
 		return []Write{Update(s.GetGuest(), func(rec *Guest) { rec.ClusterVerifyFailure = why })}
 	default:

@@ -40,8 +40,10 @@ func TestAnInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 }
 
 func TestAFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
-	commands, member := []string{"true"}, &spec.Member{Role: spec.RoleAgent}
-	sp, rec := &spec.Spec{K3s: &spec.K3s{Verify: commands}}, Guest{Unverified: true, VerifyFailure: "guests.a.verify[0]: exit 1", ClusterVerifyFailure: "k3s.verify[0]: exit 1"}
+	commands := []string{"true"}
+	member := &spec.Member{Role: spec.RoleAgent}
+	sp := &spec.Spec{K3s: &spec.K3s{Verify: commands}}
+	rec := Guest{Unverified: true, VerifyFailure: "guests.a.verify[0]: exit 1", ClusterVerifyFailure: "k3s.verify[0]: exit 1"}
 	for _, c := range []struct {
 		name  string
 		guest spec.Guest

@@ -187,7 +187,9 @@ func (r Guest) LastNode() string { return cmp.Or(r.EarlierNode, r.NodeName) }
 
 // setNodeName records the Node name of a new VM. before is the record of the VM before it.
 func (r *Guest) setNodeName(name string, before Guest) {
-	if r.NodeName, r.EarlierNode = name, before.LastNode(); r.EarlierNode == name || before.Role == "" {
+	r.NodeName = name
+	r.EarlierNode = before.LastNode()
+	if r.EarlierNode == name || before.Role == "" {
 		r.EarlierNode = ""
 	}
 }
@@ -212,7 +214,8 @@ func (r *Guest) Mounted(changes []*homelabv1.Change) {
 	maps.Copy(all, r.Mounts)
 	for _, c := range changes {
 		slot, _ := diskslot.OfMountSetting(c.GetSetting())
-		if all[slot] = c.GetTo(); c.GetTo() == "" {
+		all[slot] = c.GetTo()
+		if c.GetTo() == "" {
 			delete(all, slot)
 		}
 	}
@@ -257,12 +260,15 @@ type System struct {
 
 // keepSystem notes what is needed to reach the present system disk again, which has that generation.
 func (r *Guest) keepSystem(generation int32) {
-	keys, systems := map[int32][]string{}, map[int32]System{} // other steps read the cached record
+	// Other steps read the cached record.
+	keys := map[int32][]string{}
+	systems := map[int32]System{}
 	maps.Copy(keys, r.KeptHostKeys)
 	maps.Copy(systems, r.KeptSystems)
 	keys[generation] = r.HostKeys
 	systems[generation] = System{NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), Keeper: r.Keeper.UUID}
-	r.KeptHostKeys, r.KeptSystems = keys, systems
+	r.KeptHostKeys = keys
+	r.KeptSystems = systems
 }
 
 // knownMounts returns the mounts of the present system disk, or nil if the record does not prove them.
@@ -280,7 +286,8 @@ func (r *Guest) knownMounts() map[string]string {
 
 // forgetSystem undoes keepSystem, for a disk that is gone.
 func (r *Guest) forgetSystem(generation int32) {
-	r.KeptHostKeys, r.KeptSystems = maps.Clone(r.KeptHostKeys), maps.Clone(r.KeptSystems)
+	r.KeptHostKeys = maps.Clone(r.KeptHostKeys)
+	r.KeptSystems = maps.Clone(r.KeptSystems)
 	delete(r.KeptHostKeys, generation)
 	delete(r.KeptSystems, generation)
 }
@@ -299,8 +306,12 @@ func (r *Guest) restoreSystem(from Keeper) {
 	if r.NodeName != kept.NodeName {
 		r.setNodeName(kept.NodeName, *r)
 	}
-	if r.User, r.Inside = kept.User, maps.Clone(r.Inside); r.Inside != nil {
-		r.Inside["k3s.name"], r.Inside["user"], r.Inside["image"] = kept.NodeName, kept.User, cmp.Or(kept.Image, r.Inside["image"])
+	r.User = kept.User
+	r.Inside = maps.Clone(r.Inside)
+	if r.Inside != nil {
+		r.Inside["k3s.name"] = kept.NodeName
+		r.Inside["user"] = kept.User
+		r.Inside["image"] = cmp.Or(kept.Image, r.Inside["image"])
 	}
 }
 

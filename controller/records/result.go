@@ -46,19 +46,29 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_REMOVE_KERNELS:
 		return nil
 	case homelabv1.Action_ACTION_VERIFY_CLUSTER:
-		return managed(func(rec *Guest) { rec.ClusterUnverified, rec.ClusterVerifyFailure = false, "" })
+		return managed(func(rec *Guest) {
+			rec.ClusterUnverified = false
+			rec.ClusterVerifyFailure = ""
+		})
 	case homelabv1.Action_ACTION_SOAK:
 		return managed(func(rec *Guest) { rec.BackAt = time.Time{} })
 	case homelabv1.Action_ACTION_UNCORDON:
-		return managed(func(rec *Guest) { rec.Cordoned, rec.CordonManaged, rec.BackAt = false, false, res.Now })
+		return managed(func(rec *Guest) {
+			rec.Cordoned = false
+			rec.CordonManaged = false
+			rec.BackAt = res.Now
+		})
 	case homelabv1.Action_ACTION_LABEL:
 		return managed(func(rec *Guest) {
-			m, node := r.sp.Guests[guest].K3s, cmp.Or(r.hosts[rec.Host].GetNodeName(), rec.Host)
-			rec.NodeLabels, rec.NodeTaints = m.LabelsOn(node), m.Taints
+			m := r.sp.Guests[guest].K3s
+			node := cmp.Or(r.hosts[rec.Host].GetNodeName(), rec.Host)
+			rec.NodeLabels = m.LabelsOn(node)
+			rec.NodeTaints = m.Taints
 		})
 	case homelabv1.Action_ACTION_UPDATE:
 		return managed(func(rec *Guest) {
-			if rec.gotK3s(r.sp, r.sp.Guests[guest]); s.GetRestarts() {
+			rec.gotK3s(r.sp, r.sp.Guests[guest])
+			if s.GetRestarts() {
 				rec.BackAt = res.Now
 			}
 		})
@@ -67,7 +77,10 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		case purged && old.Keeper.UUID == "": // a kept system disk needs the recorded MACs for its network
 			return []Write{Forget(guest)}
 		case purged:
-			return []Write{Update(guest, func(rec *Guest) { rec.Deleted, rec.Joined = true, false })}
+			return []Write{Update(guest, func(rec *Guest) {
+				rec.Deleted = true
+				rec.Joined = false
+			})}
 		case len(r.purpose.Deleted) > 0 || r.purpose.Destroys:
 			return managed(func(rec *Guest) { rec.Deleted = true })
 		}
@@ -144,7 +157,8 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 	}
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_MIGRATE:
-		rec.MovedFrom, rec.Host = rec.Host, s.GetTarget()
+		rec.MovedFrom = rec.Host
+		rec.Host = s.GetTarget()
 	case homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CHANGE:
 		r.applied(rec, s)
 	case homelabv1.Action_ACTION_MOVE:
@@ -181,14 +195,16 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 
 // firstJoin notes the settings that a guest gets with its first join. withheld are the manifests that it did not get.
 func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
-	r.Role, r.Removed = RoleOf(g), false
+	r.Role = RoleOf(g)
+	r.Removed = false
 	r.gotK3s(sp, g)
 	for _, f := range sp.K3s.Files(k3s.Server) {
 		if slices.Contains(withheld, f.Path) {
 			delete(r.K3sFiles, f.Setting)
 		}
 	}
-	r.NodeLabels, r.NodeTaints = g.K3s.LabelList(), g.K3s.Taints
+	r.NodeLabels = g.K3s.LabelList()
+	r.NodeTaints = g.K3s.Taints
 	if r.Inside == nil {
 		return
 	}
@@ -200,7 +216,8 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 
 // gotK3s notes that the member has the k3s settings and files of the Spec.
 func (r *Guest) gotK3s(sp *spec.Spec, g *spec.Guest) {
-	r.K3s, r.Updating = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s))), false
+	r.K3s = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
+	r.Updating = false
 	r.K3sFiles = k3s.Sums(sp.K3s.FilesOf(g.K3s))
 }
 
@@ -220,27 +237,37 @@ func (r *Guest) learn(a homelabv1.Action, l *agentv1.Learned, member bool, now t
 		r.CDROMSHA256 = l.GetCdromSha256()
 	}
 	ready := action.Of(a).Joins
-	r.Joined, r.GivenUp, r.OlderCopy = r.Joined || ready, r.GivenUp && !ready, r.OlderCopy && !ready
+	if ready {
+		r.Joined = true
+	}
+	r.GivenUp = r.GivenUp && !ready
+	r.OlderCopy = r.OlderCopy && !ready
 	if ready {
 		r.EarlierNode = ""
 	}
 	r.SetEtcdMember(l.GetEtcdMember())
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:
-		r.GivenUp, r.OlderCopy = false, false
+		r.GivenUp = false
+		r.OlderCopy = false
 	case homelabv1.Action_ACTION_BOOT:
 		ready = !member
 	case homelabv1.Action_ACTION_START:
 		r.Resting = false
 	case homelabv1.Action_ACTION_VERIFY:
-		r.Unverified, r.VerifyFailure = false, ""
+		r.Unverified = false
+		r.VerifyFailure = ""
 	case homelabv1.Action_ACTION_SAVE:
-		r.SavedConfig, r.SavedAt, r.Volumes = string(l.GetConfig()), now, nil
+		r.SavedConfig = string(l.GetConfig())
+		r.SavedAt = now
+		r.Volumes = nil
 		for _, v := range l.GetVolumes() {
 			r.Volumes = append(r.Volumes, v.GetVolid())
 		}
 	case homelabv1.Action_ACTION_LEAVE:
-		r.Joined, r.Cordoned, r.CordonManaged = false, false, false
+		r.Joined = false
+		r.Cordoned = false
+		r.CordonManaged = false
 	case homelabv1.Action_ACTION_ATTACH:
 		r.Holder = Holder{}
 	default:
@@ -256,11 +283,15 @@ func (r *Guest) learn(a homelabv1.Action, l *agentv1.Learned, member bool, now t
 
 // learnSystem notes what the agent has read from the guest's system disk.
 func (r *Guest) learnSystem(l *agentv1.Learned) {
-	r.MachineID, r.NodeName, r.User = cmp.Or(l.GetMachineId(), r.MachineID), cmp.Or(l.GetNodeName(), r.NodeName), cmp.Or(l.GetUser(), r.User)
+	r.MachineID = cmp.Or(l.GetMachineId(), r.MachineID)
+	r.NodeName = cmp.Or(l.GetNodeName(), r.NodeName)
+	r.User = cmp.Or(l.GetUser(), r.User)
 	if len(l.GetHostKeys()) > 0 {
 		r.HostKeys = l.GetHostKeys()
 	}
 	if disk := (DiskOf{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}); disk.UUID != "" && disk != r.SystemDiskOf(r.UUID, r.Generation) {
-		r.Disk, r.Image, r.ImageSHA256 = disk, "", ""
+		r.Disk = disk
+		r.Image = ""
+		r.ImageSHA256 = ""
 	}
 }

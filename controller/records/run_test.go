@@ -26,13 +26,20 @@ func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 3, MACs: ready.MACs, Addresses: ready.Addresses,
 		Holder: ready.Holder, Began: later, Recreating: true,
 	}
-	never, adopted, first := ready, ready, ready
+	never := ready
+	adopted := ready
+	first := ready
 	never.ReadyAt = time.Time{}
-	adopted.Generation, adopted.ReadyAt = 0, time.Time{}
-	first.Generation, first.ReadyAt = 1, time.Time{}
-	failed, ofAdopted, ofFirst := next, next, next
+	adopted.Generation = 0
+	adopted.ReadyAt = time.Time{}
+	first.Generation = 1
+	first.ReadyAt = time.Time{}
+	failed := next
+	ofAdopted := next
+	ofFirst := next
 	failed.Failures = 2
-	ofAdopted.Generation, ofFirst.Generation = 1, 2
+	ofAdopted.Generation = 1
+	ofFirst.Generation = 2
 	step := func(uuid string, generation int32) *homelabv1.Step {
 		return &homelabv1.Step{Host: "pve1", Vmid: 201, Uuid: uuid, Generation: generation}
 	}

@@ -41,8 +41,11 @@ func (f Found) Record(sp *spec.Spec, old Guest) Guest {
 	if sp.Guests[f.Guest] != nil {
 		g := *sp.Guests[f.Guest]
 		// The VM's snippet has the name that it was created with, and a rename does not change its hostname.
-		g.Host, g.Name = f.Host, cmp.Or(mark.OwnSnippet(vm.GetSnippets(), f.Fleet, f.Generation).Guest, f.Guest)
-		rec.NodeName, rec.Role, rec.DataDisks = g.NodeName(), RoleOf(&g), AttachedDisks(DataDisks(sp, &g), vm)
+		g.Host = f.Host
+		g.Name = cmp.Or(mark.OwnSnippet(vm.GetSnippets(), f.Fleet, f.Generation).Guest, f.Guest)
+		rec.NodeName = g.NodeName()
+		rec.Role = RoleOf(&g)
+		rec.DataDisks = AttachedDisks(DataDisks(sp, &g), vm)
 	}
 	return rec
 }
@@ -58,7 +61,8 @@ func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
 	vm := r.VM(s)
 	if generation, ok := r.OlderCopy(s); ok {
 		rec := Found{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: vm, Generation: s.GetGeneration()}.Record(r.sp, old)
-		rec.Disk, rec.HostKeys = DiskOf{UUID: rec.UUID, Generation: generation}, old.KeptHostKeys[generation]
+		rec.Disk = DiskOf{UUID: rec.UUID, Generation: generation}
+		rec.HostKeys = old.KeptHostKeys[generation]
 		rec.OlderCopy = rec.Role != ""
 		return rec
 	}
@@ -76,9 +80,13 @@ func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
 	if g == nil {
 		return rec
 	}
-	rec.NodeName, rec.Role, rec.AtAdoption = g.NodeName(), RoleOf(g), change.Digests(r.sp, g)
+	rec.NodeName = g.NodeName()
+	rec.Role = RoleOf(g)
+	rec.AtAdoption = change.Digests(r.sp, g)
 	if vm != nil {
-		rec.MACs, rec.MemoryBytes, rec.Addresses = vm.GetMacs(), vm.GetMemoryBytes(), vm.GetAddresses()
+		rec.MACs = vm.GetMacs()
+		rec.MemoryBytes = vm.GetMemoryBytes()
+		rec.Addresses = vm.GetAddresses()
 		rec.DataDisks = AttachedDisks(DataDisks(r.sp, g), vm)
 	}
 	return rec

@@ -35,7 +35,10 @@ func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Upkeep,
 		states = append(states, pl.fleet.Assess(sp, w))
 	}
 	parts := plan.Agenda(ask, states)
-	req.Spec, req.Options.Op, req.Stages, req.AllParts = parts[0].Spec, parts[0].Op, parts[1:], true
+	req.Spec = parts[0].Spec
+	req.Options.Op = parts[0].Op
+	req.Stages = parts[1:]
+	req.AllParts = true
 	return req, nil
 }
 
@@ -62,7 +65,8 @@ func (req *Request) AwaitUntil(t time.Time) {
 	op := *req.Options.Op // others may still read the old one
 	op.Upkeep = new(*op.Upkeep)
 	op.Upkeep.Reboot = new(*reboot)
-	op.Upkeep.Reboot.BackBy, req.Options.Op = t.UTC(), &op
+	op.Upkeep.Reboot.BackBy = t.UTC()
+	req.Options.Op = &op
 }
 
 // previewStages plans the later stages on the present state w. If any stage is held up, p does nothing, and has all reasons.
@@ -85,7 +89,8 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	for _, theirs := range next.GetParts() {
 		next.Preview.Notes = append(next.Preview.Notes, theirs.GetNotes()...)
 		for _, s := range theirs.GetSteps() {
-			if s = proto.CloneOf(s); s.GetPackages() != nil {
+			s = proto.CloneOf(s)
+			if s.GetPackages() != nil {
 				s.Packages.Names = nil // the goal stores the preview
 				s.Packages.Versions = nil
 			}
@@ -100,7 +105,12 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	}
 	switch {
 	case len(reasons) > 0:
-		p.Steps, p.Decisions, p.Drain, p.Title, p.Notes, p.Digest = nil, nil, nil, "", reasons, "refused"
+		p.Steps = nil
+		p.Decisions = nil
+		p.Drain = nil
+		p.Title = ""
+		p.Notes = reasons
+		p.Digest = "refused"
 		p.Impacts = nil
 	case len(goal.Blockers(p)) == 0:
 		p.Next = next

@@ -67,7 +67,8 @@ func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.Sta
 	for _, s := range renames {
 		if s.GetHolderVmid() == 0 {
 			g := *sp.Guests[s.GetGuest()]
-			g.Name, g.Was = s.GetWas(), ""
+			g.Name = s.GetWas()
+			g.Was = ""
 			old.Guests[g.Name] = &g
 			delete(old.Guests, s.GetGuest())
 		}
@@ -86,7 +87,8 @@ func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.Sta
 
 // hostAfterRename returns the state of a host as if a step had renamed its VM. rec is the guest's new record.
 func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec records.Guest) fleet.HostState {
-	host.Observation, host.Looks = proto.CloneOf(host.Observation), maps.Clone(host.Looks)
+	host.Observation = proto.CloneOf(host.Observation)
+	host.Looks = maps.Clone(host.Looks)
 	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
 	if vm == nil {
 		return host
@@ -97,9 +99,11 @@ func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec 
 		return host
 	}
 	id := pl.fleet.Signer.Identity(rec)
-	vm.Name, vm.Mark = rec.Name, id.GetMark()
+	vm.Name = rec.Name
+	vm.Mark = id.GetMark()
 	if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
-		look.Identity, host.Looks[rec.Name] = id, look
+		look.Identity = id
+		host.Looks[rec.Name] = look
 		delete(host.Looks, s.GetWas())
 	}
 	return host
@@ -107,9 +111,13 @@ func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec 
 
 // renamePreview returns the steps of whole that the first stage does not run, and the notes about the renamed guests.
 func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
-	done, renamed := map[string]bool{}, map[string]bool{}
+	done := map[string]bool{}
+	renamed := map[string]bool{}
 	for _, s := range first.GetSteps() {
-		done[s.GetId()], renamed[s.GetGuest()] = true, renamed[s.GetGuest()] || isRename(s)
+		done[s.GetId()] = true
+		if isRename(s) {
+			renamed[s.GetGuest()] = true
+		}
 	}
 	return &homelabv1.Plan{
 		ByName: whole.GetByName(),
@@ -125,7 +133,9 @@ func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 
 // assumeClusterForgotten returns the state as if p had removed k3s from the running members, and the cluster were forgotten.
 func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
-	w.Cluster, w.Guests, w.Hosts = req.NextCluster(), maps.Clone(w.Guests), maps.Clone(w.Hosts)
+	w.Cluster = req.NextCluster()
+	w.Guests = maps.Clone(w.Guests)
+	w.Hosts = maps.Clone(w.Hosts)
 	for _, name := range w.OwnGuests(req.Spec) {
 		rec := w.Guests[name]
 		rec.Joined = false
@@ -136,7 +146,8 @@ func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fl
 		if s.GetAction() != homelabv1.Action_ACTION_CLEAN || host.Looks[s.GetGuest()] == nil {
 			continue
 		}
-		look, no := proto.CloneOf(host.Looks[s.GetGuest()]), fact.No("")
+		look := proto.CloneOf(host.Looks[s.GetGuest()])
+		no := fact.No("")
 		look.K3S = &homelabv1.K3SLook{Looked: fact.Yes(""), ServerActive: no, ServerData: no, AgentActive: no, AgentData: no}
 		host.Looks = maps.Clone(host.Looks)
 		host.Looks[s.GetGuest()] = look
@@ -149,7 +160,8 @@ func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fl
 // clusterPreview returns what whole does besides building the cluster. It omits the guests that the first stage starts
 // or destroys, because whole was planned on their state before that.
 func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan {
-	outdated, shown := map[string]bool{}, map[string]bool{}
+	outdated := map[string]bool{}
+	shown := map[string]bool{}
 	for _, s := range first.GetSteps() {
 		if action.Of(s.GetAction()).Starts || s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			outdated[s.GetGuest()] = true
@@ -195,13 +207,17 @@ func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homela
 			}
 		}
 		if req.Is(assess.OpDrain) && theirs.GetDrain() == nil {
-			p.Steps, p.Drain, p.Next, p.Notes = nil, nil, nil, notes
+			p.Steps = nil
+			p.Drain = nil
+			p.Next = nil
+			p.Notes = notes
 			p.Impacts = nil
 			p.Digest = "refused by " + sp.Name
 			return
 		}
 		p.Next.Specs = append(p.Next.Specs, sp.Name)
-		preview.Steps, preview.Notes = append(preview.Steps, theirs.GetSteps()...), append(preview.Notes, notes...)
+		preview.Steps = append(preview.Steps, theirs.GetSteps()...)
+		preview.Notes = append(preview.Notes, notes...)
 	}
 	p.Next.Preview = preview
 }

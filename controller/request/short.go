@@ -23,7 +23,8 @@ func (req Request) addChoices(p *homelabv1.Plan, first bool) {
 	if req.Short == nil || !storesChoices {
 		return
 	}
-	if p.Notes = slices.Concat(p.GetNotes(), req.Short.Notes); first {
+	p.Notes = slices.Concat(p.GetNotes(), req.Short.Notes)
+	if first {
 		p.Choices = req.Short.New
 	}
 }

@@ -53,20 +53,29 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 	// The same request is repeated at most once. Only the apply that builds a cluster can have a third stage, after a rename.
 	next = req
 	next.Continues = true
-	next.Digest, next.Yes, next.AllParts, next.Options.Escalate = "", false, false, false
+	next.Digest = ""
+	next.Yes = false
+	next.AllParts = false
+	next.Options.Escalate = false
 	switch {
 	case req.Options.Op == nil:
 		return next, slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return isRename(s) || s.GetTakesBack() })
 	case len(req.Stages) > 0:
-		next.Spec, next.Options.Op, next.Stages, next.AllParts = req.Stages[0].Spec, req.Stages[0].Op, req.Stages[1:], true
+		next.Spec = req.Stages[0].Spec
+		next.Options.Op = req.Stages[0].Op
+		next.Stages = req.Stages[1:]
+		next.AllParts = true
 		return next, len(goal.Blockers(p)) == 0
 	case len(req.Then) > 0:
-		next.Spec, next.Then, next.AllParts = req.Then[0], req.Then[1:], true
+		next.Spec = req.Then[0]
+		next.Then = req.Then[1:]
+		next.AllParts = true
 		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
 	case req.Is(assess.OpRecreate, assess.OpRecreateOutdated):
 		return next, len(p.GetSteps()) > 0 && len(goal.PostponedGuests(p)) > 0
 	case req.Is(assess.OpRestore, assess.OpForgetCluster):
-		next.Options.Op, next.AllParts = nil, true
+		next.Options.Op = nil
+		next.AllParts = true
 		// The Spec's name confirmed the end of the cluster, not of a guest with the same name.
 		next.Options.Destroy = maps.Clone(req.Options.Destroy)
 		delete(next.Options.Destroy, req.Spec.Name)

@@ -55,7 +55,8 @@ func (r *resolver) chooseAddresses() {
 			if g.choice.IPs == nil {
 				g.choice.IPs = make([]string, len(g.NICs))
 			}
-			if g.choice.IPs[i] = kept; kept == "" {
+			g.choice.IPs[i] = kept
+			if kept == "" {
 				open = append(open, wish{g, i})
 			}
 		}
@@ -64,7 +65,8 @@ func (r *resolver) chooseAddresses() {
 		return
 	}
 	r.addKnownAddresses(taken)
-	pools, promised := map[string]*pool{}, r.Spec.PromisedAddresses()
+	pools := map[string]*pool{}
+	promised := r.Spec.PromisedAddresses()
 	for _, other := range r.Others {
 		promised = append(promised, other.Spec.PromisedAddresses()...)
 	}
@@ -88,7 +90,8 @@ func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) s
 	byDHCP := false
 	if last := g.earlier.guest; last != nil {
 		if i := sameInterface(g.NICs, nic, last.NICs); i >= 0 {
-			address, byDHCP = last.NICs[i].Address, !last.NICs[i].Address.IsValid()
+			address = last.NICs[i].Address
+			byDHCP = !last.NICs[i].Address.IsValid()
 		}
 	} else if nics := g.earlier.hardware.GetNics(); nic < len(nics) {
 		address, _ = netip.ParsePrefix(nics[nic].GetAddress())
@@ -98,7 +101,8 @@ func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) s
 	if nics := g.earlier.hardware.GetNics(); g.earlier.stale && len(nics) == len(g.NICs) {
 		switch has, err := netip.ParsePrefix(nics[nic].GetAddress()); {
 		case err == nil && subnet.Contains(has.Addr()):
-			address, byDHCP = has, false
+			address = has
+			byDHCP = false
 		case err != nil && !g.earlier.record.Adopted: // an adopted guest may set its address itself
 			byDHCP = true
 		}
@@ -131,7 +135,8 @@ func sameInterface(nics []spec.NIC, i int, earlier []spec.NIC) int {
 	}
 	for j, nic := range earlier {
 		if nic.Network == nics[i].Network {
-			if before--; before < 0 {
+			before--
+			if before < 0 {
 				return j
 			}
 		}
@@ -155,7 +160,8 @@ func (r *resolver) statedAddresses() map[netip.Addr]string {
 	}
 	if k := r.Spec.K3s; k != nil {
 		endpoint, _ := netip.ParseAddr(k.Endpoint)
-		taken[endpoint], taken[k.VIP] = "k3s.endpoint", "k3s.endpoint"
+		taken[endpoint] = "k3s.endpoint"
+		taken[k.VIP] = "k3s.endpoint"
 		if k.Existing != nil {
 			taken[k.Existing.Address] = "k3s.existing"
 		}
@@ -171,7 +177,8 @@ func (r *resolver) statedAddresses() map[netip.Addr]string {
 func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	add := func(addresses ...string) {
 		for _, text := range addresses {
-			if text, _, _ = strings.Cut(text, "/"); text == "" {
+			text, _, _ = strings.Cut(text, "/")
+			if text == "" {
 				continue
 			}
 			if a, err := netip.ParseAddr(text); err == nil {
@@ -219,7 +226,8 @@ func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) neti
 }
 
 func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]string) {
-	h, name := g.host, p.network.Name
+	h := g.host
+	name := p.network.Name
 	byHand := func() wayout.Way {
 		key := "guests." + g.Name + ".networks"
 		return wayout.Edit(key, "", "or write its ip under "+key)

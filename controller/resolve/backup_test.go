@@ -14,9 +14,13 @@ import (
 
 // backUp returns the function that gives the controller its present records back, as hlctl recover does.
 func (f *fleet) backUp() (restore func()) {
-	last, written, guests := f.last, f.written, maps.Clone(f.Memory)
+	last := f.last
+	written := f.written
+	guests := maps.Clone(f.Memory)
 	return func() {
-		f.last, f.written, f.Memory = last, written, maps.Clone(guests)
+		f.last = last
+		f.written = written
+		f.Memory = maps.Clone(guests)
 		for name, rec := range f.Memory {
 			if err := records.Restored(name).Change(&rec); err != nil {
 				f.t.Fatalf("%v", err)
@@ -57,7 +61,8 @@ func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
 			for i := range specs {
 				f.apply(text(i))
 			}
-			present, want := text(len(specs)-1), plan.SpecDigest(f.last)
+			present := text(len(specs) - 1)
+			want := plan.SpecDigest(f.last)
 			restore()
 			sp, r := f.resolve(present)
 			if sp == nil || plan.SpecDigest(sp) != want {

@@ -22,8 +22,11 @@ func TestBenchResolvingCostsLessThanPlanning(t *testing.T) {
 	short := f.parse(largeSpec(9997, ""))
 	in := f.input(short)
 	f.answer(in) // fills in.InUse
-	want, seen := f.Want(), f.Seen()
-	resolving, planning, allocated := time.Hour, time.Hour, uint64(0)
+	want := f.Want()
+	seen := f.Seen()
+	resolving := time.Hour
+	planning := time.Hour
+	allocated := uint64(0)
 	for range 3 {
 		runtime.GC()
 		var before, after runtime.MemStats
@@ -36,7 +39,8 @@ func TestBenchResolvingCostsLessThanPlanning(t *testing.T) {
 		p := plan.Make(want, seen, f.Now)
 		end := plantest.ProcessorTime(t)
 		runtime.ReadMemStats(&after)
-		resolving, planning = min(resolving, completed-start), min(planning, end-completed)
+		resolving = min(resolving, completed-start)
+		planning = min(planning, end-completed)
 		allocated = after.TotalAlloc - before.TotalAlloc
 		t.Logf("resolving %v, completing %v, planning %v; %d MB allocated", resolved-start, completed-resolved, end-completed, allocated>>20)
 		if len(want.Spec.Guests) != 10000 || len(r.Needs.Probes) > 0 || len(p.GetSteps()) < 4*5000 {
@@ -60,7 +64,8 @@ func largeFleet(t *testing.T, workers int) *fleet {
 	f := newFleet(t, 0)
 	for i := range 1000 {
 		h := f.addHost()
-		h.PVE, h.MemoryBytes = fmt.Sprintf("cluster-%d", i/20), 256<<30
+		h.PVE = fmt.Sprintf("cluster-%d", i/20)
+		h.MemoryBytes = 256 << 30
 		h.Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: fmt.Sprintf("10.0.%d.%d/16", 200+i/250, i%250+1), Gateway: "10.0.0.1"}}
 	}
 	f.Spec, _ = f.resolve(largeSpec(workers, ""))
@@ -79,12 +84,17 @@ func TestBenchAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne(t *testing.T
 	f := largeFleet(t, workers)
 	measure := func(text string, op *assess.Operation) (took time.Duration, steps int) {
 		short := f.parse(text)
-		in, want, seen := f.input(short), f.Want(), f.Seen()
+		in := f.input(short)
+		want := f.Want()
+		seen := f.Seen()
 		runtime.GC()
 		start := plantest.ProcessorTime(t)
 		r := resolve.Resolve(in)
 		want.Spec, _ = short.Complete(r.Choices)
-		want.Last, want.Delete, want.Operation, want.Destroy = f.last, r.Surplus, op, map[string]bool{}
+		want.Last = f.last
+		want.Delete = r.Surplus
+		want.Operation = op
+		want.Destroy = map[string]bool{}
 		for name := range r.Surplus {
 			want.Destroy[name] = true
 		}

@@ -41,7 +41,8 @@ func (r *resolver) memoryOn(h *host, g *guest) account.Memory {
 
 // addDisks adds what a guest's disks need on a host. If it gets a new VM there, that leaves out the system disk.
 func (r *resolver) addDisks(need account.Room, h *host, g *guest) (isNew bool) {
-	e, from := g.earlier, r.hostsBy[g.earlier.vmHost]
+	e := g.earlier
+	from := r.hostsBy[g.earlier.vmHost]
 	migrates := e.vm != nil && from != h && r.fleet.SamePVE(from.Host, h.Host)
 	copied := func(storage string, size int64) { // a copy may need the full size, also on thin storage
 		if !h.Storages[storage].GetShared() {
@@ -53,7 +54,8 @@ func (r *resolver) addDisks(need account.Room, h *host, g *guest) (isNew bool) {
 			d.Slot = cmp.Or(d.Slot, g.choice.Slots[i])
 		}
 		has := cmp.Or(assess.DiskAt(e.vm.GetDisks(), d.Slot), assess.DiskAt(e.holder.GetDisks(), d.Slot))
-		if storage := r.dataStorage(h, d.Storage); migrates {
+		storage := r.dataStorage(h, d.Storage)
+		if migrates {
 			copied(storage, d.Size)
 		} else {
 			need.AddDataDisk(h.Host, storage, d.Size, has.GetSizeBytes())

@@ -48,7 +48,8 @@ func (r *resolver) whyDeviceUnclear(g *guest) block.Reason {
 	if len(may) < 2 || oneEach {
 		return block.Reason{}
 	}
-	key, forCount := "guests."+g.Name+".host", ""
+	key := "guests." + g.Name + ".host"
+	forCount := ""
 	if r.open.Counts[g.entry] > 1 {
 		forCount = " (or guests." + g.entry + ".hosts, with one host for each member)"
 	}

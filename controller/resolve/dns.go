@@ -32,7 +32,8 @@ func resolversOf(h *host, n *spec.Network) (all []netip.Addr) {
 
 // keepDNS gives a network that takes nothing else from the hosts the DNS servers that ensureDNS chose for it.
 func (r *resolver) keepDNS(n *spec.Network) {
-	last, written := r.Last.Networks[n.Name], r.Written.Networks[n.Name]
+	last := r.Last.Networks[n.Name]
+	written := r.Written.Networks[n.Name]
 	wasChosen := last != nil && written != nil && len(last.DNS) > 0 && len(written.DNS) == 0
 	if wasChosen && len(n.DNS) == 0 && last.Subnet == n.Subnet {
 		r.setDNS(n, last.DNS)
@@ -102,7 +103,8 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 // otherResolvers returns the DNS servers of a host in the network, with its name, or else the gateway. It leaves out own.
 func (r *resolver) otherResolvers(n *spec.Network, own []netip.Addr) (servers []netip.Addr, from string) {
 	for _, h := range r.hosts {
-		if servers = except(resolversOf(h, n), own); len(servers) > 0 && len(r.attachments(h, n)) > 0 {
+		servers = except(resolversOf(h, n), own)
+		if len(servers) > 0 && len(r.attachments(h, n)) > 0 {
 			return servers, h.Name
 		}
 	}

@@ -28,7 +28,8 @@ func (r *resolver) takes(h *host, g *guest) bool {
 func (r *resolver) lacks(h *host, g *guest) []string {
 	var all []string
 	m := r.memoryOn(h, g)
-	need, free := m.Needs, r.account.Free(h.Host, m)
+	need := m.Needs
+	free := r.account.Free(h.Host, m)
 	if shareTooSmall := g.Memory.Percent > 0 && need < account.LeastShare; need > free || shareTooSmall {
 		need = max(need, account.LeastShare)
 		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.Less(max(free, 0), need), r.account.MemoryText(h.Host, m)))
@@ -70,7 +71,8 @@ func (g *guest) hostKeys() []hostKey {
 
 func (r *resolver) bridgeLacks(h *host, g *guest) (all []string) {
 	for i, nic := range g.NICs {
-		name, n := h.Want.Bridges[nic.Network], r.networks[nic.Network]
+		name := h.Want.Bridges[nic.Network]
+		n := r.networks[nic.Network]
 		if name == "" {
 			continue
 		}

@@ -72,7 +72,8 @@ func (f *fleet) parse(text string) *spec.Spec {
 
 // input observes all hosts.
 func (f *fleet) input(short *spec.Spec) resolve.Input {
-	followed, all := f.Spec, *f.Spec
+	followed := f.Spec
+	all := *f.Spec
 	all.Hosts = map[string]*spec.Host{}
 	for name := range f.Hosts {
 		all.Hosts[name] = &spec.Host{Name: name, Enabled: true}
@@ -84,7 +85,8 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 		if f.removed[name] {
 			delete(hosts, name)
 		} else if h.Observation != nil {
-			h.Observation.ReportsNetworks, h.Observation.DnsServers = !f.oldAgents, []string{"192.0.2.2", "2001:db8::53"}
+			h.Observation.ReportsNetworks = !f.oldAgents
+			h.Observation.DnsServers = []string{"192.0.2.2", "2001:db8::53"}
 			if f.shows != nil {
 				f.shows(h.Observation)
 			}
@@ -149,7 +151,9 @@ func (f *fleet) apply(text string) resolve.Result {
 	before := f.last
 	f.Spec, f.last, f.written = sp, sp, f.parse(text)
 	p := f.PlanWith(func(w *assess.Want) {
-		w.Last, w.Delete, w.Destroy = before, r.Surplus, map[string]bool{}
+		w.Last = before
+		w.Delete = r.Surplus
+		w.Destroy = map[string]bool{}
 		for name := range r.Surplus {
 			w.Destroy[name] = true
 		}
@@ -161,7 +165,10 @@ func (f *fleet) apply(text string) resolve.Result {
 	return r
 }
 
-func (f *fleet) loseRecords() { f.last, f.Memory = nil, map[string]records.Guest{} }
+func (f *fleet) loseRecords() {
+	f.last = nil
+	f.Memory = map[string]records.Guest{}
+}
 
 // places lists the guests of a Spec with their hosts and the ends of their addresses.
 func places(sp *spec.Spec) string {

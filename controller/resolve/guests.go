@@ -77,8 +77,16 @@ func (r *resolver) findGuests() {
 	r.guests = make([]*guest, len(all))
 	for i, stated := range ordered {
 		g := &all[i]
-		g.Guest, g.open, g.entry, g.number = stated.Guest, r.open.Guests[stated.Name], stated.entry, stated.number
-		g.Image, g.User, g.CPUs, g.Memory, g.Disk, g.NICs = stated.Image, stated.User, stated.CPUs, stated.Memory, stated.Disk, stated.NICs
+		g.Guest = stated.Guest
+		g.open = r.open.Guests[stated.Name]
+		g.entry = stated.entry
+		g.number = stated.number
+		g.Image = stated.Image
+		g.User = stated.User
+		g.CPUs = stated.CPUs
+		g.Memory = stated.Memory
+		g.Disk = stated.Disk
+		g.NICs = stated.NICs
 		g.earlier = r.ownOrRenamed(g)
 		r.guests[i] = g
 		if h := r.hostsBy[cmp.Or(g.earlier.vmHost, g.earlier.record.Host)]; h != nil && g.earlier.hardware != nil {
@@ -115,7 +123,8 @@ func inOrder(guests map[string]*spec.Guest) []ranked {
 	all := make([]ranked, 0, len(guests))
 	for name, g := range guests {
 		one := ranked{Guest: g, rank: 1}
-		if one.entry, one.number, _ = spec.Numbered(name); g.IsServer() {
+		one.entry, one.number, _ = spec.Numbered(name)
+		if g.IsServer() {
 			one.rank = 0
 		}
 		all = append(all, one)
@@ -132,7 +141,8 @@ func (r *resolver) findKeptDisks() {
 	newest := map[string]string{}
 	for name, places := range r.fleet.Ours {
 		if k, ok := mark.KeptOf(name); ok && name > newest[k.Guest] { // the name has the end of its time
-			r.keptOn[k.Guest], newest[k.Guest] = places[0].Host, name
+			r.keptOn[k.Guest] = places[0].Host
+			newest[k.Guest] = name
 		}
 	}
 }
@@ -180,9 +190,12 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		}
 		return found
 	}
-	vm, holder := here(r.fleet.Ours[name]), here(r.fleet.Ours[assess.HolderName(name)])
+	vm := here(r.fleet.Ours[name])
+	holder := here(r.fleet.Ours[assess.HolderName(name)])
 	e.holder = holder.VM
-	e.vm, e.vmHost, e.hardware = vm.VM, vm.Host, cmp.Or(vm.VM.GetHardware(), e.record.Applied)
+	e.vm = vm.VM
+	e.vmHost = vm.Host
+	e.hardware = cmp.Or(vm.VM.GetHardware(), e.record.Applied)
 	if uuid := cmp.Or(vm.VM.GetUuid(), e.record.UUID); e.hardware == nil && uuid != "" { // its host may have shown it before it went off
 		for _, seen := range r.Hosts[cmp.Or(vm.Host, e.record.Host)].Observation.GetVms() {
 			if seen.GetUuid() == uuid {
@@ -191,7 +204,8 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		}
 	}
 	if named := here(r.fleet.Named[name]); vm.VM == nil && g.VMID != 0 && int(named.VM.GetVmid()) == g.VMID { // it is to be adopted
-		e.vmHost, e.hardware = named.Host, named.VM.GetHardware()
+		e.vmHost = named.Host
+		e.hardware = named.VM.GetHardware()
 	}
 	rec := r.Records[name]
 	e.stale = e.vm != nil && (rec.Stale || rec.UUID != e.vm.GetUuid() || rec.Generation < vm.Owner.Generation)
@@ -250,7 +264,8 @@ func (e earlier) realised(written *spec.Guest, open *spec.Open) *spec.Guest {
 		g.Disk = hw.GetSystemDisk().GetSizeBytes() / spec.MiB * spec.MiB
 	}
 	if written.Image != "" && e.record.Image != "" {
-		g.Image, g.User = e.record.Image, cmp.Or(e.record.User, g.User)
+		g.Image = e.record.Image
+		g.User = cmp.Or(e.record.User, g.User)
 	}
 	for i, nic := range hw.GetNics() {
 		if len(hw.GetNics()) == len(g.NICs) && (open == nil || open.Guests[g.Name].StatesIP(i)) {
@@ -282,8 +297,10 @@ func (r *resolver) askAboutLeftServers() {
 			left = append(left, name)
 		}
 	}
-	if slices.Sort(left); len(left) > 0 {
-		g, was := r.guests[0], left[0]
+	slices.Sort(left)
+	if len(left) > 0 {
+		g := r.guests[0]
+		was := left[0]
 		if entry, _, ok := spec.Numbered(was); ok && g.entryKey(r) != g.Name {
 			was = entry
 		}
@@ -324,7 +341,8 @@ func (r *resolver) holdBackAgents() {
 
 // leaveOut keeps a new guest out of the complete Spec. For a guest that exists, it ends the resolution with the reason.
 func (r *resolver) leaveOut(g *guest, why block.Reason) {
-	if g.waits = why; g.earlier.exists() {
+	g.waits = why
+	if g.earlier.exists() {
 		r.ask(g.Name+": "+why.Text, "")
 	}
 }

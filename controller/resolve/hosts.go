@@ -60,7 +60,8 @@ func (r *resolver) findHosts() {
 		if stated := r.Spec.Hosts[name]; stated != nil {
 			h = *stated
 		}
-		h.Bridges, h.Storages = clone(h.Bridges), clone(h.Storages)
+		h.Bridges = clone(h.Bridges)
+		h.Storages = clone(h.Storages)
 		wants[name] = &h
 	}
 	for name, is := range listed {
@@ -91,7 +92,8 @@ func (r *resolver) findHosts() {
 		}
 		h.away = r.whyAway(h)
 		h.choice = spec.HostChoice{Bridges: map[string]string{}, Storages: map[string]string{}}
-		r.hosts, r.hostsBy[name] = append(r.hosts, h), h
+		r.hosts = append(r.hosts, h)
+		r.hostsBy[name] = h
 	}
 }
 
@@ -179,7 +181,8 @@ func (h *host) values(section string) (all, chosen map[string]string) {
 func (h *host) keep(key hostKey, earlier string) bool {
 	all, chosen := h.values(key.section)
 	if all[key.name] == "" && earlier != "" {
-		all[key.name], chosen[key.name] = earlier, earlier
+		all[key.name] = earlier
+		chosen[key.name] = earlier
 	}
 	return all[key.name] != ""
 }
@@ -187,7 +190,8 @@ func (h *host) keep(key hostKey, earlier string) bool {
 // choose gives an open key its only candidate. what describes a candidate, and none says why there is none.
 func (h *host) choose(key hostKey, candidates []string, what string, none gap) {
 	slices.Sort(candidates)
-	switch candidates = slices.Compact(candidates); len(candidates) {
+	candidates = slices.Compact(candidates)
+	switch len(candidates) {
 	case 0:
 		h.gaps[key] = none
 	case 1:

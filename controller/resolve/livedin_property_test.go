@@ -23,8 +23,10 @@ func livedIn(t *rapid.T, most int) *fleet {
 	san.Shared = true
 	vlan := rapid.SampledFrom([]int32{0, 99}).Draw(t, "vlan")
 	for _, name := range slices.Sorted(maps.Keys(f.Hosts)) {
-		h, free := f.Hosts[name], size.Draw(t, "pool")*gib
-		h.CPUs, h.Bridges[0].Networks[0].Vlan = rapid.SampledFrom([]int32{4, 2, 8}).Draw(t, "cpus"), vlan
+		h := f.Hosts[name]
+		free := size.Draw(t, "pool") * gib
+		h.CPUs = rapid.SampledFrom([]int32{4, 2, 8}).Draw(t, "cpus")
+		h.Bridges[0].Networks[0].Vlan = vlan
 		h.ContainerLimits, h.Programs = rapid.Int64Range(0, 24).Draw(t, "limits")*gib, rapid.Int64Range(1, 3).Draw(t, "programs")*gib
 		h.ContainerUse = h.ContainerLimits * rapid.Int64Range(0, 30).Draw(t, "use") / 100
 		h.Storages[1] = []*homelabv1.Storage{
@@ -71,7 +73,8 @@ func TestThePlannerAcceptsWhateverIsChosen(t *testing.T) {
 		if refused, _ := f.refusals(text); len(refused) > 0 {
 			t.Fatalf("%s\n%s", text, refused)
 		}
-		if f.apply(text); f.last.Guests["app-1"] != nil { // it grows, if that fits by itself
+		f.apply(text)
+		if f.last.Guests["app-1"] != nil { // it grows, if that fits by itself
 			grown := text + fmt.Sprintf("  app-1: {memory: %dG, disk: 90G}\n", f.last.Guests["app-1"].Memory.Bytes/gib+3)
 			if refused, _ := f.refusals(grown); len(refused) == 0 && !f.last.Guests["app-1"].Standby() {
 				text = grown
@@ -100,7 +103,8 @@ func (f *fleet) fitsByForce(text string, guests []string) bool {
 
 // With -v it prints the figure of docs/developers/speed.md.
 func TestPlacementSeldomMissesWhatBruteForceFinds(t *testing.T) {
-	placed, missed := 0, 0
+	placed := 0
+	missed := 0
 	rapid.Check(t, func(t *rapid.T) {
 		f := livedIn(t, 3)
 		text := head + lan + "guests:\n" + entry(t, "server", 1) + entry(t, "app", 2) + entry(t, "db", 2)

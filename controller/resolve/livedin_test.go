@@ -20,7 +20,11 @@ const gib = spec.GiB
 
 func storage(name, kind string, p homelabv1.Provisioning, free int64) *homelabv1.Storage {
 	s := pool(name)
-	s.Type, s.Provisioning, s.TotalBytes, s.FreeBytes, s.Assignment = kind, p, free, free, homelabv1.Assignment_ASSIGNMENT_THIS_NODE
+	s.Type = kind
+	s.Provisioning = p
+	s.TotalBytes = free
+	s.FreeBytes = free
+	s.Assignment = homelabv1.Assignment_ASSIGNMENT_THIS_NODE
 	return s
 }
 
@@ -31,7 +35,8 @@ func installed(t tester, memory ...int64) *fleet {
 	f := newFleet(t, 0)
 	for _, size := range memory {
 		h := f.addHost()
-		h.MemoryBytes, h.Storages[0].Content = size*gib, []string{"backup", "import", "iso", "vztmpl"}
+		h.MemoryBytes = size * gib
+		h.Storages[0].Content = []string{"backup", "import", "iso", "vztmpl"}
 		h.Storages = append(h.Storages, storage("local-lvm", "lvmthin", thin, 200*gib))
 	}
 	return f
@@ -41,7 +46,10 @@ func installed(t tester, memory ...int64) *fleet {
 func (f *fleet) planOf(sp *spec.Spec, r resolve.Result, op *assess.Operation) *homelabv1.Plan {
 	seen := assess.Seen{Hosts: f.input(sp).Hosts}
 	want := f.Want()
-	want.Spec, want.Last, want.Operation, want.Answering = sp, f.last, op, map[netip.Addr]string{}
+	want.Spec = sp
+	want.Last = f.last
+	want.Operation = op
+	want.Answering = map[netip.Addr]string{}
 	if f.images != nil {
 		want.Images = f.images
 	}
@@ -93,7 +101,8 @@ func TestTheFirstPlanAllowsSnippetsOnceForEachProxmoxCluster(t *testing.T) {
 		default:
 		}
 	}
-	if f.apply(sevenLines); fmt.Sprint(allows) != "[allow/pve1/local allow/pve3/local]" || places(f.last) != spread || len(f.Plan().GetSteps()) > 0 {
+	f.apply(sevenLines)
+	if fmt.Sprint(allows) != "[allow/pve1/local allow/pve3/local]" || places(f.last) != spread || len(f.Plan().GetSteps()) > 0 {
 		t.Errorf("%v, %s, then %v", allows, places(f.last), f.Plan().GetSteps())
 	}
 }
@@ -109,11 +118,15 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 	}
 	shows := func(change func(*homelabv1.Observation)) func(*fleet) { return func(f *fleet) { f.shows = change } }
 	containers := func(use int64) func(*fleet) {
-		return each(func(h *plantest.Host) { h.ContainerLimits, h.ContainerUse = 16*gib, use })
+		return each(func(h *plantest.Host) {
+			h.ContainerLimits = 16 * gib
+			h.ContainerUse = use
+		})
 	}
 	booted := func(f *fleet) {
 		h := f.Hosts["pve1"]
-		h.ContainerLimits, h.ContainerUse = 16*gib, gib
+		h.ContainerLimits = 16 * gib
+		h.ContainerUse = gib
 		h.Uptime = time.Minute
 	}
 	inVLAN := each(func(h *plantest.Host) { h.Bridges[0].Networks[0].Vlan = 99 })
@@ -126,7 +139,8 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 		}
 	}
 	at := func(ip string) string { return lan + "guests: {web: {networks: [{network: lan, ip: " + ip + "}]}}\n" }
-	one, three := []int64{16}, []int64{16, 16, 16}
+	one := []int64{16}
+	three := []int64{16, 16, 16}
 	for _, c := range []struct {
 		name         string
 		memory       []int64
@@ -144,7 +158,11 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 		{name: "the warning is not repeated", memory: one, before: web, text: web, change: containers(gib), omits: "WARNING"},
 		{
 			name: "containers that may still be starting", memory: one, text: lan + "guests: {web: {host: pve1}}", says: "pve1 has just booted", omits: "correct",
-			change: each(func(h *plantest.Host) { h.ContainerLimits, h.ContainerUse, h.Uptime = 16*gib, gib, 7*time.Minute }),
+			change: each(func(h *plantest.Host) {
+				h.ContainerLimits = 16 * gib
+				h.ContainerUse = gib
+				h.Uptime = 7 * time.Minute
+			}),
 		},
 		{name: "a host that has just booted is waited for", memory: one, text: web, change: booted, says: "wait until", omits: "REFUSED"},
 		{name: "also for a share", memory: one, text: lan + "guests: {web: {memory: 50%}}", change: booted, says: "wait until", omits: "REFUSED"},
@@ -193,9 +211,13 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 			name: "an iSCSI target, another node's pool, and a NAS with snippets", memory: one, text: web, steps: "web@pve1",
 			says: "pve1.storage.disks=local-lvm;\npve1.storage.images=local;\npve1.storage.snippets=local;",
 			change: each(func(h *plantest.Host) {
-				other, nas := storage("local-zfs", "zfspool", thin, 0), storage("nas", "nfs", thin, 900*gib)
-				other.Active, other.Assignment = plantest.No("no such pool"), homelabv1.Assignment_ASSIGNMENT_ALL_NODES
-				nas.Path, nas.Shared, nas.Content = "/mnt/pve/nas", true, []string{"images", "snippets"}
+				other := storage("local-zfs", "zfspool", thin, 0)
+				nas := storage("nas", "nfs", thin, 900*gib)
+				other.Active = plantest.No("no such pool")
+				other.Assignment = homelabv1.Assignment_ASSIGNMENT_ALL_NODES
+				nas.Path = "/mnt/pve/nas"
+				nas.Shared = true
+				nas.Content = []string{"images", "snippets"}
 				h.Storages = append(h.Storages, storage("lun", "iscsi", thick, 0), other, nas)
 			}),
 		},
@@ -291,7 +313,8 @@ func TestAChosenVLANIsKept(t *testing.T) {
 		t.Errorf("VLAN %d, with the new choices %v", f.last.Networks["lan"].VLAN, r.New)
 	}
 	f.loseRecords()
-	if f.apply(sevenLines); places(f.last) != spread || f.last.Networks["lan"].VLAN != 99 {
+	f.apply(sevenLines)
+	if places(f.last) != spread || f.last.Networks["lan"].VLAN != 99 {
 		t.Errorf("without records: VLAN %d, %s", f.last.Networks["lan"].VLAN, places(f.last))
 	}
 }
@@ -300,7 +323,8 @@ func TestARunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
 	const text = head + lan + "guests: {web: {}}\n"
 	f := installed(t, 16)
 	r := f.apply(text)
-	f.Hosts["pve1"].ContainerLimits, f.Hosts["pve1"].ContainerUse = 30*gib, 14*gib
+	f.Hosts["pve1"].ContainerLimits = 30 * gib
+	f.Hosts["pve1"].ContainerUse = 14 * gib
 	p := f.planOf(f.last, r, &assess.Operation{Kind: assess.OpRecreate, Guest: "web"})
 	create := slices.IndexFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE })
 	if create < 0 {

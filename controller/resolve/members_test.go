@@ -18,7 +18,8 @@ func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
 	for memory, want := range map[string]int{"8G": 3, "12G": 2, "20G": 1} {
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, memory))
 		p := f.Plan()
-		grown, refused := stepsOf(p, homelabv1.Action_ACTION_STOP), 0
+		grown := stepsOf(p, homelabv1.Action_ACTION_STOP)
+		refused := 0
 		for _, text := range notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED) {
 			if strings.Contains(text, "needed, pve1 has") {
 				refused++
@@ -92,7 +93,8 @@ func stepsOf(p *homelabv1.Plan, do homelabv1.Action) (n int) {
 // thick gives a host thick storage with so many GiB free.
 func (f *fleet) thick(host string, free int64) {
 	for _, s := range f.Hosts[host].Storages {
-		s.Provisioning, s.FreeBytes = homelabv1.Provisioning_PROVISIONING_THICK, free<<30
+		s.Provisioning = homelabv1.Provisioning_PROVISIONING_THICK
+		s.FreeBytes = free << 30
 	}
 }
 
@@ -127,7 +129,8 @@ func TestMembersThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
 		"memory: 4G, disk: 40G": 2, "memory: 4G, disk: 120G": 0,
 	} {
 		f := newFleet(t, 2)
-		f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].MemoryBytes = 256<<30, 32<<30
+		f.Hosts["pve1"].MemoryBytes = 256 << 30
+		f.Hosts["pve2"].MemoryBytes = 32 << 30
 		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
 		f.thick("pve2", 100)
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, "host: pve2, "+keys))
@@ -141,7 +144,8 @@ func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
 	const text = head + lan + "guests:\n  vm: {%s}\n"
 	for _, keys := range []string{"memory: 40G, disk: 20G", "memory: 4G, disk: 200G", "memory: 4G, disk: 20G, dataDisks: [{size: 200G, mount: /data}]"} {
 		f := newFleet(t, 2)
-		f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].MemoryBytes = 32<<30, 256<<30
+		f.Hosts["pve1"].MemoryBytes = 32 << 30
+		f.Hosts["pve2"].MemoryBytes = 256 << 30
 		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
 		f.thick("pve1", 100)
 		moved := fmt.Sprintf(text, "host: pve2, "+keys)
@@ -153,7 +157,8 @@ func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
 		}
 		f.apply(moved)
 		f.apply(moved)
-		if p = f.Plan(); len(p.GetSteps()) > 0 || len(notesOf(p, homelabv1.NoteKind_NOTE_KIND_UNCHANGED)) != len(p.GetNotes()) {
+		p = f.Plan()
+		if len(p.GetSteps()) > 0 || len(notesOf(p, homelabv1.NoteKind_NOTE_KIND_UNCHANGED)) != len(p.GetNotes()) {
 			t.Errorf("%s: after two applies, the plan is %v", keys, p)
 		}
 	}
@@ -188,8 +193,12 @@ func TestMembersStayWhileTheirSuccessorIsRefused(t *testing.T) {
 		f := newFleet(t, 3)
 		f.apply(sevenLines)
 		sp, r := f.resolve(head + lan + servers + c.guests)
-		f.Dropped, f.Spec = f.Spec.Guests, sp
-		p := f.PlanWith(func(w *assess.Want) { w.Prune, w.Delete = true, r.Surplus })
+		f.Dropped = f.Spec.Guests
+		f.Spec = sp
+		p := f.PlanWith(func(w *assess.Want) {
+			w.Prune = true
+			w.Delete = r.Surplus
+		})
 		advised := strings.Contains(fmt.Sprint(p.GetNotes()), "to delete it now: hlctl guests delete worker-1")
 		if len(p.GetByName()) != c.deleted || advised != (c.deleted == 0) {
 			t.Errorf("%s: deletes %v\n%v", c.name, p.GetByName(), p.GetNotes())

@@ -41,8 +41,10 @@ func (r *resolver) chooseNetworks() {
 	for _, name := range r.networkNames {
 		n := r.networks[name]
 		var c spec.NetworkChoice
-		if c.VLAN = r.chooseVLAN(n); c.VLAN != 0 {
-			n.VLAN, r.result.Choices.Networks[name] = c.VLAN, c
+		c.VLAN = r.chooseVLAN(n)
+		if c.VLAN != 0 {
+			n.VLAN = c.VLAN
+			r.result.Choices.Networks[name] = c
 		}
 		if !r.open.FromHosts(n) && !r.keepsAddresses(n) {
 			r.keepDNS(n)
@@ -99,7 +101,8 @@ func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 		return vlan == n.VLAN && cmp.Or(n.Subnet, subnet) == subnet && r.open.Ranges[n.Name].Within(subnet)
 	}
 	if last := r.Last.Networks[n.Name]; last != nil && same(last.Subnet, last.VLAN) {
-		n.Subnet, n.Gateway = last.Subnet, cmp.Or(n.Gateway, last.Gateway)
+		n.Subnet = last.Subnet
+		n.Gateway = cmp.Or(n.Gateway, last.Gateway)
 		if len(n.DNS) == 0 {
 			n.DNS = last.DNS
 		}
@@ -112,7 +115,8 @@ func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 		nic := g.hadInterface(n.Name, len(r.networks))
 		if a, err := netip.ParsePrefix(nic.GetAddress()); err == nil && same(a.Masked(), int(nic.GetVlan())) {
 			gateway, _ := netip.ParseAddr(nic.GetGateway())
-			n.Subnet, n.Gateway = a.Masked(), cmp.Or(n.Gateway, gateway)
+			n.Subnet = a.Masked()
+			n.Gateway = cmp.Or(n.Gateway, gateway)
 		}
 	}
 	return false
@@ -127,7 +131,8 @@ func (r *resolver) attachments(h *host, n *spec.Network) []attachment {
 // with the default route.
 func (r *resolver) inAnyVLAN(h *host, n *spec.Network) []attachment {
 	var all []attachment
-	stated, ranged := h.Want.Bridges[n.Name], r.open.Ranges[n.Name]
+	stated := h.Want.Bridges[n.Name]
+	ranged := r.open.Ranges[n.Name]
 	named := n.Subnet.IsValid() || len(ranged) > 0 || stated != "" || n.VLAN != 0
 	for _, b := range h.Obs.GetBridges() {
 		for _, own := range b.GetNetworks() {
@@ -185,7 +190,8 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 		if len(n.DNS) > 0 {
 			return
 		}
-		if n.DNS = resolversOf(a.host, n); len(n.DNS) > 0 {
+		n.DNS = resolversOf(a.host, n)
+		if len(n.DNS) > 0 {
 			chose("dns", strings.Join(texts(n.DNS), " "), a.host)
 		}
 	}
@@ -211,12 +217,14 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 			has = append(has, h.Name+" has "+addressList(h))
 		}
 	}
-	what, example := "with a default route", "192.0.2.0/24"
+	what := "with a default route"
+	example := "192.0.2.0/24"
 	if n.VLAN != 0 {
 		what = fmt.Sprintf("in VLAN %d", n.VLAN)
 	}
 	if ranged, ok := r.open.Ranges[n.Name]; ok {
-		what, example = "in a subnet with "+ranged.String(), netip.PrefixFrom(ranged.First(), 24).Masked().String()
+		what = "in a subnet with " + ranged.String()
+		example = netip.PrefixFrom(ranged.First(), 24).Masked().String()
 	}
 	seen := block.FewReasons(has, 3)
 	if seen == "" {
@@ -250,7 +258,8 @@ func addressList(h *host) string {
 // chooseBridges gives a host the bridge of each network: the one on which it has an address in it.
 func (r *resolver) chooseBridges(h *host) {
 	for _, name := range r.networkNames {
-		n, key := r.networks[name], hostKey{"bridges", name}
+		n := r.networks[name]
+		key := hostKey{"bridges", name}
 		if last := r.Last.Networks[name]; last != nil && (last.Subnet == n.Subnet || len(r.attachments(h, n)) == 0) {
 			h.keep(key, r.lastHost(h.Name).Bridges[name])
 		}
@@ -265,7 +274,8 @@ func (r *resolver) chooseBridges(h *host) {
 		path := "hosts." + h.Name + ".bridges." + name
 		none := noCandidate("it has no address in "+n.Subnet.String(), wayout.Edit(path, "", "name the bridge as "+path))
 		if other := r.inAnyVLAN(h, n); len(other) > 0 && other[0].vlan != 0 {
-			path, vlan := "networks."+name+".vlan", strconv.Itoa(other[0].vlan)
+			path := "networks." + name + ".vlan"
+			vlan := strconv.Itoa(other[0].vlan)
 			none = noCandidate(fmt.Sprintf("it has %s in VLAN %s, which network %s is not in", other[0].subnet, vlan, name),
 				wayout.Edit(path, vlan, "if the network is in that VLAN, set "+path+" to "+vlan))
 		}

@@ -28,7 +28,9 @@ type load struct {
 // place gives each guest a host. Guests that have one come first, so that the others see what is left.
 func (r *resolver) place() {
 	for _, h := range r.hosts {
-		h.entries, h.images, h.devices = map[string]int{}, map[string]int{}, map[string]string{}
+		h.entries = map[string]int{}
+		h.images = map[string]int{}
+		h.devices = map[string]string{}
 		h.unpromised = r.account.Unpromised(h.Host)
 	}
 	var named, promised, open []*guest
@@ -74,9 +76,11 @@ func (r *resolver) place() {
 
 // checkHostNames asks about a host that a guest names, and that the fleet does not have.
 func (r *resolver) checkHostNames(g *guest) bool {
-	names, key := g.open.Hosts, ".hosts"
+	names := g.open.Hosts
+	key := ".hosts"
 	if g.Host != "" {
-		names, key = []string{g.Host}, ".host"
+		names = []string{g.Host}
+		key = ".host"
 	}
 	for _, name := range names {
 		removedCandidate := g.Host == "" && r.Removed[name]
@@ -105,11 +109,13 @@ func (r *resolver) placeAgain(g *guest, ranked []*host) {
 	case unclear.Blocks():
 		why = unclear
 	case best == nil:
-		if why = r.fitsNowhere(g); !g.earlier.exists() {
+		why = r.fitsNowhere(g)
+		if !g.earlier.exists() {
 			r.misfits = append(r.misfits, g)
 		}
 	case g.IsServer() && !g.Standby() && r.awaitedFor(g, best) != nil:
-		away, key := r.awaitedFor(g, best), "guests."+g.entryKey(r)+".hosts"
+		away := r.awaitedFor(g, best)
+		key := "guests." + g.entryKey(r) + ".hosts"
 		why = block.Skipped(fmt.Sprintf("it waits for %s, because every other host that fits has a server already\n%s", away.Name, away.away.Text)).
 			With(wayout.Edit(key, "", "to place it without that host, list the others in "+key))
 	default:
@@ -184,7 +190,9 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 // fitsNowhere says what each host lacks. It is a refusal unless a host is only away.
 func (r *resolver) fitsNowhere(g *guest) block.Reason {
 	const most = 10
-	why, lines, more := block.Refused(""), []string{"it fits on no host"}, 0
+	why := block.Refused("")
+	lines := []string{"it fits on no host"}
+	more := 0
 	var ways []wayout.Way
 	for _, h := range r.hosts {
 		if !g.mayGoTo(h) {
@@ -230,7 +238,8 @@ func (r *resolver) put(g *guest, h *host) {
 	if !r.fillGaps(g, h) {
 		return
 	}
-	g.host, h.used = h, true
+	g.host = h
+	h.used = true
 	h.entries[g.entry]++
 	h.members++
 	if g.IsServer() && !g.Standby() {

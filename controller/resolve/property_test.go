@@ -48,7 +48,8 @@ func (l *life) edit(t *rapid.T) {
 		l.allOn()
 		l.Hosts[rapid.SampledFrom(slices.Sorted(maps.Keys(l.Hosts))).Draw(t, "off")].Off = true
 	case 3:
-		l.first, l.version = rapid.IntRange(5, 90).Draw(t, "range"), "v1.35.9+k3s1"
+		l.first = rapid.IntRange(5, 90).Draw(t, "range")
+		l.version = "v1.35.9+k3s1"
 		l.answering[fmt.Sprintf("192.0.2.%d", l.first+1)] = true
 	case 4:
 		l.allOn()
@@ -66,7 +67,8 @@ func (l *life) edit(t *rapid.T) {
 
 // check compares every guest that has a VM with its earlier self, and with the others.
 func (l *life) check(t *rapid.T) {
-	now, owners := map[string]string{}, map[string]string{}
+	now := map[string]string{}
+	owners := map[string]string{}
 	for _, h := range l.Hosts {
 		for _, vm := range h.VMs {
 			g := l.last.Guests[vm.Guest]

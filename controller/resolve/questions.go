@@ -48,7 +48,8 @@ func (qs *Questions) add(q question) {
 // String returns the questions with the lines that answer them, or "" if there are none.
 func (qs Questions) String() string {
 	var lines []string
-	hosts, listHosts := yamlTree{}, false
+	hosts := yamlTree{}
+	listHosts := false
 	for _, q := range qs.all {
 		lines = append(lines, q.fact)
 		switch path := strings.Join(q.path, "."); {

@@ -36,12 +36,14 @@ func (k *ranking) sortFor(g *guest) {
 	}
 	if g.entry != k.entry {
 		for _, h := range k.hosts {
-			if h.members = 0; g.number > 0 {
+			h.members = 0
+			if g.number > 0 {
 				h.members = h.entries[g.entry]
 			}
 		}
 	}
-	k.entry, k.server = g.entry, g.IsServer()
+	k.entry = g.entry
+	k.server = g.IsServer()
 	slices.SortFunc(k.hosts, k.compare)
 }
 

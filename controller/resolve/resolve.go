@@ -134,7 +134,8 @@ func Resolve(in Input) Result {
 func newResolver(in Input) *resolver {
 	r := &resolver{Input: in, open: in.Spec.Open, account: account.New(), files: map[string]*assess.ImageChoice{}}
 	if r.Last == nil {
-		r.Last, r.Written = &spec.Spec{}, &spec.Spec{}
+		r.Last = &spec.Spec{}
+		r.Written = &spec.Spec{}
 	}
 	r.result.Choices = &spec.Choices{
 		Networks: map[string]spec.NetworkChoice{}, Hosts: map[string]spec.HostChoice{}, Images: map[string]spec.ImageChoice{},
@@ -233,7 +234,8 @@ func (r *resolver) chooseVMIDs() {
 		if ids.First == 0 || room < 2*len(r.Spec.Guests) || hasTemplates {
 			continue
 		}
-		if r.result.Choices.VMIDs = ids.String(); i > 0 {
+		r.result.Choices.VMIDs = ids.String()
+		if i > 0 {
 			r.result.New = append(r.result.New, choice("", "", "vmids", ids.String(), ""))
 		}
 		return
@@ -243,7 +245,8 @@ func (r *resolver) chooseVMIDs() {
 
 // chooseVersion keeps the version of k3s while the Spec's channel stays the same.
 func (r *resolver) chooseVersion() {
-	channel, last := r.open.Channel, cmp.Or(r.Last.K3s, &spec.K3s{}).Version
+	channel := r.open.Channel
+	last := cmp.Or(r.Last.K3s, &spec.K3s{}).Version
 	switch {
 	case r.Spec.K3s == nil && len(r.result.Surplus) > 0: // they still have to leave the cluster
 		r.result.Choices.K3sVersion = last

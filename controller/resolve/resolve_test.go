@@ -29,7 +29,8 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 	if got := places(f.last); got != spread {
 		t.Errorf("places: %s", got)
 	}
-	n, g := f.last.Networks["lan"], f.last.Guests["worker-2"]
+	n := f.last.Networks["lan"]
+	g := f.last.Guests["worker-2"]
 	got := fmt.Sprint(n.Subnet, n.Gateway, n.DNS, f.last.VMIDs, " ", f.last.K3s.Version, f.last.Hosts["pve2"].Bridges, f.last.Hosts["pve2"].Storages,
 		g.Image, " ", g.User, " ", g.CPUs, g.Memory, " ", spec.FormatSize(g.Disk), " ", len(g.SSHKeys))
 	if want := "192.0.2.0/24 192.0.2.1 [192.0.2.2] 200-8999 v1.35.0+k3s1map[lan:vmbr0] map[disks:tank images:local snippets:local]ubuntu-24.04 ubuntu 2 8GiB 32GiB 1"; got != want {
@@ -60,7 +61,10 @@ func TestWhatIsChosenForANewFleet(t *testing.T) {
 		{name: "a hosts section has only its hosts", text: lan + "hosts: {pve2: {}}\n" + web, places: "web-1:pve2.20 web-2:pve2.21"},
 		{
 			name: "addresses of others are left out", text: "networks: {lan: {range: 192.0.2.0-20}}\nk3s: {endpoint: {vip: 192.0.2.4}}\nguests:\n  web: {count: 8}\n",
-			change: func(f *fleet) { f.answering["192.0.2.3"], f.answering["192.0.2.6"] = true, true },
+			change: func(f *fleet) {
+				f.answering["192.0.2.3"] = true
+				f.answering["192.0.2.6"] = true
+			},
 			places: "web-1:pve1.5 web-2:pve2.7 web-3:pve3.8 web-4:pve1.9 web-5:pve2.10 web-6:pve3.14 web-7:pve1.15 web-8:pve2.16",
 		},
 		{
@@ -71,7 +75,9 @@ func TestWhatIsChosenForANewFleet(t *testing.T) {
 		{
 			name: "nothing fits", text: lan + "guests:\n  ai: {memory: 48G, cpus: 12, disk: 500G, pci: ['0000:01:00.0'], hosts: [pve1, pve2]}\n",
 			change: func(f *fleet) {
-				f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].CPUs, f.Hosts["pve2"].Storages[0].FreeBytes = 32<<30, 8, 100<<30
+				f.Hosts["pve1"].MemoryBytes = 32 << 30
+				f.Hosts["pve2"].CPUs = 8
+				f.Hosts["pve2"].Storages[0].FreeBytes = 100 << 30
 			},
 			said: "REFUSED ai: it fits on no host\n  pve1: 48 GiB of memory needed, 30.5 GiB free (of 32 GiB, 1.5 GiB for reserve); it has no PCI device 0000:01:00.0\n" +
 				"  pve2: 12 CPUs needed, 8 allowed; it has no PCI device 0000:01:00.0; 500 GiB needed on local, 100 GiB free\n" +
@@ -164,7 +170,11 @@ func TestWhatAnEditDoesToAClusterThatRuns(t *testing.T) {
 		{name: "a renamed count", text: head + lan + servers + "  zone: {count: 3, was: worker, k3s: {role: agent}}\n", places: strings.ReplaceAll(spread, "worker", "zone")},
 		{name: "a renamed network", text: strings.Replace(sevenLines, "lan:", "home:", 1), places: spread},
 		{
-			name: "a removed host", text: sevenLines, change: func(f *fleet) { f.addHost(); f.Hosts["pve3"].Off, f.removed["pve3"] = true, true },
+			name: "a removed host", text: sevenLines, change: func(f *fleet) {
+				f.addHost()
+				f.Hosts["pve3"].Off = true
+				f.removed["pve3"] = true
+			},
 			places: strings.ReplaceAll(spread, "pve3", "pve4"),
 		},
 	} {
@@ -185,7 +195,8 @@ func TestGuestsThatExistBecomeMembersOfACountAsTheyAre(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(head + "networks: {lan: {subnet: 192.0.2.0/24}}\nk3s: {version: v1.34.2+k3s1}\ndefaults: {image: debian-13, networks: [lan], cpus: 3, disk: 9G}\nguests:\n" +
 		"  k3s-1: {host: pve3, memory: 2G, networks: [{network: lan, ip: 192.0.2.77}], k3s: {role: server}}\n  k3s-2: {host: pve3, k3s: {role: agent}}\n")
-	f.keys, f.version = nil, "v1.34.2+k3s1"
+	f.keys = nil
+	f.version = "v1.34.2+k3s1"
 	r := f.apply(head + lan + "guests:\n  k3s: {count: 2, k3s: {role: agent}}\n  k3s-1: {k3s: {role: server}}\n")
 	g := f.last.Guests["k3s-1"]
 	if got := fmt.Sprint(places(f.last), " ", g.User, " ", g.Memory, " ", f.last.K3s.Version, " ", len(g.SSHKeys)); got != "k3s-1:pve3.77 k3s-2:pve3.dhcp debian 2GiB v1.34.2+k3s1 1" || len(r.New) > 0 {
@@ -258,7 +269,8 @@ func TestLostRecordsAndAHostThatIsOffEndInAQuestion(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	f.loseRecords()
-	f.Hosts["pve3"].Off, f.Hosts["pve3"].LastSeen = true, nil
+	f.Hosts["pve3"].Off = true
+	f.Hosts["pve3"].LastSeen = nil
 	if sp, r := f.resolve(sevenLines); sp != nil || !strings.Contains(said(r), "only its VM shows what was chosen for worker-3, and pve3 does not show that VM") {
 		t.Errorf("%s", said(r))
 	}

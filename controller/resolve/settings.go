@@ -61,7 +61,8 @@ func keyNames(keys []string) string {
 	names := make([]string, len(keys))
 	for i, key := range keys {
 		fields := strings.Fields(key)
-		if names[i] = fields[0]; len(fields) > 2 {
+		names[i] = fields[0]
+		if len(fields) > 2 {
 			names[i] = strings.Join(fields[2:], " ")
 		}
 	}
@@ -140,7 +141,8 @@ func (r *resolver) chooseImage(g *guest, usual string) {
 	if named, ok := catalogue.Find(g.Image); ok && (r.Spec.Images[g.Image] == nil || r.open.Images[g.Image]) {
 		g.User = named.User
 	}
-	if g.choice.User = g.User; user != "" && (had == g.Image || had == "") {
+	g.choice.User = g.User
+	if user != "" && (had == g.Image || had == "") {
 		g.choice.User = user
 	} else if last := r.Last.Guests[g.earlier.name]; had != g.Image && (last == nil || last.User != g.User) {
 		g.chose("user", g.User, "")
@@ -174,7 +176,8 @@ func (r *resolver) addImage(g *guest) {
 
 func chooseSizes(g *guest) {
 	had := g.earlier.guest
-	if hw := g.earlier.hardware; had == nil {
+	if had == nil {
+		hw := g.earlier.hardware
 		had = &spec.Guest{CPUs: int(hw.GetCpus()), Memory: spec.Memory{Bytes: hw.GetMemoryBytes()}, Disk: hw.GetSystemDisk().GetSizeBytes() / spec.MiB * spec.MiB}
 	}
 	kept := had
@@ -218,7 +221,8 @@ func (r *resolver) chooseInterfaces(g *guest) {
 	}
 	if len(g.choice.Networks) == 0 {
 		names := r.networkNames
-		if g.choice.Networks = names[:1:1]; len(names) > 1 {
+		g.choice.Networks = names[:1:1]
+		if len(names) > 1 {
 			r.ask(fmt.Sprintf("%s names no network, and the Spec has %d: %s", g.Name, len(names), strings.Join(names, ", ")), "["+names[0]+"]", "defaults", "networks")
 		}
 	}

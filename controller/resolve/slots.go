@@ -18,7 +18,8 @@ func (r *resolver) chooseSlots(g *guest) {
 	var open []int
 	used := map[string]bool{}
 	for i, d := range g.DataDisks {
-		if used[d.Slot] = true; d.Slot == "" {
+		used[d.Slot] = true
+		if d.Slot == "" {
 			open = append(open, i)
 		}
 	}
@@ -52,7 +53,11 @@ func (r *resolver) chooseSlots(g *guest) {
 	open, held = g.match(open, held, mayReturn)
 	doubtful := g.earlier.stale || (len(open) > 0 && len(unknown) > 0)
 	if doubtful && g.earlier.vm.GetPower() == homelabv1.Power_POWER_RUNNING && !r.lookedInside() {
-		had, held, unknown, all = nil, nil, nil, nil // any slots will do for the look, and it may answer the question
+		// Any slots will do for the look, and it may answer the question.
+		had = nil
+		held = nil
+		unknown = nil
+		all = nil
 	}
 	leftOnBothSides := len(open) > 0 && len(had) > 0
 	switch unclear := slices.ContainsFunc(open, func(i int) bool {
@@ -73,7 +78,8 @@ func (r *resolver) chooseSlots(g *guest) {
 		for used["scsi"+strconv.Itoa(next)] {
 			next++
 		}
-		g.choice.Slots[i], used["scsi"+strconv.Itoa(next)] = "scsi"+strconv.Itoa(next), true
+		g.choice.Slots[i] = "scsi" + strconv.Itoa(next)
+		used["scsi"+strconv.Itoa(next)] = true
 		g.chose(fmt.Sprintf("dataDisks[%d].slot", i), g.choice.Slots[i], "")
 	}
 }
@@ -133,7 +139,8 @@ func (r *resolver) unknownDisks(g *guest, known []spec.DataDisk) (all []spec.Dat
 
 // hadDisks returns the data disks that the guest has, and those that left it or are about to.
 func (r *resolver) hadDisks(g *guest) (had, held []spec.DataDisk) {
-	e, mounts := g.earlier, r.presentMounts(g)
+	e := g.earlier
+	mounts := r.presentMounts(g)
 	add := func(to []spec.DataDisk, disks []*homelabv1.Disk) []spec.DataDisk {
 		for _, d := range disks {
 			if slot := d.GetSlot(); strings.HasPrefix(slot, "scsi") && !slices.ContainsFunc(slices.Concat(had, to), func(h spec.DataDisk) bool { return h.Slot == slot }) {
@@ -156,7 +163,8 @@ func (r *resolver) hadDisks(g *guest) (had, held []spec.DataDisk) {
 		_, left := r.Last.LeftDisks[e.name][d.GetSlot()]
 		return !left
 	})
-	if held = add(add(nil, e.holder.GetDisks()), leaving); e.guest == nil && e.vm == nil {
+	held = add(add(nil, e.holder.GetDisks()), leaving)
+	if e.guest == nil && e.vm == nil {
 		return append(had, held...), nil // the guest returns as a whole
 	}
 	return had, held

@@ -62,7 +62,8 @@ func (r *resolver) adviseMisfits() {
 
 // edit returns the way of writing the tried value into the Spec.
 func (n number) edit() wayout.Way {
-	key, value := "guests."+n.entry+"."+string(n.key), strconv.FormatInt(n.tried, 10)
+	key := "guests." + n.entry + "." + string(n.key)
+	value := strconv.FormatInt(n.tried, 10)
 	if n.key == memoryKey || n.key == diskKey {
 		value = spec.FormatSize(n.tried)
 	}
@@ -74,10 +75,14 @@ func (n number) edit() wayout.Way {
 func (r *resolver) leastNumbers() []number {
 	var cpus, counts, memory, disks, crowded []number
 	for i := 0; i < len(r.guests); {
-		first, entry, existing, alike := r.guests[i], r.guests[i].entryKey(r), 0, true
+		first := r.guests[i]
+		entry := r.guests[i].entryKey(r)
+		existing := 0
+		alike := true
 		members := 0
 		for ; i < len(r.guests) && r.guests[i].entryKey(r) == entry; i++ {
-			members, alike = members+1, alike && r.guests[i].hasSizesOf(first)
+			members++
+			alike = alike && r.guests[i].hasSizesOf(first)
 			if r.guests[i].earlier.exists() {
 				existing = members
 			}
@@ -106,12 +111,15 @@ func (r *resolver) leastNumbers() []number {
 // raise raises one of the numbers as far as all guests still fit, and returns it.
 func (r *resolver) raise(numbers []number, i int) number {
 	n := &numbers[i]
-	fits, fails := n.tried, n.wanted
-	if n.tried = n.wanted; r.fitsWith(numbers) {
+	fits := n.tried
+	fails := n.wanted
+	n.tried = n.wanted
+	if r.fitsWith(numbers) {
 		return *n
 	}
 	for fits+n.step < fails {
-		if n.tried = fits + max((fails-fits)/n.step/2, 1)*n.step; r.fitsWith(numbers) {
+		n.tried = fits + max((fails-fits)/n.step/2, 1)*n.step
+		if r.fitsWith(numbers) {
 			fits = n.tried
 		} else {
 			fails = n.tried

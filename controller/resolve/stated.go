@@ -20,7 +20,8 @@ func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records
 		}
 		i, ok := places[[2]string{host, network}]
 		if !ok {
-			i, places[[2]string{host, network}] = len(probes), len(probes)
+			i = len(probes)
+			places[[2]string{host, network}] = len(probes)
 			probes = append(probes, Probe{Host: host, Bridge: h.Bridges[network], VLAN: sp.Networks[network].VLAN})
 		}
 		if !slices.Contains(probes[i].Addresses, a) {
@@ -29,7 +30,8 @@ func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records
 	}
 	newVIP := assess.NewVIP(sp, guests)
 	for _, name := range sp.GuestNames() {
-		g, rec := sp.Guests[name], guests[name]
+		g := sp.Guests[name]
+		rec := guests[name]
 		for i, nic := range g.NICs {
 			isChosen := chosen != nil && slices.Contains(chosen.Guests[name].IPs, nic.Address.String())
 			if !isChosen && assess.NewAddress(g, i, &rec) {

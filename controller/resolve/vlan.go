@@ -30,7 +30,8 @@ func (r *resolver) chooseVLAN(n *spec.Network) int {
 	if len(all) == 0 || slices.ContainsFunc(all, func(a attachment) bool { return a.vlan == 0 }) {
 		return 0
 	}
-	first, tag := all[0], strconv.Itoa(all[0].vlan)
+	first := all[0]
+	tag := strconv.Itoa(all[0].vlan)
 	for _, a := range all {
 		switch {
 		case a.vlan != first.vlan:

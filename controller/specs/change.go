@@ -14,17 +14,20 @@ import (
 // Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If
 // becomesDefault, a change of the default Spec counts too. written is sp before its choices, or nil if its text is the stored one.
 func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(guest string) bool) *homelabv1.SpecChange {
-	own, last := sc.Own, sc.Own.Complete
+	own := sc.Own
+	last := sc.Own.Complete
 	change := &homelabv1.SpecChange{Name: sp.Name}
 	switch {
 	case own.Name == "": // the fleet's first Spec
 		return nil
 	case own.Name != sp.Name:
-		if change.Renames = own.Name; own.Name != sp.Was {
+		change.Renames = own.Name
+		if own.Name != sp.Was {
 			change.Replaces = own.Name
 		}
 	case !own.Stored() && !own.SetAside:
-		change.Replaces, change.Beside = sc.Default.Name, slices.Contains(sc.Others(sp), sc.Default)
+		change.Replaces = sc.Default.Name
+		change.Beside = slices.Contains(sc.Others(sp), sc.Default)
 	}
 	for _, gone := range sc.Superseded(sp) {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{Text: "Spec " + gone.Name + " has no guest left, and is forgotten"})

@@ -122,7 +122,8 @@ func (sc Scope) OfOthers(sp *spec.Spec, sweeps bool) map[string]bool {
 		}
 	}
 	for name, g := range sp.Guests {
-		if delete(others, name); sc.ownerOf(g.Was) == nil {
+		delete(others, name)
+		if sc.ownerOf(g.Was) == nil {
 			delete(others, g.Was)
 		}
 	}
@@ -143,7 +144,8 @@ func (sc Scope) OfAnother(guest string) bool {
 // that have left its file must stay its own, or the teardown of another Spec would destroy their disks.
 func (sc Scope) Record(sp *spec.Spec, now time.Time) store.Spec {
 	record := sc.Own.Spec
-	record.Left, record.RecordsLeft = sc.left(sc.Own, sp), true
+	record.Left = sc.left(sc.Own, sp)
+	record.RecordsLeft = true
 	if !sc.Own.Stored() {
 		record.Since = now
 	}
@@ -159,7 +161,8 @@ func (sc Scope) left(one *Spec, sp *spec.Spec) []string {
 func (sc Scope) Released(sp *spec.Spec) (all []store.Spec) {
 	takes := func(guest string) bool { return sp.Guests[guest] != nil }
 	for _, one := range sc.Others(sp) {
-		if record := one.Spec; one.Stored() && slices.ContainsFunc(one.Left, takes) {
+		if one.Stored() && slices.ContainsFunc(one.Left, takes) {
+			record := one.Spec
 			record.Left = slices.DeleteFunc(slices.Clone(one.Left), takes)
 			all = append(all, record)
 		}
@@ -175,7 +178,8 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 		return store.Spec{}, false
 	}
 	record = one.Spec
-	record.Left, record.RecordsLeft = sc.left(one, one.Written), true
+	record.Left = sc.left(one, one.Written)
+	record.RecordsLeft = true
 	return record, true
 }
 

@@ -49,7 +49,9 @@ func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Lo
 		}
 		all = append(all, &Spec{Spec: store.Spec{ID: store.SpecID(name), Left: aside.Guests}, Name: name, SetAside: true, Endpoint: aside.Endpoint})
 	}
-	r.set, r.revision, r.readAt = NewSet(all, stored.Default), stored.Revision, stored.ReadAt
+	r.set = NewSet(all, stored.Default)
+	r.revision = stored.Revision
+	r.readAt = stored.ReadAt
 	return r.set, nil
 }
 
@@ -75,8 +77,10 @@ func (r *Registry) parse(record store.Spec, log *slog.Logger) (*Spec, error) {
 	}
 	one := &Spec{Spec: record}
 	var faults spec.Faults
-	if one.Written, faults = spec.ParseStored(record.File, record.Text); one.Written != nil {
-		one.Name, one.Complete = one.Written.Name, one.Written
+	one.Written, faults = spec.ParseStored(record.File, record.Text)
+	if one.Written != nil {
+		one.Name = one.Written.Name
+		one.Complete = one.Written
 		for _, f := range one.Written.Misread {
 			log.Warn("a value of the stored Spec has lost its !, and needs quotes", "file", record.File, "line", f.Line)
 		}

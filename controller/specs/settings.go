@@ -123,7 +123,8 @@ func (s *settings) guests(last, next *spec.Spec) {
 	var order []change
 	names := map[change][]string{}
 	note := func(guest string, c change) {
-		if names[c] = append(names[c], guest); len(names[c]) == 1 {
+		names[c] = append(names[c], guest)
+		if len(names[c]) == 1 {
 			order = append(order, c)
 		}
 	}

@@ -69,7 +69,8 @@ func (s *Spec) listed() (names []string) {
 		return nil
 	}
 	for name, g := range s.Written.Guests {
-		if names = append(names, name); g.Was != "" {
+		names = append(names, name)
+		if g.Was != "" {
 			names = append(names, g.Was)
 		}
 	}
@@ -163,7 +164,8 @@ func (s *Set) Named(name string) *Spec {
 // Choose returns the Spec that a call means: the one with the name, or else the owner of the guests, or else the default.
 // name may be empty. The result has no Complete before the first apply.
 func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
-	chosen, by := s.Named(name), ""
+	chosen := s.Named(name)
+	by := ""
 	if chosen == nil && name != "" {
 		return nil, s.unknown(name)
 	}
@@ -171,7 +173,8 @@ func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
 		switch owner := s.owners[guest]; {
 		case owner == nil || owner == chosen:
 		case chosen == nil:
-			chosen, by = owner, guest
+			chosen = owner
+			by = guest
 		case by == "":
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is a guest of Spec %s, not of %s; leave out --spec", guest, owner.Name, name)
 		default:

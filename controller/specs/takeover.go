@@ -23,7 +23,8 @@ func (s *Set) takenNames(sp *spec.Spec, own *Spec, use Usage) (all []takeover) {
 		if other == own {
 			continue
 		}
-		lives, t := s.Lives(other, use), takeover{owner: other}
+		lives := s.Lives(other, use)
+		t := takeover{owner: other}
 		has := func(name string) bool {
 			listed := lives && other.lists(name)
 			return s.ownerOf(name) == other && (use.inUse(name) || listed)
@@ -53,7 +54,8 @@ func (sc Scope) RefuseTakeover(sp *spec.Spec, applies bool) error {
 	if len(taken) == 0 {
 		return nil
 	}
-	t, rename := taken[0], ""
+	t := taken[0]
+	rename := ""
 	if isNew {
 		rename = fmt.Sprintf("\n  to rename %s to %s instead, add this line: was: %[1]s", t.owner.Name, sp.Name)
 	}

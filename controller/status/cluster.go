@@ -15,7 +15,8 @@ import (
 
 // clusterStatus returns the status of the cluster, or nil if the Spec has none.
 func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterStatus {
-	sp, cluster := st.Spec, st.Cluster
+	sp := st.Spec
+	cluster := st.Cluster
 	if sp.K3s == nil {
 		return nil
 	}
@@ -32,16 +33,22 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	if cluster.Lost != "" {
 		s.Lost = st.Advise(cluster.WhyLost().Worded()).Words
 	}
-	s.EtcdSpace, s.EtcdAlarms = cluster.Space, cluster.Alarms
+	s.EtcdSpace = cluster.Space
+	s.EtcdAlarms = cluster.Alarms
 	if sp.K3s.VIP.IsValid() {
-		s.Vip, s.VipAnswers, s.VipHolder = sp.K3s.VIP.String(), cluster.VIPAnswers, cluster.VIPHolder
+		s.Vip = sp.K3s.VIP.String()
+		s.VipAnswers = cluster.VIPAnswers
+		s.VipHolder = cluster.VIPHolder
 	}
-	if t := st.Quorum.Running(nil); sp.K3s.Existing == nil {
-		s.VoterGuests, s.VoterGuestsNeeded = int32(t.Voters), int32(t.Needed())
+	if sp.K3s.Existing == nil {
+		t := st.Quorum.Running(nil)
+		s.VoterGuests = int32(t.Voters)
+		s.VoterGuestsNeeded = int32(t.Needed())
 	}
 	off, failed, unseen := st.Quorum.Count()
 	s.VoterCount = &controllerv1.VoterCount{All: int32(len(st.Quorum.Voters)), Off: int32(off), Failed: int32(failed), Unseen: int32(unseen)}
-	s.Findings, s.NewerPatch = findings(st), newerPatch
+	s.Findings = findings(st)
+	s.NewerPatch = newerPatch
 	s.MissingVolumes = missingVolumes(st)
 	for _, m := range cluster.Members {
 		s.Members = append(s.Members, member(st, m))
@@ -61,7 +68,8 @@ func findings(st *assess.State) (all []*controllerv1.ClusterFinding) {
 
 // member finds the guest and the Node of an etcd member. A member without a guest is a ghost.
 func member(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatus {
-	sp, cluster := st.Spec, st.Cluster
+	sp := st.Spec
+	cluster := st.Cluster
 	s := &controllerv1.MemberStatus{Member: m}
 	for _, n := range cluster.Nodes {
 		if n.GetEtcdName() != "" && n.GetEtcdName() == m.GetName() {
@@ -94,7 +102,8 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 	if s == nil {
 		return
 	}
-	s.LastSnapshot, s.LastSnapshotOn = Stamp(last.At), last.Hosts
+	s.LastSnapshot = Stamp(last.At)
+	s.LastSnapshotOn = last.Hosts
 	if !last.Overdue && last.Failed == "" {
 		return
 	}

@@ -19,10 +19,20 @@ import (
 func Guests(st *assess.State) []*controllerv1.GuestStatus {
 	var list []*controllerv1.GuestStatus
 	for _, g := range st.Guests {
-		s, c := guestStatus(g, st.Want.Guests[g.Name]), g.Condition
-		s.Health, s.Reason, s.Since, s.Signal, s.Until = healths[c.Health], c.Reason, Stamp(c.Since), string(c.Signal), Stamp(c.Until)
-		s.Look, s.Parked, s.PartlySilent = withoutSecrets(g.Look), g.ParkedText(), assess.PartlySilent(st, g).Text
-		s.Outdated, s.Voter, s.OwnCordon, s.LeftWithData = st.Outdated(g).Any(), g.HoldsCluster(), st.OwnCordon(g), st.LeftWithData(g)
+		s := guestStatus(g, st.Want.Guests[g.Name])
+		c := g.Condition
+		s.Health = healths[c.Health]
+		s.Reason = c.Reason
+		s.Since = Stamp(c.Since)
+		s.Signal = string(c.Signal)
+		s.Until = Stamp(c.Until)
+		s.Look = withoutSecrets(g.Look)
+		s.Parked = g.ParkedText()
+		s.PartlySilent = assess.PartlySilent(st, g).Text
+		s.Outdated = st.Outdated(g).Any()
+		s.Voter = g.HoldsCluster()
+		s.OwnCordon = st.OwnCordon(g)
+		s.LeftWithData = st.LeftWithData(g)
 		s.VerifyFailure = g.Record.GateFailure(st.Spec, g.Want)
 		s.MissingMounts = missingMounts(g)
 		for _, v := range st.Unclaimed(g) {
@@ -60,7 +70,9 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 func unmanaged(st *assess.State, reasons map[string]string) (list []*controllerv1.GuestStatus) {
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		s := guestStatus(st.Guest(name), st.Want.Guests[name])
-		s.Dropped, s.Health, s.Reason = true, controllerv1.Health_HEALTH_UNKNOWN, reasons[name]
+		s.Dropped = true
+		s.Health = controllerv1.Health_HEALTH_UNKNOWN
+		s.Reason = reasons[name]
 		s.Voter = slices.ContainsFunc(st.Quorum.Voters, func(v *assess.Guest) bool { return v.Name == name })
 		list = append(list, s)
 	}
@@ -80,7 +92,10 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 		s.Vmid = int32(g.Want.VMID)
 	}
 	if g.VM != nil {
-		s.Vmid, s.Uuid, s.Power, s.Generation = g.VM.GetVmid(), g.VM.GetUuid(), g.VM.GetPower(), g.Owner.Generation
+		s.Vmid = g.VM.GetVmid()
+		s.Uuid = g.VM.GetUuid()
+		s.Power = g.VM.GetPower()
+		s.Generation = g.Owner.Generation
 	}
 	if g.Situation == assess.Absent {
 		s.Power = homelabv1.Power_POWER_ABSENT

@@ -73,7 +73,11 @@ func Of(f Facts) *controllerv1.StatusResponse {
 	for _, s := range f.SetAside {
 		f.addSetAside(resp, s)
 	}
-	resp.Version, resp.Run, resp.Paused, resp.Hosts, resp.Images = f.Version, f.Run, f.Paused, f.Hosts, imageStatuses(f)
+	resp.Version = f.Version
+	resp.Run = f.Run
+	resp.Paused = f.Paused
+	resp.Hosts = f.Hosts
+	resp.Images = imageStatuses(f)
 	for _, h := range f.Hosts {
 		h.Spare = !slices.ContainsFunc(f.Specs, func(s Spec) bool { return s.Assessed.Spec.Hosts[h.GetName()] != nil })
 	}

@@ -136,7 +136,8 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 				return fmt.Errorf("store: %s: %w", old.key, err)
 			}
 		}
-		a.Result, a.Text = ResultInterrupted, "its controller ended first"
+		a.Result = ResultInterrupted
+		a.Text = "its controller ended first"
 		if err := t.End(ctx, n, a); err != nil {
 			return err
 		}

@@ -16,7 +16,8 @@ func act(who, method string, at time.Time) store.AuditEntry {
 }
 
 func TestTheAuditIsToldLatestFirstAndBySomebody(t *testing.T) {
-	dir, ctx := t.TempDir(), t.Context()
+	dir := t.TempDir()
+	ctx := t.Context()
 	s := open(t, dir)
 	for i := range 6 {
 		who := []string{"admin@laptop", "admin@ci"}[i%2]
@@ -51,7 +52,8 @@ func TestTheAuditIsToldLatestFirstAndBySomebody(t *testing.T) {
 }
 
 func TestAnActThatWasCutOffIsInterruptedAfterTheNextStart(t *testing.T) {
-	dir, ctx := t.TempDir(), t.Context()
+	dir := t.TempDir()
+	ctx := t.Context()
 	s := open(t, dir)
 	running := act("admin@laptop", "apply", noon)
 	running.Result = store.ResultRunning

@@ -27,7 +27,8 @@ func (e *DamagedError) Error() string {
 // checkFiles reads the database and the log of a stopped etcd, and changes neither. etcd itself crashes on a database
 // that is cut short. With a log that is cut short it starts, and then drops writes without an error.
 func checkFiles(dir string) error {
-	database, log := filepath.Join(dir, "member", "snap", "db"), filepath.Join(dir, "member", "wal")
+	database := filepath.Join(dir, "member", "snap", "db")
+	log := filepath.Join(dir, "member", "wal")
 	applied, err := lastApplied(database)
 	if err != nil {
 		return fmt.Errorf("its database cannot be read: %w", err)

@@ -89,15 +89,20 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	c.Dir = dir
 	// The address is only a name within etcd's own records.
 	nowhere := url.URL{Scheme: "http", Host: "127.0.0.1:1"}
-	c.ListenPeerUrls, c.ListenClientUrls = nil, nil
-	c.AdvertisePeerUrls, c.AdvertiseClientUrls = []url.URL{nowhere}, []url.URL{nowhere}
+	c.ListenPeerUrls = nil
+	c.ListenClientUrls = nil
+	c.AdvertisePeerUrls = []url.URL{nowhere}
+	c.AdvertiseClientUrls = []url.URL{nowhere}
 	c.InitialCluster = c.InitialClusterFromName(c.Name)
 	// Each tick wakes the process, and a single member needs no ticks, because elect makes it the leader. Rare
 	// batches are safe: the raft log has every write that the database lacks.
-	c.TickMs, c.ElectionMs = 1000, 5000
+	c.TickMs = 1000
+	c.ElectionMs = 5000
 	c.BackendBatchInterval = 5 * time.Second
-	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, "1h"
-	c.SnapshotCount, c.UnsafeNoFsync = 10_000, noSync
+	c.AutoCompactionMode = embed.CompactorModePeriodic
+	c.AutoCompactionRetention = "1h"
+	c.SnapshotCount = 10_000
+	c.UnsafeNoFsync = noSync
 	c.EnableGRPCGateway = false
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic)))
 	e, err := checkAndStart(c)

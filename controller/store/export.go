@@ -77,9 +77,11 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 		}
 	}
 	for len(ops) > 0 {
-		n, size := 1, len(ops[0].ValueBytes())
+		n := 1
+		size := len(ops[0].ValueBytes())
 		for ; n < min(len(ops), maxTxnOps); n++ {
-			if size += len(ops[n].ValueBytes()); size > maxTxnBytes {
+			size += len(ops[n].ValueBytes())
+			if size > maxTxnBytes {
 				break
 			}
 		}

@@ -12,7 +12,8 @@ import (
 
 func TestAnImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
 	ctx := t.Context()
-	from, to := open(t, t.TempDir()), open(t, t.TempDir())
+	from := open(t, t.TempDir())
+	to := open(t, t.TempDir())
 	defer from.Close()
 	defer to.Close()
 	must := func(err error) {
@@ -38,7 +39,8 @@ func TestAnImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
 	_, err = to.Epoch.Raise(ctx, 7)
 	must(err)
 
-	records["tokens/used"], records["sessions/revoked"] = []byte("{}"), []byte("{}")
+	records["tokens/used"] = []byte("{}")
+	records["sessions/revoked"] = []byte("{}")
 	must(to.Import(ctx, records))
 	must(to.Import(ctx, records))
 	delete(records, "tokens/used")

@@ -52,7 +52,8 @@ func (t GuestTable) Write(ctx context.Context, lock *Lock, w records.Write) (rec
 }
 
 func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists bool, change func(g *records.Guest) error) (records.Guest, error) {
-	record, counter := "guests/"+name, "generations/"+name
+	record := "guests/" + name
+	counter := "generations/" + name
 	for range changeAttempts {
 		old, err := t.db.get(ctx, record)
 		if err != nil {
@@ -66,7 +67,8 @@ func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists 
 		if err != nil {
 			return records.Guest{}, err
 		}
-		g, least := records.Guest{Name: name, Generation: highest + 1}, max(highest, 1)
+		g := records.Guest{Name: name, Generation: highest + 1}
+		least := max(highest, 1)
 		if old.rev != 0 {
 			g = records.Guest{}
 			if err := json.Unmarshal(old.data, &g); err != nil {

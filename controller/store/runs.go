@@ -111,7 +111,8 @@ func (t RunTable) markInterrupted(ctx context.Context, lock *Lock, now time.Time
 		if record.GetState() != StateRunning {
 			continue
 		}
-		record.State, record.Ended = StateInterrupted, timestamppb.New(now)
+		record.State = StateInterrupted
+		record.Ended = timestamppb.New(now)
 		if err := t.Put(ctx, lock, record); err != nil {
 			return err
 		}

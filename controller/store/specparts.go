@@ -85,7 +85,8 @@ func (t SpecTable) readParts(ctx context.Context, id SpecID, digest string, rev 
 
 // dropPartsExcept deletes the parts of a Spec's earlier versions, and of interrupted writes. digest may be empty.
 func (t SpecTable) dropPartsExcept(id SpecID, digest string) []clientv3.Op {
-	first, own := t.db.key(id.prefix(specParts)), t.db.key(id.prefix(specParts)+digest+"/")
+	first := t.db.key(id.prefix(specParts))
+	own := t.db.key(id.prefix(specParts) + digest + "/")
 	return []clientv3.Op{
 		deleteOp(first, clientv3.WithRange(own)),
 		deleteOp(clientv3.GetPrefixRangeEnd(own), clientv3.WithRange(clientv3.GetPrefixRangeEnd(first))),

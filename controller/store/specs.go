@@ -94,7 +94,8 @@ func (t SpecTable) All(ctx context.Context) (Specs, error) {
 
 func (t SpecTable) decodeSpec(ctx context.Context, v value, rev int64) (Spec, error) {
 	head, err := decode[specHead](v)
-	if head.ID = idOf(v.key); err == nil && head.Digest != "" {
+	head.ID = idOf(v.key)
+	if err == nil && head.Digest != "" {
 		head.Text, err = t.readParts(ctx, head.ID, head.Digest, rev)
 	}
 	if at := head.ChoicesAt; at > 0 && at < len(head.Text) {
@@ -118,7 +119,8 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 		if len(spec.Choices) > 0 {
 			head.ChoicesAt = len(spec.Text)
 		}
-		head.Text, head.Choices = nil, nil
+		head.Text = nil
+		head.Choices = nil
 	}
 	data, err := json.Marshal(head)
 	if err != nil {

@@ -46,11 +46,15 @@ func lock(t *testing.T, s *store.Store) *store.Lock {
 }
 
 func TestWhatWasWrittenIsThereAfterARestart(t *testing.T) {
-	dir, ctx := t.TempDir(), t.Context()
+	dir := t.TempDir()
+	ctx := t.Context()
 	s := open(t, dir)
 	l := lock(t, s)
 	guest, err := s.Guests.Change(ctx, l, "k3s-1", func(g *records.Guest) error {
-		g.Host, g.VMID, g.UUID, g.MACs = "pve1", 201, "u-1", []string{"BC:24:11:00:00:01"}
+		g.Host = "pve1"
+		g.VMID = 201
+		g.UUID = "u-1"
+		g.MACs = []string{"BC:24:11:00:00:01"}
 		return nil
 	})
 	if err != nil {

@@ -17,15 +17,22 @@ import (
 )
 
 func TestAllThatARecreationNeedsIsThereAfterARestart(t *testing.T) {
-	dir, ctx := t.TempDir(), t.Context()
+	dir := t.TempDir()
+	ctx := t.Context()
 	s := open(t, dir)
 	want, err := s.Guests.Change(ctx, nil, "k3s-1", func(g *records.Guest) error {
-		g.NodeName, g.Role, g.User = "k3s-pve", "server", "ubuntu"
+		g.NodeName = "k3s-pve"
+		g.Role = "server"
+		g.User = "ubuntu"
 		g.DataDisks = []records.Disk{{Slot: "scsi1", Storage: "local-zfs", Size: 1 << 30}}
 		g.Holder = records.Holder{VMID: 250, UUID: "u-2", Generation: 1}
-		g.Began, g.ReadyAt, g.Failures = noon, noon.Add(time.Minute), 2
+		g.Began = noon
+		g.ReadyAt = noon.Add(time.Minute)
+		g.Failures = 2
 		g.Attempts = []records.Attempt{{Action: homelabv1.Action_ACTION_RESET, At: noon}}
-		g.SavedConfig, g.SavedAt, g.Volumes = "cores: 2\n", noon, []string{"local-zfs:vm-201-disk-0"}
+		g.SavedConfig = "cores: 2\n"
+		g.SavedAt = noon
+		g.Volumes = []string{"local-zfs:vm-201-disk-0"}
 		return nil
 	})
 	if err != nil {

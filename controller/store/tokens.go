@@ -76,7 +76,8 @@ func readToken(v value) (Token, error) {
 	if err := json.Unmarshal(v.data, &t); err != nil {
 		return Token{}, fmt.Errorf("store: %s: %w", v.key, err)
 	}
-	t.rev, t.readRev = v.rev, v.readRev
+	t.rev = v.rev
+	t.readRev = v.readRev
 	return t, nil
 }
 

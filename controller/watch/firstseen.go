@@ -24,11 +24,14 @@ func (f *firstSeen) update(s *controllerv1.StatusResponse, now time.Time) {
 	s.FirstSeen = f.times
 	next := map[string]*timestamppb.Timestamp{}
 	for _, p := range problem.Of(s, now) {
-		if id := string(p.ID()); p.Severity > problem.Info {
-			if next[id] = f.times[id]; next[id] == nil {
+		if p.Severity > problem.Info {
+			id := string(p.ID())
+			next[id] = f.times[id]
+			if next[id] == nil {
 				next[id] = timestamppb.New(now)
 			}
 		}
 	}
-	f.times, s.FirstSeen = next, next
+	f.times = next
+	s.FirstSeen = next
 }

@@ -107,7 +107,9 @@ func (w *Watcher) describe(ctx context.Context, set *specs.Set, views []view, be
 	if err != nil {
 		return nil, err
 	}
-	f, first, hosts := w.fleet, views[0].state, hostsOf(views)
+	f := w.fleet
+	first := views[0].state
+	hosts := hostsOf(views)
 	facts := status.Facts{
 		Fleet: f.Name, Version: w.version, Now: f.Now(), Paused: first.Paused, Run: runs.run, Hosts: fleet.HostStatuses(hosts),
 		Busy:     func(guest string) bool { return runs.guests[guest] || f.Busy(guest) },

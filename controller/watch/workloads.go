@@ -16,7 +16,8 @@ const workloadsTimeout = 8 * time.Second
 // movedWorkloads returns the workloads that runs have moved, and that are not back. With looks, it checks them first. It reads no
 // pod if there are none.
 func (w *Watcher) movedWorkloads(ctx context.Context, v view, looks bool) (records.Workloads, error) {
-	sp, table := v.spec.Complete, w.fleet.Store.Workloads
+	sp := v.spec.Complete
+	table := w.fleet.Store.Workloads
 	if sp == nil || sp.K3s == nil || v.spec.Destroyed {
 		return nil, nil
 	}

@@ -143,11 +143,13 @@ func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
 
 // MemoryWarning describes a host whose guests use its default reserve, or that the plan overcommits. Otherwise it returns "".
 func (a *Account) MemoryWarning(h *inventory.Host) string {
-	total, old := h.Obs.GetMemoryBytes(), Memory{Exists: true}
+	total := h.Obs.GetMemoryBytes()
+	old := Memory{Exists: true}
 	if total == 0 || a.unpromised(h, Memory{}) >= 0 {
 		return ""
 	}
-	kept, promised := reserve(h, Memory{}), h.Obs.GetGuestsMemoryBytes()+a.memory[h.Name].bytes
+	kept := reserve(h, Memory{})
+	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes
 	used := promised - idle(h, old) - a.ballooned(h, old)
 	switch isDefault := kept != reserve(h, old); {
 	case isDefault && used > total-kept:

@@ -24,7 +24,8 @@ func (p Promises) Warn(hosts []*inventory.Host, warn func(h *inventory.Host, tex
 	if len(p) == 0 {
 		return
 	}
-	present, warned := map[storageKey]int64{}, map[storageKey]bool{}
+	present := map[storageKey]int64{}
+	warned := map[storageKey]bool{}
 	for _, h := range hosts {
 		for _, vm := range h.VMs {
 			for _, d := range vm.GetDisks() {

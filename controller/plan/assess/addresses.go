@@ -45,7 +45,8 @@ func usedAddresses(st *State, g *Guest) (u UsedAddresses) {
 func earlierAddress(st *State, g *Guest, own []string) (old, why string) {
 	var now []string
 	for _, a := range g.Look.GetAddresses() {
-		if a, _, _ = strings.Cut(a, "/"); a != st.Spec.K3s.VIP.String() {
+		a, _, _ = strings.Cut(a, "/")
+		if a != st.Spec.K3s.VIP.String() {
 			now = append(now, a)
 		}
 	}

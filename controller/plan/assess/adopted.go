@@ -28,7 +28,8 @@ func (dr Drift) LeftOut() []block.Reason {
 	if !dr.g.Adopted() || want == nil || dr.g.VM.GetHardware() == nil {
 		return nil
 	}
-	all, named := dr.systemDiskLeftOut(), map[string]bool{}
+	all := dr.systemDiskLeftOut()
+	named := map[string]bool{}
 	for i, nic := range dr.g.VM.GetHardware().GetNics() {
 		if i >= len(want.NICs) {
 			break
@@ -51,7 +52,8 @@ func (dr Drift) LeftOut() []block.Reason {
 		all = append(all, block.Info(strings.Join(inVM, ", ")+": changed in the Spec, but an adopted VM follows only its own entry").With(
 			dr.st.Edit("guests."+dr.g.Name, "write the value into guests.%s", dr.g.Name)))
 	}
-	if inGuest = slices.DeleteFunc(inGuest, func(setting string) bool { return named[setting] }); len(inGuest) > 0 {
+	inGuest = slices.DeleteFunc(inGuest, func(setting string) bool { return named[setting] })
+	if len(inGuest) > 0 {
 		all = append(all, block.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.adoptAgain("change the guest by hand or leave it as it is")))
 	}
 	return all
@@ -64,7 +66,8 @@ func (dr Drift) adoptAgain(byHand string) wayout.Way {
 
 // systemDiskLeftOut describes the differences of a system disk that is not at scsi0.
 func (dr Drift) systemDiskLeftOut() []block.Reason {
-	g, hw := dr.g, dr.g.VM.GetHardware()
+	g := dr.g
+	hw := dr.g.VM.GetHardware()
 	have := diskslot.SystemDiskOf(hw)
 	want, err := change.Hardware(dr.st.Spec, g.Host.Want, g.Want, g.Record.MACs, g.Record.MemoryBytes)
 	if err != nil || have == nil || hw.GetSystemDisk() != nil {
@@ -94,7 +97,8 @@ func (dr Drift) systemDiskLeftOut() []block.Reason {
 // changedSinceAdoption names the settings that the Spec has changed since the adoption, and that apply leaves out:
 // those of the VM that are not in the guest's own entry, and those inside the guest.
 func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) {
-	then, now := dr.g.Record.AtAdoption, change.Digests(dr.st.Spec, want)
+	then := dr.g.Record.AtAdoption
+	now := change.Digests(dr.st.Spec, want)
 	changed := func(setting string) bool { return then[setting] != "" && then[setting] != now[setting] }
 	for _, c := range dr.differences() {
 		if key := change.Key(c.GetSetting()); !want.States(key) && (changed(key) || c.GetTo() == "") {

@@ -63,7 +63,8 @@ func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *block
 func wantedNIC(st *State, nic spec.NIC) *homelabv1.Nic {
 	want := &homelabv1.Nic{Network: nic.Network, Options: nic.Options}
 	if n := st.Spec.Networks[nic.Network]; n != nil {
-		want.Vlan, want.Mtu = int32(n.VLAN), int32(n.MTU)
+		want.Vlan = int32(n.VLAN)
+		want.Mtu = int32(n.MTU)
 	}
 	return want
 }

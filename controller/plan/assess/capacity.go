@@ -132,7 +132,8 @@ func (cp *Capacity) ReserveRecreation(g *Guest, memory int64) {
 
 // CheckMigration adds what the two hosts lack for a guest's route.
 func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
-	g, next := r.g, cp.st.AtTarget(r.g)
+	g := r.g
+	next := cp.st.AtTarget(r.g)
 	CheckBridges(cp.st, next, f)
 	for _, nic := range g.VM.GetHardware().GetNics() {
 		if nic.GetBridge() != "" && next.Host.Bridges[nic.GetBridge()] == nil {

@@ -78,7 +78,10 @@ func (st *State) Forgettable() (guests []*Guest) {
 
 // Expecting returns the state as if etcd had these voters, for a decision that follows other changes of them.
 func (st *State) Expecting(t cluster.Tally) *State {
-	next, c := *st, *st.Cluster
-	c.Voters, c.Healthy, next.Cluster = t.Voters, t.Up, &c
+	next := *st
+	c := *st.Cluster
+	c.Voters = t.Voters
+	c.Healthy = t.Up
+	next.Cluster = &c
 	return &next
 }

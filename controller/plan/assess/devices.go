@@ -72,7 +72,8 @@ func MissingDevices(o *homelabv1.Observation, g *spec.Guest) (all []string) {
 }
 
 func checkCPUs(st *State, g *Guest, f *block.Reasons) {
-	h, key := g.Host, "guests."+g.Name
+	h := g.Host
+	key := "guests." + g.Name
 	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
 		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)", g.Want.CPUs, h.Name, limit, h.Name).Offer(st.Correct(key + ".cpus"))
 	}

@@ -87,7 +87,8 @@ func (dr Drift) Pending() (ofSpec, others string) {
 			names = append(names, name)
 		}
 	}
-	if want := dr.g.Stated; dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
+	if dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
+		want := dr.g.Stated
 		names = append(names, change.Waiting(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)...)
 	}
 	return strings.Join(names, ", "), strings.Join(rest, ", ")
@@ -96,7 +97,8 @@ func (dr Drift) Pending() (ofSpec, others string) {
 // Unmanaged describes differences that an apply does not correct: those of an adopted VM, and of a VM whose
 // agent is too old to report its hardware. Values that were not observed are left out.
 func (dr Drift) Unmanaged() []string {
-	vm, w := dr.g.VM, dr.g.Want
+	vm := dr.g.VM
+	w := dr.g.Want
 	var d []string
 	differs := func(what, has, wanted string) {
 		if has != wanted {
@@ -126,7 +128,8 @@ func (dr Drift) Unmanaged() []string {
 	if len(vm.GetBridges()) > 0 {
 		differs("bridges", strings.Join(vm.GetBridges(), " "), strings.Join(bridges, " "))
 	}
-	has, wanted := slices.Clone(vm.GetTags()), slices.Clone(w.Tags)
+	has := slices.Clone(vm.GetTags())
+	wanted := slices.Clone(w.Tags)
 	slices.Sort(has)
 	slices.Sort(wanted)
 	if !dr.g.Adopted() || w.Own["tags"] {
@@ -141,7 +144,8 @@ func (dr Drift) Unmanaged() []string {
 // WhyNot explains why a change is refused, and what to do instead.
 func WhyNot(g *Guest, c *homelabv1.Change) block.Reason {
 	slot, moves := strings.CutSuffix(c.GetSetting(), ".storage")
-	key, stays := "guests."+g.Name+"."+change.Key(c.GetSetting()), block.Refused("a data disk stays on its storage")
+	key := "guests." + g.Name + "." + change.Key(c.GetSetting())
+	stays := block.Refused("a data disk stays on its storage")
 	switch {
 	case strings.HasSuffix(c.GetSetting(), ".backup"):
 		return OldAgent(g.Host.Name, "for that")

@@ -36,7 +36,8 @@ func droppedGuest(st *State, name string) *Guest {
 		Want: &spec.Guest{Name: name, Host: r.Host, State: spec.StateRunning, OnUnhealthy: spec.PolicyReport, Keep: spec.DefaultKeep},
 	}
 	if last := r.LastSettings; last != nil {
-		g.Want.Keep, g.Want.Timeouts.Drain = last.Keep, last.Drain
+		g.Want.Keep = last.Keep
+		g.Want.Timeouts.Drain = last.Drain
 	}
 	if len(there) > 0 {
 		g.Want.Host = there[0].Host

@@ -277,7 +277,8 @@ func (f *finder) certificate(g *Guest, has []string) {
 	}
 	var missing []string
 	for _, name := range wanted {
-		if name = strings.TrimSpace(name); name != "" && !slices.Contains(has, name) {
+		name = strings.TrimSpace(name)
+		if name != "" && !slices.Contains(has, name) {
 			missing = append(missing, name)
 		}
 	}

@@ -56,7 +56,10 @@ type Guest struct {
 // fromSpec fills in a guest of the Spec. If the Spec gives it another host, it stays on the old one and
 // gets a Target.
 func (g *Guest) fromSpec(st *State, name string) {
-	g.Name, g.Stated, g.Record, g.History = name, st.Spec.Guests[name], &st.noRecord, st.Want.History[name]
+	g.Name = name
+	g.Stated = st.Spec.Guests[name]
+	g.Record = &st.noRecord
+	g.History = st.Want.History[name]
 	if r, ok := st.Want.Guests[name]; ok {
 		g.Record = new(r)
 	}
@@ -73,7 +76,8 @@ func (g *Guest) fromSpec(st *State, name string) {
 	if there := st.Fleet.Ours[name]; st.Want.Operation.Deletes() && len(there) == 1 && there[0].VM.GetUuid() == g.Record.UUID && there[0].Host != g.Want.Host {
 		here := *g.Want // Proxmox has moved the VM, and it is destroyed where it is
 		here.Host = there[0].Host
-		g.Want, g.Host = &here, cmp.Or(st.Fleet.Hosts[here.Host], g.Host)
+		g.Want = &here
+		g.Host = cmp.Or(st.Fleet.Hosts[here.Host], g.Host)
 	}
 	findLost(st, g)
 	findHolder(st, g)
@@ -100,7 +104,8 @@ func hostToLeave(st *State, g *Guest) *inventory.Host {
 	if g.Record.Host == "" || g.Record.Host == g.Want.Host {
 		return nil
 	}
-	from, there := st.Fleet.Hosts[g.Record.Host], st.Fleet.Ours[g.Name]
+	from := st.Fleet.Hosts[g.Record.Host]
+	there := st.Fleet.Ours[g.Name]
 	if from == nil || !from.Want.Enabled || len(there) != 1 {
 		return nil
 	}
@@ -116,7 +121,8 @@ func (g *Guest) setIdentity() {
 	r := g.Record
 	switch {
 	case g.VM != nil:
-		g.UUID, g.Generation = g.VM.GetUuid(), g.Owner.Generation
+		g.UUID = g.VM.GetUuid()
+		g.Generation = g.Owner.Generation
 		return
 	case r.MachineID != "" || r.Joined:
 		g.Generation = r.Generation + 1

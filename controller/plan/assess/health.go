@@ -228,7 +228,9 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 		c.DueAt = c.Since.Add(max(g.Want.Timeouts.UnwellAfter, lag))
 		c.Due = !st.Now.Before(c.DueAt)
 		if c.Due && heard != "" {
-			c.Due, c.DueAt, c.Reason = false, time.Time{}, s.Text+", but "+heard
+			c.Due = false
+			c.DueAt = time.Time{}
+			c.Reason = s.Text + ", but " + heard
 		}
 	case SignalSSHRefused, SignalWrongMachine: // normal until sshd runs and has its host key
 		if until := bootsUntil(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
@@ -358,7 +360,9 @@ func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
 		return c
 	}
 	s := seen[ofK3s]
-	c.Signal, c.Since, c.Reason = s.Signal, signalSince(st, g, s), s.Text
+	c.Signal = s.Signal
+	c.Since = signalSince(st, g, s)
+	c.Reason = s.Text
 	from := c.Since
 	if up := g.lastStart(time.Time{}).Add(g.bootLimit()); up.After(from) {
 		from = up // k3s can start only when the guest has booted

@@ -70,7 +70,8 @@ func track(st *State, g *Guest) History {
 		if s.Signal == SignalSilent && (g.VM.GetLock() != "" || len(g.VM.GetTasks()) > 0) {
 			continue // a backup freezes the guest, which is not a fault
 		}
-		s.UUID, s.Last = uuid, st.Now
+		s.UUID = uuid
+		s.Last = st.Now
 		if s.Since.IsZero() {
 			s.Since = st.Now
 		}

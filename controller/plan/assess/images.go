@@ -136,9 +136,13 @@ func (c *ImageChoice) workID(verb, host string) string {
 // For returns the image of a guest's system disk, or of its CD. It returns nil if the Spec names none. Guests
 // may share the result.
 func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
-	name, was, wasName := g.Want.Image, g.Record.ImageSHA256, g.Record.Image
+	name := g.Want.Image
+	was := g.Record.ImageSHA256
+	wasName := g.Record.Image
 	if cdrom {
-		name, was, wasName = g.Want.CDROM, g.Record.CDROMSHA256, g.Record.CDROM
+		name = g.Want.CDROM
+		was = g.Record.CDROMSHA256
+		wasName = g.Record.CDROM
 	}
 	now := im.ForNew(name)
 	if now == nil {
@@ -177,7 +181,8 @@ func (im *Images) Outdated(g *Guest) bool {
 
 // HasImage reports whether a host has a complete copy of the image, of the right type and on the right storage.
 func HasImage(h *inventory.Host, c *ImageChoice) bool {
-	storage, iso := ImageStorage(h.Want, c.Entry), c.Entry.Type == spec.ImageISO
+	storage := ImageStorage(h.Want, c.Entry)
+	iso := c.Entry.Type == spec.ImageISO
 	return c.SHA256 != "" && slices.ContainsFunc(h.Obs.GetImages(), func(held *homelabv1.ImageCopy) bool {
 		return held.GetSha256() == c.SHA256 && held.GetStorage() == storage && (held.GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO) == iso
 	})

@@ -16,7 +16,8 @@ const ConfigPrefix = "k3s.config."
 
 // K3s returns the settings of a member's k3s that differ.
 func (dr Drift) K3s() []*homelabv1.Change {
-	want, node := dr.g.Stated, dr.st.Cluster.Node(dr.g.Want.NodeName())
+	want := dr.g.Stated
+	node := dr.st.Cluster.Node(dr.g.Want.NodeName())
 	member := dr.st.Spec.K3s != nil && want != nil && want.K3s != nil
 	ours := dr.g.VM != nil && dr.g.Record.Joined && !dr.g.Adopted()
 	if !member || !ours || (node == nil && !dr.g.K3sDead()) {
@@ -109,7 +110,8 @@ func missingNames(st *State, g *Guest, config map[string]any) string {
 // Critical compares the settings that all servers must share with those of a member in the Spec. An adopted
 // server may have more settings than its config.yaml shows.
 func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool) {
-	s, config := dr.g, dr.st.Spec.K3s.ConfigOf(member)
+	s := dr.g
+	config := dr.st.Spec.K3s.ConfigOf(member)
 	text := s.Look.GetK3S().GetConfigYaml()
 	have := dr.st.k3sSettings.Of(text)
 	differ = slices.DeleteFunc(k3s.CriticalDiffer(have, k3s.Comparable(config)), func(d k3s.Setting) bool { return s.Adopted() && d.From == "" })

@@ -33,7 +33,8 @@ func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 func (st *State) ForeignVersion() (lowest k3s.Version, ok bool) {
 	for _, n := range st.Cluster.Servers() {
 		if v, err := k3s.ParseVersion(n.GetVersion()); err == nil && st.GuestOfNode(n.GetName()) == nil && (!ok || v.Compare(lowest) < 0) {
-			lowest, ok = v, true
+			lowest = v
+			ok = true
 		}
 	}
 	return lowest, ok

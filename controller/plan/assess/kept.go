@@ -61,7 +61,8 @@ func (k KeptDisk) Describe() *homelabv1.KeptDisk {
 	d := &homelabv1.KeptDisk{Guest: k.Kept.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: diskslot.System, Until: timestamppb.New(k.Until)}
 	for _, have := range k.VM.GetDisks() {
 		if have.GetSlot() == diskslot.System {
-			d.Storage, d.SizeBytes = have.GetStorage(), have.GetSizeBytes()
+			d.Storage = have.GetStorage()
+			d.SizeBytes = have.GetSizeBytes()
 		}
 	}
 	return d

@@ -37,7 +37,8 @@ func findLost(st *State, g *Guest) {
 	case r.UUID != "" && st.Want.Removed[r.Host]:
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
 		g.Record = new(*g.Record) // an empty one is shared
-		g.Record.DataDisks, g.Record.Holder = nil, records.Holder{}
+		g.Record.DataDisks = nil
+		g.Record.Holder = records.Holder{}
 	case len(shown) > 0:
 		p := shown[0]
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: p.Host, VMID: p.VM.GetVmid(), UUID: p.VM.GetUuid(), Generation: p.Owner.Generation}}

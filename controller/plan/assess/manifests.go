@@ -22,14 +22,16 @@ func serverFiles(sp *spec.Spec) []k3s.File {
 // if an older agent does not list them and they are not the last Spec's either. Files that a newer agent
 // could not read count as empty, because the agent checks them again.
 func (dr Drift) Manifests() (l k3s.Losses, known bool) {
-	placed, view := k3s.Manifests{}, dr.g.Look.GetK3S().GetManifests()
+	placed := k3s.Manifests{}
+	view := dr.g.Look.GetK3S().GetManifests()
 	for _, f := range view.GetFiles() {
 		for _, id := range f.GetObjects() {
 			placed[f.GetPath()] = append(placed[f.GetPath()], k3s.ObjectID(id))
 		}
 	}
 	if view == nil {
-		files, now := serverFiles(dr.st.Want.Last), k3s.Sums(serverFiles(dr.st.Spec))
+		files := serverFiles(dr.st.Want.Last)
+		now := k3s.Sums(serverFiles(dr.st.Spec))
 		var changed []k3s.File
 		for setting, sum := range dr.g.Record.K3sFiles {
 			if !strings.HasPrefix(setting, "manifests.") || now[setting] == sum {

@@ -41,7 +41,8 @@ func (cp *Capacity) checkMemory(g *Guest, f *block.Reasons) (memory int64) {
 	case g.Record.MemoryBytes > 0:
 		memory = g.Record.MemoryBytes // a share is resolved only once
 	case g.Host.Obs.GetMemoryBytes() > 0:
-		if memory = cp.account.Share(g.Host, demand(g, 0), w.Percent); memory < account.LeastShare {
+		memory = cp.account.Share(g.Host, demand(g, 0), w.Percent)
+		if memory < account.LeastShare {
 			f.Refuse("memory: %d %% of what %s has free is %s, less than %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(account.LeastShare))
 			return 0
 		}
@@ -56,7 +57,8 @@ func (cp *Capacity) CheckMoreMemory(g *Guest, f *block.Reasons) { cp.checkMemory
 // ReserveMoreMemory reserves what an existing guest gets beyond its present memory, so that the next guest cannot count on it.
 func (cp *Capacity) ReserveMoreMemory(g *Guest) {
 	m := demand(g, g.Want.Memory.Bytes)
-	if m.Has = g.VM.GetMemoryBytes(); TakesMemory(g.Want) {
+	m.Has = g.VM.GetMemoryBytes()
+	if TakesMemory(g.Want) {
 		cp.account.TakeMemory(g.Host, m)
 	}
 }
@@ -68,7 +70,8 @@ func (cp *Capacity) UnpromisedMemory(h *inventory.Host) int64 { return cp.accoun
 func (cp *Capacity) MemoryWarning(h *inventory.Host) string { return cp.account.MemoryWarning(h) }
 
 func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *block.Reasons) {
-	h, m := g.Host, demand(g, memory)
+	h := g.Host
+	m := demand(g, memory)
 	if mib := g.Want.BalloonMiB(); g.VM == nil && memory > 0 && mib > memory>>20 {
 		f.Refuse("balloon: qm refuses %d MiB, which is more than the guest's memory (%s)", mib, human.Size(memory)).Offer(cp.st.Correct("guests." + g.Name + ".options.balloon"))
 	}
@@ -84,7 +87,8 @@ func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *block.Reasons) {
 	default:
 		v := f.Refuse("memory: %s needed, %s has %s free (%s)", human.Size(memory), h.Name, human.Less(max(cp.account.Free(h, m), 0), memory), cp.account.MemoryText(h, m))
 		v.Offer(cp.st.Correct("guests." + g.Name + ".memory"))
-		if key := "hosts." + h.Name + ".reserve.memory"; cp.account.OnlyDefaultReserveLacks(h, m) {
+		if cp.account.OnlyDefaultReserveLacks(h, m) {
+			key := "hosts." + h.Name + ".reserve.memory"
 			v.Offer(wayout.Edit(key, "", "if the host needs less for itself, state that as "+key))
 		}
 	}

@@ -13,7 +13,9 @@ import (
 
 // WhyHostTooOld says that a host's CPU cannot run an image, or returns "".
 func WhyHostTooOld(o *homelabv1.Observation, image *spec.Image) string {
-	if has, needs := o.GetProcessor().GetLevel(), image.CPULevel(); has > 0 && has < needs {
+	has := o.GetProcessor().GetLevel()
+	needs := image.CPULevel()
+	if has > 0 && has < needs {
 		return fmt.Sprintf("image %s needs a CPU with x86-64-v%d, and %s has only x86-64-v%d", image.Name, needs, cmp.Or(o.GetProcessor().GetModel(), "its CPU"), has)
 	}
 	return ""

@@ -140,7 +140,8 @@ func (q *Quorum) whyApart() block.Reason {
 		if s.Uses.Old == "" {
 			t.Up++
 		} else {
-			moved, back = append(moved, s.Name), append(back, s.Name+" "+s.Uses.Old)
+			moved = append(moved, s.Name)
+			back = append(back, s.Name+" "+s.Uses.Old)
 		}
 	}
 	missing := t.Needed() - 1 - t.Up

@@ -82,7 +82,8 @@ func drivesOf(g *Guest) []*homelabv1.Drive {
 // of its host's CPU, and the Target may lack some.
 func otherCPU(g *Guest) string {
 	cpu := pveparse.Options(g.VM.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
-	from, to := g.Host.Obs.GetProcessor(), g.Target.Obs.GetProcessor()
+	from := g.Host.Obs.GetProcessor()
+	to := g.Target.Obs.GetProcessor()
 	switch {
 	case cpu != "host" && cpu != "max" && !g.Pending("cpu"):
 	case from == nil || to == nil:

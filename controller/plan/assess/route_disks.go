@@ -19,7 +19,8 @@ var migratedTypes = []string{"dir", "btrfs", "zfspool", "lvmthin", "lvm"}
 // isCopied reports whether Proxmox copies a drive to the Target. It adds an obstacle for one that it neither copies
 // nor finds there.
 func (r *Route) isCopied(d *homelabv1.Drive) bool {
-	g, volid := r.g, d.GetVolid()
+	g := r.g
+	volid := d.GetVolid()
 	storage := g.Host.Storages[pveparse.Storage(volid)]
 	switch there := g.Target.Storages[storage.GetName()]; {
 	case strings.HasPrefix(volid, "/") && d.GetShared():
@@ -101,7 +102,8 @@ func (r *Route) toDeleteSnapshots() wayout.Way {
 
 // checkClone has a linked clone copied first, and says why that needs a stop.
 func (r *Route) checkClone(d *homelabv1.Drive) (stops string) {
-	g, linked := r.g, describeDrive(d)+" is a linked clone"
+	g := r.g
+	linked := describeDrive(d) + " is a linked clone"
 	switch {
 	case pveparse.Base(d.GetVolid()) == "":
 	case len(g.VM.GetSnapshots()) > 0:
@@ -135,10 +137,12 @@ func (r *Route) replicates(d *homelabv1.Drive) bool {
 // storage. A disk that is where the Spec has it goes where the Spec has it on the Target. Any other keeps the name of
 // its storage if it can.
 func (r *Route) mapStorages() {
-	g, chosenBy := r.g, map[string]*homelabv1.Drive{}
+	g := r.g
+	chosenBy := map[string]*homelabv1.Drive{}
 	key := "hosts." + g.Target.Name + ".storage"
 	for _, d := range r.local {
-		from, kind := pveparse.Storage(d.GetVolid()), storageKind(g, d.GetSlot())
+		from := pveparse.Storage(d.GetVolid())
+		kind := storageKind(g, d.GetSlot())
 		to, ok := g.Target.Want.Storage(kind)
 		if here, _ := g.Host.Want.Storage(kind); r.replicates(d) {
 			to = from
@@ -153,7 +157,8 @@ func (r *Route) mapStorages() {
 				first.GetSlot(), d.GetSlot(), from, r.planned[from], to)
 			continue
 		}
-		r.planned[from], chosenBy[from] = to, d
+		r.planned[from] = to
+		chosenBy[from] = d
 	}
 	for _, d := range r.local {
 		from := pveparse.Storage(d.GetVolid())
@@ -198,7 +203,8 @@ func (r *Route) checkTransfers(live bool) {
 	}
 	for _, d := range refused {
 		from, to := r.ends(d)
-		way, unless := r.toMove(d), ""
+		way := r.toMove(d)
+		unless := ""
 		switch {
 		case isCloudInit(d) && !d.GetInSnapshot():
 			out := "--delete " + d.GetSlot()
@@ -260,7 +266,8 @@ func stream(s *homelabv1.Storage, format string, withSnapshots bool) string {
 // room returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
 // write the whole disk, also to thin storage. The copy of a thin clone cannot exceed what its storage holds.
 func (r *Route) room() (here, there map[string]int64) {
-	here, there = map[string]int64{}, map[string]int64{}
+	here = map[string]int64{}
+	there = map[string]int64{}
 	for _, d := range r.local {
 		from, _ := r.ends(d)
 		size := d.GetSizeBytes()

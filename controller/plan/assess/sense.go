@@ -108,7 +108,9 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	case !fact.IsYes(vm.GetGuestAgent()):
 		blind = append(blind, SignalSilent)
 	}
-	switch reason, cause := look.GetBooted().GetReason(), block.CauseOf(look.GetBooted()); {
+	reason := look.GetBooted().GetReason()
+	cause := block.CauseOf(look.GetBooted())
+	switch {
 	case fact.IsYes(look.GetBooted()):
 		add(SignalWell, "booted")
 	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
@@ -131,7 +133,8 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 // unexpectedAddress describes a guest whose guest agent reports none of the Spec's addresses. It returns ""
 // if the address is right or unknown.
 func unexpectedAddress(g *Guest) string {
-	want, at := g.Stated, g.VM.GetAddresses()
+	want := g.Stated
+	at := g.VM.GetAddresses()
 	if want == nil || !g.Want.NICs[0].Address.IsValid() || len(at) == 0 {
 		return ""
 	}
@@ -156,7 +159,9 @@ func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	if st.Cluster.Full() || st.Cluster.Split != "" {
 		return nil, []Signal{SignalK3sDown, SignalNotReady}
 	}
-	asked, active, provided := fact.IsYes(st.Cluster.API), g.K3sActive(), g.Look.GetK3S().GetProvided()
+	asked := fact.IsYes(st.Cluster.API)
+	active := g.K3sActive()
+	provided := g.Look.GetK3S().GetProvided()
 	text := "k3s does not run" + block.Because(active)
 	text, _, _ = strings.Cut(text, "\n")
 	if fact.IsNo(provided) {
@@ -197,7 +202,8 @@ func (g *Guest) K3sActive() *homelabv1.Fact {
 
 // K3sDead reports whether k3s will not come back without a restart.
 func (g *Guest) K3sDead() bool {
-	active, provided := g.K3sActive(), g.Look.GetK3S().GetProvided()
+	active := g.K3sActive()
+	provided := g.Look.GetK3S().GetProvided()
 	ended := fact.IsNo(active) && active.GetCause() == homelabv1.Cause_CAUSE_K3S_DEAD
 	expired := fact.IsNo(provided) && provided.GetCause() == homelabv1.Cause_CAUSE_CERTIFICATES_EXPIRED
 	return ended || expired
@@ -209,7 +215,8 @@ func (g *Guest) K3sDeadAndUntried() bool { return g.K3sDead() && len(g.Record.At
 // k3sWarning warns of a full disk, a wrong clock or expiring certificates in a guest that is still healthy.
 func k3sWarning(st *State, g *Guest) block.Reason {
 	f := g.Look.GetK3S().GetProvided()
-	known, v := fact.IsNo(f) || fact.IsYes(f), block.Warning(f.GetReason())
+	known := fact.IsNo(f) || fact.IsYes(f)
+	v := block.Warning(f.GetReason())
 	switch {
 	case v.Text == "" || !known:
 		return block.Reason{}

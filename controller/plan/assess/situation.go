@@ -65,7 +65,8 @@ func situationOf(st *State, g *Guest) (Situation, block.Reason) {
 	}
 	ours := st.Fleet.Ours[g.Name]
 	if len(ours) == 1 && ours[0].Host == h.Name {
-		g.VM, g.Owner = ours[0].VM, ours[0].Owner
+		g.VM = ours[0].VM
+		g.Owner = ours[0].Owner
 	}
 	switch s := workInFlight(st, g); {
 	case s != "":

@@ -83,10 +83,13 @@ func (cp *Capacity) ReserveDataDisks(g *Guest) {
 // returns the reason.
 func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	name := old.GetStorage()
-	if free, need := cp.account.Left(g.Host, name), cp.roomForNewVM(g)[name]; need > free {
+	free := cp.account.Left(g.Host, name)
+	need := cp.roomForNewVM(g)[name]
+	if need > free {
 		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
 	}
-	disks, vm := roomForData(g), cp.newVM(g)
+	disks := roomForData(g)
+	vm := cp.newVM(g)
 	disks[vm.Storage] += vm.SystemDisk(g.Host)
 	cp.account.Take(g.Host, account.Room{name: disks[name]})
 	return ""

@@ -87,14 +87,16 @@ func Of(want Want, seen Seen, now time.Time) *State {
 	st.Images = imagesOf(st)
 	st.Kept = keptDisks(st)
 	st.left = leftTheSpec(st)
-	st.droppedAt, st.formerNames = addressesOfDropped(st), formerNames(st)
+	st.droppedAt = addressesOfDropped(st)
+	st.formerNames = formerNames(st)
 
 	guests := make([]Guest, n) // in one block, because every rule walks through them
 	st.Guests = make([]*Guest, 0, n)
 	for i, name := range st.Spec.GuestNames() {
 		g := &guests[i]
 		g.fromSpec(st, name)
-		st.Guests, st.byName[name] = append(st.Guests, g), g
+		st.Guests = append(st.Guests, g)
+		st.byName[name] = g
 		if g.Stated.K3s != nil {
 			st.byNode[g.Want.NodeName()] = g
 		}
@@ -107,7 +109,8 @@ func Of(want Want, seen Seen, now time.Time) *State {
 	st.capacity = claimCapacity(st, newVMIDPool(st, taken))
 
 	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
-	if st.InRecreation = serverInRecreation(st); !st.dataOnlyInSnapshot() {
+	st.InRecreation = serverInRecreation(st)
+	if !st.dataOnlyInSnapshot() {
 		st.Cluster.Lost = st.Quorum.clusterLost()
 		st.ClusterExists = st.Spec.K3s != nil && clusterExists(st)
 	}
@@ -118,8 +121,10 @@ func Of(want Want, seen Seen, now time.Time) *State {
 		g.setIdentity()
 		g.Condition = conditionOf(st, g)
 	}
-	st.Quorum.TooFewRun, st.Quorum.Apart = st.Quorum.tooFewRun(), st.Quorum.whyApart()
-	st.Failures, st.UnhealthyMembers = countFailures(st), unhealthyMembers(st)
+	st.Quorum.TooFewRun = st.Quorum.tooFewRun()
+	st.Quorum.Apart = st.Quorum.whyApart()
+	st.Failures = countFailures(st)
+	st.UnhealthyMembers = unhealthyMembers(st)
 	return st
 }
 

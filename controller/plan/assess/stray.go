@@ -69,7 +69,8 @@ func markOld(want Want, answers []cluster.Answer) {
 	}
 	someStayed := false
 	for name, r := range want.Guests {
-		if someStayed = r.Joined && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]; someStayed {
+		someStayed = r.Joined && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
+		if someStayed {
 			break
 		}
 	}
@@ -83,7 +84,8 @@ func markOld(want Want, answers []cluster.Answer) {
 
 // Stray says why the cluster cannot use the data of a member's k3s.
 func (st *State) Stray(g *Guest) Stray {
-	c, k := st.Cluster, g.Look.GetK3S()
+	c := st.Cluster
+	k := g.Look.GetK3S()
 	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsMember() || c.Split != "" {
 		return Stray{}
 	}
@@ -116,7 +118,8 @@ func (st *State) Stray(g *Guest) Stray {
 // unlisted judges a server whose etcd member the cluster does not have. replaced is true if it has another member of
 // that guest.
 func unlisted(g *Guest, name string, replaced bool) Stray {
-	r, k := g.Record, g.Look.GetK3S()
+	r := g.Record
+	k := g.Look.GetK3S()
 	switch recorded := slices.Contains(r.EtcdMembers, name); {
 	case superseded(r, k), !r.Joined && recorded && replaced, !r.Joined && r.Disk.UUID != "":
 		return Stray{Why: "its etcd data is that of an earlier member, " + name, Proven: true}

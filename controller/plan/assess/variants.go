@@ -33,7 +33,11 @@ func (st *State) AtTarget(g *Guest) *Guest {
 		return g
 	}
 	next := *g
-	next.Want, next.Host, next.Target, next.VM, next.Holders = g.Stated, g.Target, nil, nil, nil
+	next.Want = g.Stated
+	next.Host = g.Target
+	next.Target = nil
+	next.VM = nil
+	next.Holders = nil
 	return &next
 }
 
@@ -43,7 +47,9 @@ func (st *State) Recreated(g *Guest) *Guest {
 	next.Want = cmp.Or(g.Stated, g.Want)
 	next.Generation = max(g.Owner.Generation, g.Record.Generation) + 1
 	if g.Target != nil {
-		next.Host, next.Holders, next.UUID = g.Target, nil, ""
+		next.Host = g.Target
+		next.Holders = nil
+		next.UUID = ""
 	}
 	return &next
 }
@@ -60,7 +66,10 @@ func AsRecorded(g *Guest) *Guest {
 // AdoptedFrom returns the guest as the owner of a VM on a host.
 func AdoptedFrom(g *Guest, h *inventory.Host, vm *homelabv1.VirtualMachine) *Guest {
 	next := *g
-	next.VM, next.Host, next.VMID, next.Owner = vm, h, vm.GetVmid(), inventory.Ownership{Ours: true}
+	next.VM = vm
+	next.Host = h
+	next.VMID = vm.GetVmid()
+	next.Owner = inventory.Ownership{Ours: true}
 	if g.LostMark(h.Name, vm) || g.OlderCopy() {
 		next.Owner.Generation = g.Record.Generation
 	}
@@ -78,7 +87,9 @@ func DroppingDataDisks(g *Guest) *Guest {
 // AsFound returns the guest with the identity of its VM, which may be on another host than the Spec says.
 func AsFound(g *Guest, at inventory.Place) *Guest {
 	next := *g
-	next.VMID, next.UUID, next.Generation = at.VM.GetVmid(), at.VM.GetUuid(), at.Owner.Generation
+	next.VMID = at.VM.GetVmid()
+	next.UUID = at.VM.GetUuid()
+	next.Generation = at.Owner.Generation
 	return &next
 }
 

@@ -54,7 +54,8 @@ func takenVMIDs(st *State) map[int32]bool {
 		taken[vmid] = true
 	}
 	for _, r := range st.Want.Guests {
-		taken[r.VMID], taken[r.Holder.VMID] = true, true
+		taken[r.VMID] = true
+		taken[r.Holder.VMID] = true
 	}
 	for _, old := range st.Want.Replaced {
 		taken[old.VMID] = true
@@ -167,14 +168,17 @@ func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
 		holders: map[string]records.Holder{}, templates: map[string]int32{},
 	}
 	for _, g := range st.Guests {
-		pool.taken[g.VMID], pool.taken[g.Holder.VMID] = true, true
+		pool.taken[g.VMID] = true
+		pool.taken[g.Holder.VMID] = true
 	}
 	return pool
 }
 
 func (pool *VMIDPool) clone() *VMIDPool {
 	c := *pool
-	c.taken, c.holders, c.templates = maps.Clone(c.taken), maps.Clone(c.holders), maps.Clone(c.templates)
+	c.taken = maps.Clone(c.taken)
+	c.holders = maps.Clone(c.holders)
+	c.templates = maps.Clone(c.templates)
 	return &c
 }
 
@@ -225,7 +229,8 @@ func (pool *VMIDPool) Keeper(g *Guest) int32 {
 // Template returns the VMID of the guest's template. A new template gets the lowest free VMID, or 0 if
 // none is free.
 func (pool *VMIDPool) Template(g *Guest, c *ImageChoice) int32 {
-	im, sp := pool.st.Images, pool.st.Spec
+	im := pool.st.Images
+	sp := pool.st.Spec
 	if there := cmp.Or(im.Template(g, c.SHA256), im.UnfinishedTemplate(g, c.SHA256)); there != nil {
 		return there.GetVmid()
 	}

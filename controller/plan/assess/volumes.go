@@ -29,7 +29,8 @@ func (ds Disks) holds(slot, folder string) bool {
 	if !path.IsAbs(folder) {
 		return slot == diskslot.System
 	}
-	folder, mounts := path.Clean(folder), ds.Mounts()
+	folder = path.Clean(folder)
+	mounts := ds.Mounts()
 	if slot != diskslot.System {
 		return mounts[slot] != "" && diskslot.Overlap(mounts[slot], folder)
 	}

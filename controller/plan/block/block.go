@@ -46,10 +46,12 @@ func (r Reason) With(ways ...wayout.Way) Reason {
 	if len(ways) == 0 {
 		return r
 	}
-	because, all := r.obstacle(), slices.Clone(r.Ways())
+	because := r.obstacle()
+	all := slices.Clone(r.Ways())
 	for _, w := range ways {
 		w.Because = because
-		r.Text, all = r.Text+"\n"+w.String(), append(all, w)
+		r.Text = r.Text + "\n" + w.String()
+		all = append(all, w)
 	}
 	r.ways = &all
 	return r

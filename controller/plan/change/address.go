@@ -134,7 +134,8 @@ func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 	text, known := got[AddressOf(nic)]
 	a := addressIn(text)
 	if !a.changes() {
-		if a.next = dhcp; want.IsValid() {
+		a.next = dhcp
+		if want.IsValid() {
 			a.next = want.String()
 		}
 	}
@@ -195,7 +196,8 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 	if got == nil {
 		return nil
 	}
-	have, got := AddressesOf(nics), maps.Clone(got)
+	have := AddressesOf(nics)
+	got = maps.Clone(got)
 	for _, setting := range append(slices.Collect(maps.Keys(have)), Gateway) {
 		switch {
 		case have[setting] != want[setting] || addressIn(got[setting]).how != 0:

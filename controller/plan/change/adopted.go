@@ -23,7 +23,8 @@ func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1
 // Digests returns a digest for each setting of a guest that apply may leave out of an adopted VM. Those of the
 // adoption show which settings the Spec has changed since.
 func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
-	all, inside := map[string]string{}, Inside(sp, g)
+	all := map[string]string{}
+	inside := Inside(sp, g)
 	put := func(setting string, value any) {
 		text, _ := json.Marshal(value) // cannot fail for values of a Spec
 		all[setting] = fmt.Sprintf("%.8x", sha256.Sum256(text))

@@ -58,7 +58,9 @@ func (l *list) backups(target, have *homelabv1.Hardware) {
 	}
 	for _, d := range disks(target) {
 		h := find(disks(have), d.GetSlot())
-		switch from, to := backup(have, h), backup(target, d); {
+		from := backup(have, h)
+		to := backup(target, d)
+		switch {
 		case h == nil || !hasBackup(d) || from == to:
 		case hasBackup(h):
 			l.differ(d.GetSlot()+".backup", "backup", from, to)

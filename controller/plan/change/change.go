@@ -138,7 +138,9 @@ func HasSize(has, wanted int64) bool {
 func (l *list) disk(key string, want, have *homelabv1.Disk) {
 	if have.GetSizeBytes() != 0 && have.GetSizeBytes() != want.GetSizeBytes() {
 		from, to := DiskSizes(have.GetSizeBytes(), want.GetSizeBytes())
-		switch w, h := want.GetSizeBytes(), have.GetSizeBytes(); {
+		w := want.GetSizeBytes()
+		h := have.GetSizeBytes()
+		switch {
 		case HasSize(h, w):
 		case w > h:
 			l.differ(want.GetSlot(), key+".size", from, to)
@@ -151,7 +153,9 @@ func (l *list) disk(key string, want, have *homelabv1.Disk) {
 
 // DiskSizes formats the sizes of a disk before and after a change. It uses a smaller unit if rounding would hide the difference.
 func DiskSizes(before, after int64) (from, to string) {
-	if from, to = human.Size(before), human.Size(after); from != to {
+	from = human.Size(before)
+	to = human.Size(after)
+	if from != to {
 		return from, to
 	}
 	if (before|after)%(1<<30) == 0 {

@@ -37,9 +37,15 @@ func TestDiff(t *testing.T) {
 			h.Tags = []string{"b", "a"}
 			h.Pci = []string{"b3:00.0,x-vga=1,pcie=1"}
 		}, nil},
-		{"size", func(h *homelabv1.Hardware) { h.Cpus, h.MemoryBytes = 4, 8*gib }, nil,
+		{"size", func(h *homelabv1.Hardware) {
+			h.Cpus = 4
+			h.MemoryBytes = 8 * gib
+		}, nil,
 			[]string{"cpus 2 -> 4 RESTART", "memory 4 GiB -> 8 GiB RESTART"}},
-		{"disks", func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes, h.DataDisks[0].SizeBytes = 9*gib, 10*gib }, nil,
+		{"disks", func(h *homelabv1.Hardware) {
+			h.SystemDisk.SizeBytes = 9 * gib
+			h.DataDisks[0].SizeBytes = 10 * gib
+		}, nil,
 			[]string{"scsi0 8 GiB -> 9 GiB LIVE", "scsi1 20 GiB -> 10 GiB REFUSED"}},
 		{"a disk that Proxmox rounded up", func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5<<20 }, nil, nil},
 		{"a disk that is a little too small", nil, func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 1<<20 }, []string{"scsi0 8191 MiB -> 8192 MiB LIVE"}},
@@ -48,7 +54,10 @@ func TestDiff(t *testing.T) {
 			h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
 		}, nil, []string{"scsi2  -> 1 GiB on bulk LIVE"}},
 		{"a disk less", func(h *homelabv1.Hardware) { h.DataDisks = nil }, nil, []string{"scsi1 20 GiB on bulk ->  RESTART"}},
-		{"another bridge and VLAN", func(h *homelabv1.Hardware) { h.Nics[0].Bridge, h.Nics[0].Vlan = "vmbr1", 5 }, nil,
+		{"another bridge and VLAN", func(h *homelabv1.Hardware) {
+			h.Nics[0].Bridge = "vmbr1"
+			h.Nics[0].Vlan = 5
+		}, nil,
 			[]string{"net0 vmbr0 -> vmbr1, VLAN 5 LIVE"}},
 		{"settings of qm", func(h *homelabv1.Hardware) {
 			h.Options = map[string]string{"cpu": "x86-64-v3", "balloon": "0", "tpmstate0": "local:1,version=v2.0"}
@@ -58,7 +67,11 @@ func TestDiff(t *testing.T) {
 			h.SystemDisk.Options = map[string]string{"ssd": "1"}
 		}, []string{"options.balloon  -> 0 RESTART", "options.cpu host -> x86-64-v3 RESTART"}},
 		{"firmware", func(h *homelabv1.Hardware) { h.Firmware = homelabv1.Firmware_FIRMWARE_OVMF }, nil, []string{"firmware seabios -> ovmf RECREATE"}},
-		{"what the Spec wanted before", func(h *homelabv1.Hardware) { h.Tags, h.Pci, h.Hookscript = nil, nil, "" },
+		{"what the Spec wanted before", func(h *homelabv1.Hardware) {
+			h.Tags = nil
+			h.Pci = nil
+			h.Hookscript = ""
+		},
 			func(h *homelabv1.Hardware) { h.Hookscript = "local:snippets/x.sh" },
 			[]string{"pci 0000:b3:00.0,pcie=1,x-vga=1 ->  RESTART", "tags a b ->  LIVE"}},
 		{"what somebody set in Proxmox", nil, func(h *homelabv1.Hardware) {
@@ -66,11 +79,15 @@ func TestDiff(t *testing.T) {
 			h.Nics[0].Options = map[string]string{"firewall": "1"}
 			h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi5", Storage: "usb", SizeBytes: gib})
 			h.Tags = append(h.Tags, "mine")
-			h.Usb, h.Options["numa"], h.Options["cpu"] = []string{"1d6b:0002"}, "1", "x86-64-v2-AES"
+			h.Usb = []string{"1d6b:0002"}
+			h.Options["numa"] = "1"
+			h.Options["cpu"] = "x86-64-v2-AES"
 			h.Startup = &homelabv1.Startup{Order: 3}
 		}, nil},
 	} {
-		want, have, applied := hardware(), hardware(), hardware()
+		want := hardware()
+		have := hardware()
+		applied := hardware()
 		want.Options = nil // the CPU type is the product's
 		applied.Options = nil
 		for hw, spoil := range map[*homelabv1.Hardware]func(*homelabv1.Hardware){want: c.want, have: c.have} {
@@ -121,7 +138,9 @@ func TestWhatMayHaveArrivedInAGuestIsChangedAgain(t *testing.T) {
 
 // TestAnOptionThatLeavesTheSpecFallsBack to what every VM of ours has.
 func TestAnOptionThatLeavesTheSpecFallsBack(t *testing.T) {
-	want, have, applied := hardware(), hardware(), hardware()
+	want := hardware()
+	have := hardware()
+	applied := hardware()
 	want.Options = nil
 	have.Options = map[string]string{"cpu": "x86-64-v3", "numa": "1", "balloon": "0"}
 	applied.Options = map[string]string{"cpu": "x86-64-v3", "balloon": "0"}
@@ -132,8 +151,10 @@ func TestAnOptionThatLeavesTheSpecFallsBack(t *testing.T) {
 
 func TestALargeDiskChangesByLessThanItsSizeIsRounded(t *testing.T) {
 	for _, c := range [][2]int64{{2048, 2060}, {2060, 2048}} {
-		want, have := hardware(), hardware()
-		have.SystemDisk.SizeBytes, want.SystemDisk.SizeBytes = c[0]<<30, c[1]<<30
+		want := hardware()
+		have := hardware()
+		have.SystemDisk.SizeBytes = c[0] << 30
+		want.SystemDisk.SizeBytes = c[1] << 30
 		if got := change.Diff(want, have); len(got) != 1 || got[0].GetFrom() != fmt.Sprint(c[0], " GiB") || got[0].GetTo() != fmt.Sprint(c[1], " GiB") {
 			t.Errorf("from %d GiB to %d GiB: %v", c[0], c[1], got)
 		}
@@ -185,9 +206,11 @@ func TestNewDevicesFollowTheSettingHotplug(t *testing.T) {
 		"0":    "net1 RESTART, scsi0 LIVE, scsi2 RESTART, usb RESTART",
 	} {
 		have := hardware()
-		have.Options["hotplug"], have.Options["ostype"] = hotplug, "l26"
+		have.Options["hotplug"] = hotplug
+		have.Options["ostype"] = "l26"
 		target := proto.CloneOf(have)
-		target.Nics, target.Usb = append(target.Nics, &homelabv1.Nic{Bridge: "vmbr1"}), []string{"18d1:9302"}
+		target.Nics = append(target.Nics, &homelabv1.Nic{Bridge: "vmbr1"})
+		target.Usb = []string{"18d1:9302"}
 		target.DataDisks = append(target.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
 		target.SystemDisk.SizeBytes += gib
 		if got := changeTexts(change.Diff(target, have)); got != want {
@@ -200,7 +223,8 @@ func TestOneDiskIsLeftOutOfBackups(t *testing.T) {
 	const none, in, out = homelabv1.Backup_BACKUP_UNSPECIFIED, homelabv1.Backup_BACKUP_INCLUDE, homelabv1.Backup_BACKUP_EXCLUDE
 	with := func(data homelabv1.Backup) *homelabv1.Hardware {
 		h := hardware()
-		h.SystemDisk.Backup, h.DataDisks[0].Backup = min(data, in), data
+		h.SystemDisk.Backup = min(data, in)
+		h.DataDisks[0].Backup = data
 		return h
 	}
 	for _, c := range []struct {
@@ -234,7 +258,8 @@ func TestANewInterfaceComesUpAtTheNextStart(t *testing.T) {
 		if changes := changeTexts(change.DiffInside(want, change.Seen(got, []string{"192.0.2.5"}, true))); changes != "net1.ip RECREATE" {
 			t.Errorf("%s did not come up: %q", address, changes)
 		}
-		if got = change.Seen(got, []string{"192.0.2.5", "198.51.100.5"}, true); !maps.Equal(got, want) {
+		got = change.Seen(got, []string{"192.0.2.5", "198.51.100.5"}, true)
+		if !maps.Equal(got, want) {
 			t.Errorf("%s after the start: %v", address, got)
 		}
 	}

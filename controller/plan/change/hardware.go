@@ -55,12 +55,14 @@ func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memo
 			nic.Address = n.Address.String()
 			// One default route: two would send answers the wrong way.
 			if network.Gateway.IsValid() && !gateway {
-				nic.Gateway, gateway = network.Gateway.String(), true
+				nic.Gateway = network.Gateway.String()
+				gateway = true
 			}
 		}
 		h.Nics = append(h.Nics, nic)
 	}
-	h.Dns, h.Search = Resolvers(sp, g), searchDomains(sp, g)
+	h.Dns = Resolvers(sp, g)
+	h.Search = searchDomains(sp, g)
 	return h, nil
 }
 

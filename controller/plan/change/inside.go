@@ -85,7 +85,8 @@ func DiffInside(want, got map[string]string) []*homelabv1.Change {
 	all := maps.Clone(got)
 	maps.Copy(all, want)
 	for _, setting := range slices.Sorted(maps.Keys(all)) {
-		from, to := got[setting], want[setting]
+		from := got[setting]
+		to := want[setting]
 		switch {
 		case from == to, strings.HasSuffix(setting, ".ip") && to == "": // its interface was removed
 		case setting == "k3s.labels": // compared with the Node instead
@@ -129,7 +130,8 @@ func (l *list) keys(from, to []string) {
 		}
 	}
 	for _, key := range from {
-		if key = strings.TrimPrefix(key, "?"); !slices.Contains(to, key) {
+		key = strings.TrimPrefix(key, "?")
+		if !slices.Contains(to, key) {
 			l.add(SSHKeys, key, "", homelabv1.ChangeCost_CHANGE_COST_LIVE)
 		}
 	}

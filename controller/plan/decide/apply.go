@@ -110,7 +110,8 @@ func decideStandby(p *planner, g *assess.Guest) need {
 
 // decideByHealth repairs an unhealthy guest, and gives a healthy one its host and settings.
 func decideByHealth(p *planner, g *assess.Guest) need {
-	r, until := chooseRepair(p, g), g.Condition.DueAt
+	r := chooseRepair(p, g)
+	until := g.Condition.DueAt
 	if k3sStarting(p, g) {
 		until = g.ReadyBy()
 	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.OfK3s() {

@@ -20,10 +20,12 @@ func create(p *planner, g *assess.Guest) {
 		p.block(g, Create, v)
 		return
 	}
-	cause, reason := Missing, describeVM(g, g.Memory)
+	cause := Missing
+	reason := describeVM(g, g.Memory)
 	switch g.Situation {
 	case assess.Unfinished:
-		cause, reason = Interrupted, "its creation was interrupted"
+		cause = Interrupted
+		reason = "its creation was interrupted"
 	case assess.HalfBuilt:
 		reason = "recreated: " + reason
 	default:
@@ -42,7 +44,8 @@ func create(p *planner, g *assess.Guest) {
 	warnOfUSB(p, g)
 	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: growReturning(p, g, diskReturn(p, g, c.Slots))}})
 	if !g.Want.Standby() {
-		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, decideBoot(p, g)
+		d.Starts = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING
+		d.Boots = decideBoot(p, g)
 	}
 }
 
@@ -69,7 +72,8 @@ func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 	}
 	for _, d := range g.Want.DataDisks {
 		storage, _ := g.Host.Want.Storage(d.Storage)
-		n.DiskBytes, n.Storages = append(n.DiskBytes, d.Size), append(n.Storages, storage)
+		n.DiskBytes = append(n.DiskBytes, d.Size)
+		n.Storages = append(n.Storages, storage)
 	}
 	if nics := g.Want.NICs; len(nics) > 0 && nics[0].Address.IsValid() {
 		n.Address = nics[0].Address.Addr().String()
@@ -157,14 +161,17 @@ func checkImageNames(p *planner, g *assess.Guest, f *block.Reasons) {
 
 // unseenOnLastHost refuses a guest whose VM may still exist on the host where it was last, which cannot be observed.
 func unseenOnLastHost(p *planner, g *assess.Guest) block.Reason {
-	last, vmid := g.Record.Host, g.Record.VMID
+	last := g.Record.Host
+	vmid := g.Record.VMID
 	if at, seen := p.Fleet.LastSeen(g.Name); seen {
-		last, vmid = at.Host, at.VM.GetVmid()
+		last = at.Host
+		vmid = at.VM.GetVmid()
 	}
 	if last == "" || last == g.Want.Host || p.Want.Removed[last] {
 		return block.Reason{}
 	}
-	h, was := p.Fleet.Hosts[last], fmt.Sprintf("it was last on %s (VM %d), which ", last, vmid)
+	h := p.Fleet.Hosts[last]
+	was := fmt.Sprintf("it was last on %s (VM %d), which ", last, vmid)
 	switch {
 	case h == nil:
 		return block.Refused(was + "is no longer in the Spec and does not answer").With(wayout.RemoveHost.To("if that host is gone for good", last, "--no-ssh"))

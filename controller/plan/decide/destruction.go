@@ -102,7 +102,8 @@ func pastSafetyLimit(p *planner, g *assess.Guest) []wayout.Way {
 	const unrelated = "if they have no common cause"
 	t := p.Failures
 	_, unhealthy := slices.BinarySearch(t.Unhealthy, g.Name)
-	deleted, votesUnknown := p.Want.Operation.Deletes() || p.Deletes(g.Name), p.ClusterExists && !p.Cluster.HasQuorum()
+	deleted := p.Want.Operation.Deletes() || p.Deletes(g.Name)
+	votesUnknown := p.ClusterExists && !p.Cluster.HasQuorum()
 	if !unhealthy || deleted || votesUnknown {
 		return nil
 	}

@@ -82,7 +82,8 @@ func announceRecreation(p, worst *planner, g *assess.Guest) bool {
 		return false
 	}
 	l, v := mayDestroy(worst, g, asLastResort, false)
-	if v = cmp.Or(assess.Parked(g), v); v.Blocks() {
+	v = cmp.Or(assess.Parked(g), v)
+	if v.Blocks() {
 		p.note(g, v.As(block.Info).After("this apply does not recreate it, even if it stays unhealthy: "))
 		return false
 	}

@@ -51,7 +51,8 @@ func raiseQuota(p *planner) {
 	if !p.Cluster.Full() || p.Spec.K3s == nil || p.policy.omits(SpecChanged) {
 		return
 	}
-	quota, space := k3s.Quota(p.Spec.K3s.Config), p.Cluster.Space
+	quota := k3s.Quota(p.Spec.K3s.Config)
+	space := p.Cluster.Space
 	if tooSmall := quota > 0 && quota <= max(space.GetQuotaBytes(), space.GetBytes()); space == nil || tooSmall {
 		return
 	}
@@ -70,7 +71,9 @@ func raiseQuota(p *planner) {
 			continue
 		}
 		d := k3sRestart(s)
-		d.Changes, d.EtcdFull, d.Restarting = changes, true, &Restarting{K3s: cmp.Or(ChangeTexts(changes), "the interrupted update of k3s")}
+		d.Changes = changes
+		d.EtcdFull = true
+		d.Restarting = &Restarting{K3s: cmp.Or(ChangeTexts(changes), "the interrupted update of k3s")}
 		restarts = append(restarts, d)
 	}
 	for _, d := range restarts {

@@ -67,7 +67,8 @@ func gateTurns(p *planner) {
 		if !needsGate(p, d, gated) {
 			continue
 		}
-		gated, d.Gate = true, &Gate{}
+		gated = true
+		d.Gate = &Gate{}
 		if d.Guest != nil && d.Guest.Condition.Health == assess.Healthy {
 			d.Gate.Via = clusterVerifier(p, d.Guest)
 		}
@@ -100,7 +101,8 @@ func needsGate(p *planner, d *Decision, afterGate bool) bool {
 
 // mayPassGate returns why a guest that works must not be interrupted in this plan, whatever its checks would find.
 func mayPassGate(p *planner, g *assess.Guest) block.Reason {
-	health, named := g.Condition.Health, p.Want.Operation.Is(assess.OpRestart, assess.OpRecreate)
+	health := g.Condition.Health
+	named := p.Want.Operation.Is(assess.OpRestart, assess.OpRecreate)
 	mayWork := health == assess.Healthy || (health == assess.Unknown && !named)
 	if !mayWork || g.Record.FailedVerify(g.Want) {
 		return block.Reason{}
@@ -149,9 +151,11 @@ func whyUnchecked(p *planner, g *assess.Guest) block.Reason {
 	if !isUnverified(p, g) || isNew || !g.HostInService() {
 		return block.Reason{}
 	}
-	key, first := "guests."+g.Name+".verify", g.Name+" must pass its verify commands first"
+	key := "guests." + g.Name + ".verify"
+	first := g.Name + " must pass its verify commands first"
 	if !g.Record.AwaitsVerify(g.Want) {
-		key, first = "k3s.verify", "k3s.verify must succeed for "+g.Name+" first"
+		key = "k3s.verify"
+		first = "k3s.verify must succeed for " + g.Name + " first"
 	}
 	switch op := p.Want.Operation; {
 	case op.Maintains(g.Host.Name) && slices.Contains(p.Want.Drained[g.Host.Name].Guests, g.Name): // it is checked when it is back

@@ -65,7 +65,8 @@ func mayGiveUp(p *planner) block.Reason {
 // mayStartOver returns why no cluster could be created once the present one is given up.
 func mayStartOver(p *planner) block.Reason {
 	var f, first block.Reasons
-	if warnOfVIP(p); p.VIPTaken != "" {
+	warnOfVIP(p)
+	if p.VIPTaken != "" {
 		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).Offer(p.Edit("k3s.endpoint.vip", "choose a free one"))
 	}
 	f.Add(refuseOverlap(p))
@@ -74,7 +75,8 @@ func mayStartOver(p *planner) block.Reason {
 		if !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {
 			continue
 		}
-		if assess.CheckK3sFiles(p.State, g, &f); !g.Want.IsServer() {
+		assess.CheckK3sFiles(p.State, g, &f)
+		if !g.Want.IsServer() {
 			continue
 		}
 		if g.VM != nil && !fact.IsNo(g.Look.GetK3S().GetServerData()) {
@@ -167,11 +169,13 @@ func wipe(p *planner, g *assess.Guest) {
 		return
 	case g.Situation == assess.Stopped:
 		var v block.Reason
-		if d.Return, v = heldDisks(p, g); v.Blocks() {
+		d.Return, v = heldDisks(p, g)
+		if v.Blocks() {
 			p.block(g, Attach, v)
 			return
 		}
-		d.Starts, d.Boots = true, decideBoot(p, g)
+		d.Starts = true
+		d.Boots = decideBoot(p, g)
 	}
 	p.add(d)
 }

@@ -18,12 +18,14 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 		return c, nil
 	}
 	disk := p.Images.For(g, false)
-	needs, c.Clone = fetch(p, g.Host, p.Images.For(g, true)), p.capacity.CloneKind(g)
+	needs = fetch(p, g.Host, p.Images.For(g, true))
+	c.Clone = p.capacity.CloneKind(g)
 	needs = append(needs, allowSnippets(p, g.Host)...)
 	if disk == nil {
 		return c, needs
 	}
-	c.ImageSHA256, c.OtherImage = disk.SHA256, disk.Why != "" || disk.Old
+	c.ImageSHA256 = disk.SHA256
+	c.OtherImage = disk.Why != "" || disk.Old
 	switch {
 	case disk.Why != "":
 		c.Reason += "; " + disk.Why
@@ -34,10 +36,13 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 		return c, append(needs, fetch(p, g.Host, disk)...)
 	}
 	if there := p.Images.Template(g, disk.SHA256); there != nil && p.Images.TemplateIntent(g.Host.Name, disk.SHA256) == nil {
-		c.TemplateVMID, c.TemplateUUID = there.GetVmid(), there.GetUuid()
+		c.TemplateVMID = there.GetVmid()
+		c.TemplateUUID = there.GetUuid()
 	} else {
 		t := buildTemplate(p, g, disk)
-		c.TemplateVMID, c.TemplateUUID, needs = t.Image.VMID, t.Image.UUID, append(needs, t)
+		c.TemplateVMID = t.Image.VMID
+		c.TemplateUUID = t.Image.UUID
+		needs = append(needs, t)
 	}
 	kind := "linked"
 	if c.Clone == homelabv1.CloneKind_CLONE_KIND_FULL {
@@ -57,7 +62,8 @@ func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 	}
 	key := c.FetchID(h.Name)
 	if p.shared[key] == nil {
-		reason, newest := h.Name+" does not have it yet", c.Replaces != ""
+		reason := h.Name + " does not have it yet"
+		newest := c.Replaces != ""
 		switch {
 		case c.Old:
 			reason = fmt.Sprintf("a guest of %s was created from this older image (sha256 %s…)", h.Name, assess.Short(c.SHA256))
@@ -99,7 +105,8 @@ func buildGoneText(c *assess.ImageChoice) string {
 
 // buildTemplate creates or completes the template that a guest needs, once for all guests that can be cloned from it.
 func buildTemplate(p *planner, g *assess.Guest, c *assess.ImageChoice) *Decision {
-	key, shared := assess.TemplateKey(g, c), p.Images.SharedTemplateKey(g, c)
+	key := assess.TemplateKey(g, c)
+	shared := p.Images.SharedTemplateKey(g, c)
 	if d := p.shared[key]; d != nil {
 		return d
 	}
@@ -109,7 +116,8 @@ func buildTemplate(p *planner, g *assess.Guest, c *assess.ImageChoice) *Decision
 	}
 	there := cmp.Or(p.Images.Template(g, c.SHA256), p.Images.UnfinishedTemplate(g, c.SHA256))
 	d := Decision{Kind: Template, Cause: Missing, Reason: "new guests of " + g.Host.Name + " are cloned from it"}
-	d.Host, d.Image = g.Host, &ImageWork{ImageChoice: c, VMID: p.capacity.VMIDs.Template(g, c), UUID: there.GetUuid()}
+	d.Host = g.Host
+	d.Image = &ImageWork{ImageChoice: c, VMID: p.capacity.VMIDs.Template(g, c), UUID: there.GetUuid()}
 	if !there.GetTemplate() {
 		d.Needs = fetch(p, g.Host, c)
 	}

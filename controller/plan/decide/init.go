@@ -16,10 +16,12 @@ import (
 // initCluster creates the cluster on the first server that can do it. It returns that server, or why there is none.
 func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reason) {
 	unchecked, v := mayInit(p, nil)
-	if v = cmp.Or(refuseClusterAddresses(p), v); v.Blocks() {
+	v = cmp.Or(refuseClusterAddresses(p), v)
+	if v.Blocks() {
 		return nil, v.After("no new cluster is started: ")
 	}
-	begun, from := p.Want.Cluster.GetFirstGuest(), p.Want.Cluster.GetRestoration().GetSnapshot()
+	begun := p.Want.Cluster.GetFirstGuest()
+	from := p.Want.Cluster.GetRestoration().GetSnapshot()
 	var first block.Reason
 	for _, g := range members {
 		if begunElsewhere := begun != "" && begun != g.Name; begunElsewhere || !g.Want.IsServer() {
@@ -40,7 +42,8 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reas
 		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", Details: Details{AwaitGuests: unchecked}}
 		switch {
 		case from != nil:
-			d.Kind, d.Reason = Restore, "first server: gets the data of etcd snapshot "+from.GetName()
+			d.Kind = Restore
+			d.Reason = "first server: gets the data of etcd snapshot " + from.GetName()
 		case begun != "":
 			d.Reason = "first server: creating the cluster was interrupted"
 		}
@@ -80,7 +83,8 @@ func mayInit(p *planner, created map[string]bool) (unchecked []*assess.Guest, v 
 			continue
 		}
 		afterBoot, why := whyHoldsData(p, g)
-		if v = cmp.Or(v, why); afterBoot {
+		v = cmp.Or(v, why)
+		if afterBoot {
 			unchecked = append(unchecked, g)
 		}
 	}

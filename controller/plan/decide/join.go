@@ -138,7 +138,8 @@ func strangeLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
 	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as agent", Details: Details{Joining: &Joining{}}}
 	if g.Want.IsServer() {
-		d.Reason, d.Joining.Votes = "as server", g.Record.Joined && hasVote(p, g) && stale == nil
+		d.Reason = "as server"
+		d.Joining.Votes = g.Record.Joined && hasVote(p, g) && stale == nil
 		d.Joining.Learner = slices.ContainsFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool { return e.GetLearner() && g.Member().Owns(e) })
 	}
 	if stale != nil {
@@ -153,7 +154,8 @@ func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
 	onlyHealthUnknown := state == cluster.Unknown && membershipKnown(p, g) && p.Cluster.Node(g.Want.NodeName()) != nil
 	switch {
 	case g.HasJoined(), state == cluster.Unhealthy, state == cluster.Healthy, onlyHealthUnknown:
-		d.Reason, d.Joining.Returns = readyAgain, true
+		d.Reason = readyAgain
+		d.Joining.Returns = true
 	case why != "":
 		d.Joining.Detail = ": " + why
 	}

@@ -73,7 +73,8 @@ func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 
 // waysToVersion returns the ways out of a join that is refused while a server still runs another version of k3s.
 func waysToVersion(p *planner, g *assess.Guest, has string) []wayout.Way {
-	upgrade, fails := wayout.Apply.To("to upgrade the cluster first"), p.Node(g) != nil && g.Condition.Health != assess.Healthy
+	upgrade := wayout.Apply.To("to upgrade the cluster first")
+	fails := p.Node(g) != nil && g.Condition.Health != assess.Healthy
 	switch begun := upgradeHasBegun(p, g); {
 	case begun && fact.IsNo(p.EtcdMember(g).GetHealthy()):
 		return []wayout.Way{wayout.Remove.To("its old etcd member holds the upgrade up; to remove that", g.Name).Then(wayout.Apply)}
@@ -145,7 +146,8 @@ func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) block.Reason {
 	if d.From == "" {
 		correct = p.Edit(key, "take %s out of the Spec", key)
 	}
-	if correct.Value = d.From; !p.Want.Operation.Is(assess.OpRestore) {
+	correct.Value = d.From
+	if !p.Want.Operation.Is(assess.OpRestore) {
 		correct = correct.Then(wayout.Apply)
 	}
 	if why := k3s.WhyFixed(d.Key); why != "" {

@@ -143,7 +143,8 @@ func mayUpgrade(p *planner, from string) block.Reason {
 	if err != nil || err2 != nil {
 		return block.Refused(fmt.Sprintf("%q is not a release of k3s", from))
 	}
-	stay, restore := p.Set("", "k3s.version", from), wayout.RestoreSome("to go back with the data of then")
+	stay := p.Set("", "k3s.version", from)
+	restore := wayout.RestoreSome("to go back with the data of then")
 	back := p.Want.Operation != nil && p.Want.Operation.Back
 	switch {
 	case want.Compare(have) < 0 && !want.SameMinor(have):

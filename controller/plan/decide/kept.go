@@ -71,7 +71,8 @@ func whyImmovable(g *assess.Guest) string {
 
 // chooseKeeper chooses the VM that keeps the guest's present system disk, or says why there is none.
 func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
-	vmid, disk := p.capacity.VMIDs.Keeper(g), g.Disks().System()
+	vmid := p.capacity.VMIDs.Keeper(g)
+	disk := g.Disks().System()
 	if vmid == 0 {
 		return nil, p.NoFreeVMID()
 	}

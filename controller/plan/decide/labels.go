@@ -61,7 +61,9 @@ func getsNewNode(p *planner, g *assess.Guest) bool {
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
-	want, node, recreated := g.Stated.K3s, p.Node(g), p.has(g, Recreate)
+	want := g.Stated.K3s
+	node := p.Node(g)
+	recreated := p.has(g, Recreate)
 	add := func(setting, from, to string) {
 		changes = append(changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 	}

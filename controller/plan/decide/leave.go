@@ -95,7 +95,8 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.R
 	}
 	var f block.Reasons
 	for _, s := range p.servers {
-		itself, seen := g != nil && s.Name == g.Name, s.VM != nil && s.Host.Obs != nil
+		itself := g != nil && s.Name == g.Name
+		seen := s.VM != nil && s.Host.Obs != nil
 		if itself || !seen || !s.Want.IsServer() {
 			continue // the last case is a server that this plan recreates as an agent
 		}
@@ -161,7 +162,8 @@ func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Leaving) {
 	if !l.Votes() {
 		return
 	}
-	before, after := p.Cluster.Tally().Spare(), l.Left.Spare()
+	before := p.Cluster.Tally().Spare()
+	after := l.Left.Spare()
 	var text string
 	switch {
 	case l.Left.Voters == 1:

@@ -28,7 +28,8 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 	case !known:
 		lost = append(lost, "pods may have volumes on its system disk")
 	case len(claims) > 0:
-		l.Claims, lost = claims, append(lost, "pods have volumes on its system disk ("+block.Few(claims, 3)+")")
+		l.Claims = claims
+		lost = append(lost, "pods have volumes on its system disk ("+block.Few(claims, 3)+")")
 	}
 	for _, text := range lost {
 		warn(text + "; that is destroyed too")

@@ -53,7 +53,8 @@ func warnOfDeletes(p *planner) {
 	}
 	text := "k3s deletes what no manifest holds any more:"
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(all))) {
-		if text += "\n" + id; k3s.ObjectID(id).HoldsData() {
+		text += "\n" + id
+		if k3s.ObjectID(id).HoldsData() {
 			text += ", with all its data"
 		}
 	}

@@ -27,7 +27,8 @@ func mountNow(p *planner, g *assess.Guest) {
 	if onlyBlocked := p.leftAlone(g) && !p.acts(g); onlyBlocked || p.has(g, Create, Recreate, Undo, Reset, Rename, TakeBack) {
 		return
 	}
-	if changes = afterComeback(p, g, withDisks(p, g, changes, false), true); len(changes) == 0 {
+	changes = afterComeback(p, g, withDisks(p, g, changes, false), true)
+	if len(changes) == 0 {
 		return
 	}
 	if g.Want.Standby() {
@@ -48,7 +49,8 @@ func mountNow(p *planner, g *assess.Guest) {
 			moves = append(moves, c)
 			continue
 		}
-		if plain = append(plain, c); c.GetFrom() != c.GetTo() {
+		plain = append(plain, c)
+		if c.GetFrom() != c.GetTo() {
 			warnOfClaims(p, g, slot, unmountedFate)
 		}
 	}

@@ -117,7 +117,9 @@ func recheckMigration(p *planner, g *assess.Guest) block.Reason {
 func checkMoveByRecreation(p *planner, g *assess.Guest, f *block.Reasons) {
 	apart := !p.Fleet.SamePVE(g.Host, g.Target)
 	empty := destroying(wayout.Apply.To(""), "to recreate it with an empty disk", g.Name)
-	switch why, data := whyKeepDisk(p, g), len(g.Disks().Data()) > 0; {
+	why := whyKeepDisk(p, g)
+	data := len(g.Disks().Data()) > 0
+	switch {
 	case data && apart:
 		f.Refuse("its data disks cannot move with it, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).Offer(toCarry(g))
 	case data:
@@ -164,7 +166,8 @@ func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings rest
 	}
 	added := p.add(d)
 	if g.Situation != assess.Stopped {
-		added.Starts, added.Boots = true, decideBoot(p, g)
+		added.Starts = true
+		added.Boots = decideBoot(p, g)
 		added.Rejoin = rejoinReason(p, d.Becomes)
 	}
 }

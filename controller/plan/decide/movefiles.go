@@ -70,8 +70,10 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) block.Rea
 		d.Restarting = &Restarting{DrainVia: drainVia(p, g)}
 		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.OwnCordon(g))
 	}
-	d.Reason, d.Starts = strings.Join(texts, "; "), resumesMove(p, g)
-	if added := p.add(d); d.Starts || d.Disrupts != NoDisruption {
+	d.Reason = strings.Join(texts, "; ")
+	d.Starts = resumesMove(p, g)
+	added := p.add(d)
+	if d.Starts || d.Disrupts != NoDisruption {
 		added.Rejoin = rejoinReason(p, g)
 	}
 	return block.Reason{}

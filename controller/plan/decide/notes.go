@@ -42,7 +42,9 @@ func noteDrift(p *planner, g *assess.Guest) {
 	if g.VM == nil || g.VM.GetHalfBuilt() || !fact.IsYes(g.VM.GetReadable()) || g.Situation == assess.Unfinished {
 		return
 	}
-	if has, wanted := int(g.VM.GetVmid()), g.Want.VMID; wanted != 0 && has != wanted {
+	has := int(g.VM.GetVmid())
+	wanted := g.Want.VMID
+	if wanted != 0 && has != wanted {
 		p.note(g, block.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.Set("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
 	}
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {

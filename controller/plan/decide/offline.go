@@ -61,7 +61,8 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 
 // growth returns the change that gives a data disk its size in the Spec, or none.
 func growth(g *assess.Guest, d *homelabv1.Disk) []*homelabv1.Change {
-	has, wanted := d.GetSizeBytes(), g.Disks().WantedSize(d.GetSlot())
+	has := d.GetSizeBytes()
+	wanted := g.Disks().WantedSize(d.GetSlot())
 	if has == 0 || wanted <= has || change.HasSize(has, wanted) {
 		return nil
 	}

@@ -136,12 +136,15 @@ func pastOnlyServer(p *planner, g *assess.Guest) wayout.Way {
 // restoreIfOnlyServer completes the recreation of the only server: a snapshot before it, and a restore in place of its
 // join. It does nothing for another guest.
 func restoreIfOnlyServer(p *planner, d *Decision) {
-	g, next := d.Guest, d.Outcome()
+	g := d.Guest
+	next := d.Outcome()
 	if !isOnlyServer(p, g) {
 		return
 	}
 	taken := p.RecreationSnapshot(g)
-	d.Rejoin, d.Departure.Restores, d.Departure.SavesCluster = "", p.ClusterExists, taken == nil
+	d.Rejoin = ""
+	d.Departure.Restores = p.ClusterExists
+	d.Departure.SavesCluster = taken == nil
 	restore := p.add(Decision{Guest: next, Kind: Restore, Cause: Requested, Reason: "it gets the data of " + cmp.Or(taken.GetName(), "that snapshot")})
 	awaitAgents(p, restore)
 	if taken == nil && fact.IsYes(p.Node(g).GetReady()) && hasOpenNode(p, g) {

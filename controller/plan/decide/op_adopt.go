@@ -17,7 +17,8 @@ import (
 // access to it. A VM that is ours is taken back.
 func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 	op := p.Want.Operation
-	host, vmid := cmp.Or(op.Host, g.Want.Host), cmp.Or(op.VMID, int32(g.Want.VMID))
+	host := cmp.Or(op.Host, g.Want.Host)
+	vmid := cmp.Or(op.VMID, int32(g.Want.VMID))
 	h := p.Fleet.Hosts[host]
 	switch {
 	case g.Stated == nil:

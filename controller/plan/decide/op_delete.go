@@ -35,7 +35,8 @@ func deleteGuest(p *planner, g *assess.Guest) block.Reason {
 // deleteWithVM deletes a guest that has a VM. It returns what the cluster loses, and why it does nothing.
 func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (cluster.Leaving, block.Reason) {
 	l, v := mayDestroy(p, g, forDeletion, true)
-	if v = cmp.Or(refuseLastServer(p, g), v, refuseOnlyCopy(p, g)); !v.Blocks() {
+	v = cmp.Or(refuseLastServer(p, g), v, refuseOnlyCopy(p, g))
+	if !v.Blocks() {
 		deleteVM(p, g, l, cause, reason)
 	}
 	return l, v

@@ -39,7 +39,8 @@ func destroyAll(p *planner, op assess.Operation) {
 	if op.All {
 		t.removeTheRest()
 	}
-	if p.result.ForgetsCluster = forgets; forgets || !p.idle() {
+	p.result.ForgetsCluster = forgets
+	if forgets || !p.idle() {
 		p.confirm(p.Spec.Name)
 	}
 	noteDropped(p)

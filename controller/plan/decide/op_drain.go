@@ -168,7 +168,8 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.G
 			better = p.capacity.UnpromisedMemory(h) > p.capacity.UnpromisedMemory(moved.Target)
 		}
 		if better {
-			best, moved = route, moving
+			best = route
+			moved = moving
 		}
 	}
 	return best, moved, strings.Join(reasons[:min(len(reasons), 3)], "")

@@ -15,10 +15,12 @@ import (
 // fetchImages brings images to hosts without creating anything from them. With Newest their sources are read again;
 // existing guests keep the images that they have.
 func fetchImages(p *planner, op assess.Operation) {
-	names, cannot := op.Images, block.Refused
+	names := op.Images
+	cannot := block.Refused
 	if len(names) == 0 {
 		// If no image was named, one that cannot be fetched is only a remark.
-		names, cannot = p.Spec.ImageNames(), block.Info
+		names = p.Spec.ImageNames()
+		cannot = block.Info
 	}
 	for _, name := range names {
 		image := p.Spec.Images[name]
@@ -104,7 +106,8 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 	}
 	reason := requested
 	if c.Replaces != "" {
-		reason, newest = buildGoneText(c), true
+		reason = buildGoneText(c)
+		newest = true
 	} else if newest {
 		reason = "its source is read again"
 		if c.SHA256 != "" {

@@ -16,8 +16,10 @@ import (
 // takeHostTurn installs a host's updates. If the host reboots, it also installs those of its guests, so that they boot only
 // once, and stops them. It does all of that, or nothing.
 func takeHostTurn(p *planner, op assess.Operation) {
-	h, reboot := p.Fleet.Hosts[op.Host], op.Reboot()
-	installs, pk := slices.Contains(op.Upkeep.Hosts, h.Name), p.Want.Inspection.Hosts[h.Name].GetPackages()
+	h := p.Fleet.Hosts[op.Host]
+	reboot := op.Reboot()
+	installs := slices.Contains(op.Upkeep.Hosts, h.Name)
+	pk := p.Want.Inspection.Hosts[h.Name].GetPackages()
 	if reboot != nil && hasRebooted(p, h, reboot) && !resumeTurn(p, h, op) {
 		return
 	}
@@ -112,7 +114,8 @@ func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) block.Rea
 
 // mayMaintain returns why a host may be neither updated nor rebooted.
 func mayMaintain(p *planner, h *inventory.Host) block.Reason {
-	found, reboot := p.Want.Inspection.Hosts[h.Name], p.Want.Operation.Reboot()
+	found := p.Want.Inspection.Hosts[h.Name]
+	reboot := p.Want.Operation.Reboot()
 	switch {
 	case h.Obs == nil:
 		return block.Skipped(h.Silence(p.Now)).With(wayout.Manual("switch it on, or name only the other hosts"))

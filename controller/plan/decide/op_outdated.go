@@ -22,7 +22,8 @@ func recreateOutdated(p *planner, op assess.Operation) {
 	if i := slices.IndexFunc(p.guests, halfRecreated); i >= 0 {
 		first := p.guests[i]
 		noteNextInLine(p, guests, first)
-		if guests = []*assess.Guest{first}; !p.Outdated(first).Any() {
+		guests = []*assess.Guest{first}
+		if !p.Outdated(first).Any() {
 			finishRecreation(p, first.Name)
 			return
 		}
@@ -41,7 +42,8 @@ func recreateOutdated(p *planner, op assess.Operation) {
 			continue
 		}
 		l, v := mayRenew(p, g, o)
-		if v = cmp.Or(v, mayObserveSoak(soaking), mayPassGate(p, g)); v.Blocks() {
+		v = cmp.Or(v, mayObserveSoak(soaking), mayPassGate(p, g))
+		if v.Blocks() {
 			p.block(g, Recreate, v.After(outdatedWords(o)+", but it is not recreated: "))
 			continue
 		}
@@ -66,7 +68,8 @@ func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 		if o := p.Outdated(g); g != first && o.Any() {
 			v := block.Info(outdatedWords(o) + "; it is recreated after " + first.Name + ", whose recreation was interrupted")
 			v.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
-			if p.note(g, v); isOnlyServer(p, g) && p.Want.Destroy[g.Name] {
+			p.note(g, v)
+			if isOnlyServer(p, g) && p.Want.Destroy[g.Name] {
 				p.note(g, warnOfOutage(p, g))
 			}
 		}
@@ -143,7 +146,8 @@ func hasNewSource(p *planner, g *assess.Guest) bool {
 // stays until a person confirms the guest by name. So does that of a guest whose role changes, and with it the quorum.
 func mayRenew(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Leaving, block.Reason) {
 	named := p.Want.Destroy[g.Name]
-	keeps, kind := whyKeepDisk(p, g), block.Refused
+	keeps := whyKeepDisk(p, g)
+	kind := block.Refused
 	switch {
 	case hasNewSource(p, g):
 		return cluster.Leaving{}, notFetched(p, g)
@@ -152,7 +156,8 @@ func mayRenew(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Leaving, 
 			return cluster.Leaving{}, v
 		}
 	case g.Want.Standby():
-		keeps, kind = "the Spec says state: stopped", block.Info
+		keeps = "the Spec says state: stopped"
+		kind = block.Info
 	case g.Policy() == spec.PolicyReport:
 		keeps = "its policy is report"
 	case isOnlyServer(p, g):

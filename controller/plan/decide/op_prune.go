@@ -24,7 +24,8 @@ func pruneImages(p *planner, _ assess.Operation) {
 	needed.why = "no guest uses it, and it is not in the Spec"
 	for _, name := range p.Spec.ImageNames() {
 		current := p.Images.Current(p.Spec.Images[name])
-		if needed.add(current.SHA256); current.SHA256 == "" {
+		needed.add(current.SHA256)
+		if current.SHA256 == "" {
 			needed.names[name] = true
 		}
 	}
@@ -63,13 +64,15 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 	type file struct{ name, sha256, storage string }
 	seen := map[file]bool{}
 	for _, c := range h.Obs.GetImages() {
-		image, here := file{name: c.GetName(), sha256: c.GetSha256()}, file{c.GetName(), c.GetSha256(), c.GetStorage()}
+		image := file{name: c.GetName(), sha256: c.GetSha256()}
+		here := file{c.GetName(), c.GetSha256(), c.GetStorage()}
 		if seen[here] || needed.has(c.GetSha256(), c.GetName()) {
 			continue
 		}
 		prune(p, h, Pruning{Name: c.GetName(), SHA256: c.GetSha256(), Storage: c.GetStorage(), Type: c.GetType(), SecondCopy: seen[image]},
 			fmt.Sprintf("%s on %s: %s", human.Size(c.GetBytes()), c.GetStorage(), needed.why), onHost(h, needed.goesWith))
-		seen[image], seen[here] = true, true
+		seen[image] = true
+		seen[here] = true
 	}
 	for _, part := range h.Obs.GetImageParts() {
 		here := file{part.GetName(), part.GetSha256(), part.GetStorage()}
@@ -97,7 +100,9 @@ func pruneTemplates(p *planner, h *inventory.Host, names []string, needed *neede
 				continue
 			}
 			first, clones := clonesOf(p, place, needed.goesWith)
-			switch vm, why := place.VM, whyKeepTemplate(p, place.VM, clones); {
+			vm := place.VM
+			why := whyKeepTemplate(p, place.VM, clones)
+			switch {
 			case why != "":
 				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 			default:
@@ -189,7 +194,8 @@ func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 	for _, other := range p.Want.Others {
 		for name, image := range other.Spec.Images {
 			present := assess.Want{Images: other.Images}.Present(image)
-			if n.add(present.SHA256); present.SHA256 == "" {
+			n.add(present.SHA256)
+			if present.SHA256 == "" {
 				n.names[name] = true
 			}
 		}

@@ -37,7 +37,8 @@ func recreateGuest(p *planner, g *assess.Guest) block.Reason {
 	}
 	soaking := stillSoaking(p, nil)
 	l, v := mayRecreate(p, g, true)
-	if v = cmp.Or(v, refuseOnlyCopy(p, g), mayObserveSoak(soaking), mayPassGate(p, g)); v.Blocks() {
+	v = cmp.Or(v, refuseOnlyCopy(p, g), mayObserveSoak(soaking), mayPassGate(p, g))
+	if v.Blocks() {
 		return v
 	}
 	if g.Policy() == spec.PolicyReport {
@@ -49,7 +50,8 @@ func recreateGuest(p *planner, g *assess.Guest) block.Reason {
 
 // completeRecreation adds what follows a recreation that a person asks for.
 func completeRecreation(p *planner, d *Decision) {
-	if restoreIfOnlyServer(p, d); needsVerify(p, d.Outcome()) {
+	restoreIfOnlyServer(p, d)
+	if needsVerify(p, d.Outcome()) {
 		verify(p, d.Outcome(), Requested)
 	}
 }

@@ -59,7 +59,8 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) block.Reason {
 		return block.Refused(why + "; it is not removed from the cluster, because its Node or etcd member is still healthy there").With(later("if it has only just stopped, run this again in a minute"))
 	}
 	server, v := healthyServer(p, g)
-	if v = cmp.Or(v, p.Cluster.OtherLearner(g.Member())); v.Blocks() {
+	v = cmp.Or(v, p.Cluster.OtherLearner(g.Member()))
+	if v.Blocks() {
 		return v
 	}
 	warnOfRemoval(p, g, l)

@@ -51,14 +51,17 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	if g.Want.Standby() {
 		return block.Reason{}
 	}
-	d.Starts, d.Boots = true, decideBoot(p, g)
+	d.Starts = true
+	d.Boots = decideBoot(p, g)
 	switch {
 	case p.AwaitsRestore(g):
-		d.Rejoin, swap.HasCluster = readyAgain, true
+		d.Rejoin = readyAgain
+		swap.HasCluster = true
 		p.note(g, block.Info("its old disk has the cluster as it was when the server stopped, and k3s starts with that"))
 	case !p.InCluster(g):
 	case g.Want.IsServer():
-		d.Rejoin, swap.Cleans = "as server, until it is a voter", swap.Back.Member
+		d.Rejoin = "as server, until it is a voter"
+		swap.Cleans = swap.Back.Member
 	default:
 		d.Rejoin = "as agent, with the k3s on its old disk"
 	}

@@ -34,7 +34,8 @@ func undrainHost(p *planner, op assess.Operation) {
 	for _, g := range nasFirst(p, p.guests) {
 		switch {
 		case g.Target == h && reboot == nil:
-			if needs[g.Name] = move(p, g); needs[g.Name].recreate {
+			needs[g.Name] = move(p, g)
+			if needs[g.Name].recreate {
 				stay(p, g, block.Info("it cannot migrate").With(wayout.Apply.To("to recreate it there")))
 			}
 		case g.Host == h && slices.Contains(drain.Guests, g.Name) && bringBack(p, g):

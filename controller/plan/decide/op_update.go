@@ -44,7 +44,8 @@ func downloadUpdates(p *planner, op assess.Operation) {
 		}
 	}
 	for _, host := range op.Upkeep.Hosts {
-		h, pk := p.Fleet.Hosts[host], p.Want.Inspection.Hosts[host].GetPackages()
+		h := p.Fleet.Hosts[host]
+		pk := p.Want.Inspection.Hosts[host].GetPackages()
 		ready := h != nil && h.Obs != nil && !h.Blocked.Blocks()
 		if ready && assess.HasUpdates(pk) && !mayInstallPackages(pk).Blocks() {
 			p.add(Decision{Kind: HostDownload, Cause: Requested, Reason: countText(pk), Details: Details{Host: h, Packages: pk}})
@@ -79,7 +80,8 @@ func finishTurn(p *planner, guests []*assess.Guest) bool {
 			if p.LeftWithData(g) || !attachHeld(p, g) {
 				continue
 			}
-			if startIfPossible(p, g, Interrupted, "its restart was interrupted"); !p.started(g) {
+			startIfPossible(p, g, Interrupted, "its restart was interrupted")
+			if !p.started(g) {
 				continue
 			}
 		case g.Situation == assess.Booting && starts:
@@ -133,7 +135,8 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 
 // mayUpdateGuest returns why a guest gets no turn. What cannot have updates is only a remark, unless a person has named it.
 func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts bool) block.Reason {
-	unfit, pk := block.Refused, p.Packages(g)
+	unfit := block.Refused
+	pk := p.Packages(g)
 	if op.Everyone {
 		unfit = block.Info
 	}

@@ -13,7 +13,8 @@ import (
 // warnOfMemory warns of the hosts whose memory is short. An apply does so for the hosts of all guests, and anything else
 // only where it starts one.
 func warnOfMemory(p *planner) {
-	all, seen := p.Want.Operation == nil && !p.policy.heal, map[*inventory.Host]bool{nil: true}
+	all := p.Want.Operation == nil && !p.policy.heal
+	seen := map[*inventory.Host]bool{nil: true}
 	for _, g := range p.guests {
 		if seen[g.Host] || (!all && !p.started(g)) {
 			continue
@@ -44,7 +45,8 @@ func warnOfThinStorages(p *planner) {
 
 // promiseDisks adds the disks that a guest has after a decision, less those that are on the same storage before it.
 func promiseDisks(promises account.Promises, d *Decision, linked bool) {
-	before, g := d.Guest, d.Outcome()
+	before := d.Guest
+	g := d.Outcome()
 	add := func(kind string, linked bool, size int64, has *homelabv1.Disk) {
 		storage, _ := g.Host.Want.Storage(kind)
 		stays := before.Host == g.Host || g.Host.Storages[has.GetStorage()].GetShared()

@@ -65,7 +65,8 @@ func packagesText(pk *homelabv1.Packages) string {
 	if pk.GetUnfinished() {
 		parts = append(parts, "an installation that was interrupted is finished")
 	}
-	if kernel := "kernel " + pk.GetKernel(); pk.GetKernel() != "" {
+	if pk.GetKernel() != "" {
+		kernel := "kernel " + pk.GetKernel()
 		if pk.GetKernelPinned() {
 			kernel += ", which does not boot while another is pinned"
 		} else if packages.NewKernel(pk) == "" {

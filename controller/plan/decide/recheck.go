@@ -96,7 +96,8 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	if p.Want.Operation != nil {
 		op = p.Want.Operation.Kind
 	}
-	check, keepsVM := action.Of(s.GetAction()).Check, op == assess.OpRemove || op == assess.OpRejoin
+	check := action.Of(s.GetAction()).Check
+	keepsVM := op == assess.OpRemove || op == assess.OpRejoin
 	switch {
 	case s.GetKeepsData() && g.VM != nil && g.VM.GetUuid() == s.GetUuid():
 		return recheckSetAside(p, g, s)

@@ -62,7 +62,8 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 // recreate adds the recreation of a guest that mayDestroy has allowed. soaking is the result of stillSoaking.
 func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Guest, cause Cause, reason string) *Decision {
 	awaitSoak(p, soaking, Recreate)
-	next, same := p.Recreated(g), "VMID, MACs and uuid"
+	next := p.Recreated(g)
+	same := "VMID, MACs and uuid"
 	if g.Target != nil {
 		same = "VMID and MACs"
 	}
@@ -74,14 +75,17 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 	warnOfInterfaceNames(p, next)
 
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
-	d.Needs, d.Creation, d.Instead = needs, c, gentlerWay(p, g)
+	d.Needs = needs
+	d.Creation = c
+	d.Instead = gentlerWay(p, g)
 	d.Destruction = destruction(p, g, forRecreation)
 	d.Departure = departure(p, g, l, "its "+l.What()+" must be gone before a new one joins")
 	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the holder gets disks, and stays
 		d.Return = growReturning(p, g, diskReturn(p, next, c.Slots))
 	}
 	if !next.Want.Standby() {
-		d.Starts, d.Boots = true, decideBoot(p, next)
+		d.Starts = true
+		d.Boots = decideBoot(p, next)
 	}
 	if next.Want.IsMember() && p.ClusterExists {
 		d.Rejoin = "as agent"
@@ -140,7 +144,8 @@ func startInstead(p *planner, g *assess.Guest, v block.Reason) bool {
 	case assess.Parked(g).Blocks(), p.LeftWithData(g):
 		return false
 	}
-	why, way := v.Headline(), ""
+	why := v.Headline()
+	way := ""
 	if ways := v.Ways(); len(ways) > 0 {
 		way = "; " + strings.ReplaceAll(ways[0].String(), "\n", "; ")
 	}

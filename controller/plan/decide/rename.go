@@ -18,10 +18,12 @@ func rename(p *planner, g *assess.Guest) bool {
 		return false
 	}
 	r := &Renaming{From: g.Want.Was, To: g.Name, VM: p.AwaitsRename(g)}
-	subject, v := g, block.Reason{}
+	subject := g
+	v := block.Reason{}
 	if r.VM {
 		subject = p.Guest(r.From)
-		if v = subject.Blocked; !v.Blocks() {
+		v = subject.Blocked
+		if !v.Blocks() {
 			v = mayChange(p, subject)
 		}
 	}

@@ -45,7 +45,8 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 }
 
 func repairByPolicy(p *planner, g *assess.Guest) repair {
-	c, named := g.Condition, p.Want.Destroy[g.Name]
+	c := g.Condition
+	named := p.Want.Destroy[g.Name]
 	switch {
 	case onlyNeedsStart(p, g):
 		return repair{kind: Start}
@@ -177,9 +178,11 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 	case c.OfK3s() && g.Attempts(homelabv1.Action_ACTION_RESTART) == 0:
 		return repair{kind: RestartK3s, instead: instead}
 	case off && g.Attempts(homelabv1.Action_ACTION_START)+g.Attempts(homelabv1.Action_ACTION_RESUME) == 0, g.Situation == assess.Stopped && keeps != "":
-		kind, do := Resume, homelabv1.Action_ACTION_RESUME
+		kind := Resume
+		do := homelabv1.Action_ACTION_RESUME
 		if g.Situation == assess.Stopped {
-			kind, do = Start, homelabv1.Action_ACTION_START
+			kind = Start
+			do = homelabv1.Action_ACTION_START
 		}
 		if n := g.Attempts(do); n >= assess.MaxAttempts {
 			return repair{blocked: block.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy", c.Text(p.Now), n)).With(waysByHand(g)...)}
@@ -240,7 +243,8 @@ func withoutRepair(p *planner, g *assess.Guest) block.Reason {
 // k3sStarting reports whether a member booted so recently that its k3s may still come up by itself. An escalation
 // waits for the next repair instead, which is due later.
 func k3sStarting(p *planner, g *assess.Guest) bool {
-	c, started := g.Condition, g.Host.Time(g.VM.GetProcessStarted())
+	c := g.Condition
+	started := g.Host.Time(g.VM.GetProcessStarted())
 	mayComeUp := c.OfK3s() && !c.Due && !g.K3sDead()
 	justBooted := started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
 	return mayComeUp && justBooted && !escalating(p, g)
@@ -319,7 +323,8 @@ func repairInPlace(p *planner, g *assess.Guest, r repair) {
 	}
 	d := wake(p, g, r.kind, Unhealthy, reason)
 	if g.Want.IsServer() && fact.IsYes(p.EtcdMember(g).GetHealthy()) { // its vote still counts, so the repair takes it away
-		d.Disrupts, d.Rejoin = StopsVM, rejoinReason(p, g)
+		d.Disrupts = StopsVM
+		d.Rejoin = rejoinReason(p, g)
 		if r.kind == RestartK3s {
 			d.Disrupts = RestartsK3s
 		}

@@ -24,7 +24,8 @@ func restartGuests(p *planner, needs needs) {
 	soaking := finishRestarts(p, needs, updates)
 	upgrades := false
 	for _, g := range p.guests {
-		n, u := needs[g.Name], updates[g.Name]
+		n := needs[g.Name]
+		u := updates[g.Name]
 		if needed := n.restart.reason != "" || u.reason != ""; !needed || p.started(g) || n.moves() {
 			continue
 		}
@@ -35,7 +36,10 @@ func restartGuests(p *planner, needs needs) {
 		for _, earlier := range soaking {
 			awaitSoak(p, earlier, Restart)
 		}
-		soaking, upgrades = nil, upgrades || action.Upgrades(u.changes)
+		soaking = nil
+		if action.Upgrades(u.changes) {
+			upgrades = true
+		}
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
 	}
 	for _, g := range p.guests {
@@ -69,7 +73,9 @@ func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
 	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g), Settings: d.Cause != Requested}
-	d.Restarting, d.Changes, d.Disrupts = r, k3s.changes, RestartsK3s
+	d.Restarting = r
+	d.Changes = k3s.changes
+	d.Disrupts = RestartsK3s
 	if k3s.reason != "" {
 		d.Deletes = manifestDeletes(p, g)
 	}
@@ -77,8 +83,10 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		r.SnapshotVia, _ = healthyServer(p, nil)
 	}
 	if vm.reason != "" {
-		d.Disrupts, d.Offline = StopsVM, offlineChanges(p, g, vm.offline)
-		d.Starts, d.Boots = true, decideBoot(p, g)
+		d.Disrupts = StopsVM
+		d.Offline = offlineChanges(p, g, vm.offline)
+		d.Starts = true
+		d.Boots = decideBoot(p, g)
 	}
 	announcePause(p, &d)
 	added := p.add(d)

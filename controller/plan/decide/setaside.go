@@ -36,7 +36,8 @@ func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	}
 	f.Add(mayJoin(p, g))
 	assess.CheckK3sFiles(p.State, g, &f)
-	if d.Starts = g.Situation == assess.Stopped; d.Starts {
+	d.Starts = g.Situation == assess.Stopped
+	if d.Starts {
 		f.Add(mayUseDisks(g))
 		d.Return, v = heldDisks(p, g)
 		f.Add(v)
@@ -47,7 +48,8 @@ func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	if cause != Requested && d.Return == nil {
 		changeSettings(p, g) // a restart for them waits until the guest is a member again
 	}
-	if d.Boots = g.Situation != assess.Booted; !d.Boots {
+	d.Boots = g.Situation != assess.Booted
+	if !d.Boots {
 		checkReinstall(p, g)
 	}
 	d.Departure = &Departure{Leaving: l, Reason: stray.Why}

@@ -41,7 +41,8 @@ func deleteDropped(p *planner, guests []*assess.Guest) {
 		switch l, _ := p.Leaving(g); {
 		case len(guests) == 0 || !p.joins(g):
 		case !l.Votes():
-			t.Voters, t.Up = t.Voters+1, t.Up+1
+			t.Voters++
+			t.Up++
 		case !fact.IsYes(l.Member.GetHealthy()):
 			t.Up++
 		}
@@ -116,7 +117,8 @@ func deleteInTurn(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.T
 			}
 		}
 		if d := p.last(g, func(d *Decision) bool { return d.Departure != nil && d.Departure.Votes() }); d != nil {
-			t, p.deletedVoters = d.Departure.Left, append(p.deletedVoters, d)
+			t = d.Departure.Left
+			p.deletedVoters = append(p.deletedVoters, d)
 		}
 	}
 	return t
@@ -134,11 +136,13 @@ func deleteOne(p *planner, g *assess.Guest) block.Reason {
 		v = block.Skipped(p.stuckVoter + " is down and must leave first, or the cluster would survive fewer failures")
 	case rollBack(p, g).Blocks(): // already noted
 	case g.VM == nil:
-		if v = mayBeElsewhere(p); !v.Blocks() {
+		v = mayBeElsewhere(p)
+		if !v.Blocks() {
 			v = expelRemains(p, g, SpecChanged, reason)
 		}
 	default:
-		if _, v = deleteWithVM(p, g, SpecChanged, reason); !v.Blocks() {
+		_, v = deleteWithVM(p, g, SpecChanged, reason)
+		if !v.Blocks() {
 			p.confirm(g.Name)
 		}
 	}

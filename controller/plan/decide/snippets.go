@@ -26,7 +26,8 @@ func placeSnippets(p *planner, _ assess.Operation) {
 		if inTransition := g.OlderCopy() || g.Situation == assess.InFlight || p.AwaitsRename(g); inTransition || p.Protected(g.Record.VMID) {
 			continue
 		}
-		vm, h := places[0].VM, p.Fleet.Hosts[places[0].Host]
+		vm := places[0].VM
+		h := p.Fleet.Hosts[places[0].Host]
 		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation).Volume; volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
 			placeSnippet(p, assess.AsFound(g, places[0]), vm, SnippetWork{Volume: volid, VMHost: h}, holders[volid])
 		}
@@ -39,7 +40,8 @@ func snippetHolders(p *planner) map[string][]*inventory.Host {
 	for _, h := range p.Fleet.Order {
 		for _, s := range h.Obs.GetStorages() {
 			for _, name := range s.GetSnippets() {
-				if volid := s.GetName() + ":snippets/" + name; !s.GetShared() {
+				if !s.GetShared() {
+					volid := s.GetName() + ":snippets/" + name
 					holders[volid] = append(holders[volid], h)
 				}
 			}

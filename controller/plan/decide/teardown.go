@@ -59,7 +59,8 @@ func (t *teardown) freeHolders() {
 // goes notes that d destroys a VM after the decisions in first. d is nil if the VM stays.
 func (t *teardown) goes(vm *homelabv1.VirtualMachine, first []*Decision, d *Decision) {
 	if d != nil {
-		d.Needs, t.removes[vm] = first, d
+		d.Needs = first
+		t.removes[vm] = d
 	}
 }
 
@@ -72,7 +73,8 @@ func (t *teardown) removeTheRest() {
 	}
 	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.OfOthers(name) })
 	needed := imagesOfGuests(t.planner, t.gone)
-	needed.why, needed.goesWith = "no guest is left that uses it", t.removes
+	needed.why = "no guest is left that uses it"
+	needed.goesWith = t.removes
 	if len(t.Want.Others) > 0 {
 		needed.only = t.ownImages()
 	}
@@ -91,7 +93,8 @@ func (t *teardown) ownImages() map[string]bool {
 		own[assess.Short(image.SHA256)] = true
 	}
 	for _, g := range t.guests {
-		own[assess.Short(g.Record.ImageSHA256)], own[assess.Short(g.Record.CDROMSHA256)] = true, true
+		own[assess.Short(g.Record.ImageSHA256)] = true
+		own[assess.Short(g.Record.CDROMSHA256)] = true
 	}
 	add := func(name, sha256 string) {
 		shared := slices.ContainsFunc(t.Want.Others, func(o assess.OtherSpec) bool { return o.Spec.Images[name] != nil })
@@ -130,7 +133,8 @@ func (t *teardown) sweep(h *inventory.Host) {
 			continue
 		}
 		if snippets, used := t.snippetsNamed(h, mark.SnippetName(t.Want.Fleet, guest, generation)); !used {
-			files.Snippets, files.Keys = append(files.Snippets, snippets...), append(files.Keys, key)
+			files.Snippets = append(files.Snippets, snippets...)
+			files.Keys = append(files.Keys, key)
 		}
 	}
 	if len(files.Keys) > 0 && h.Obs.GetSweeps() {
@@ -144,9 +148,13 @@ func (t *teardown) snippetsNamed(h *inventory.Host, file string) (volids []strin
 		if !slices.Contains(s.GetSnippets(), file) {
 			continue
 		}
-		volid, users := s.GetName()+":snippets/"+file, []*inventory.Host{h}
+		volid := s.GetName() + ":snippets/" + file
+		users := []*inventory.Host{h}
 		if s.GetShared() {
-			users, used = t.Fleet.Order, used || len(t.Fleet.Unseen) > 0
+			users = t.Fleet.Order
+			if len(t.Fleet.Unseen) > 0 {
+				used = true
+			}
 		}
 		for _, user := range users {
 			used = used || slices.ContainsFunc(user.Obs.GetVms(), func(vm *homelabv1.VirtualMachine) bool {

@@ -39,7 +39,8 @@ func mountDifferences(g *assess.Guest, back *assess.KeptDisk) (texts []string) {
 	lacksDisk := func(slot string) bool { return !hasDiskAfterUndo(g, slot) }
 	for _, c := range g.Disks().MountChanges(had, lacksDisk) {
 		slot, _ := diskslot.OfMountSetting(c.GetSetting())
-		from, to := c.GetFrom(), c.GetTo()
+		from := c.GetFrom()
+		to := c.GetTo()
 		switch {
 		case !known:
 			texts = append(texts, fmt.Sprintf("no record says whether its old system disk mounts %s at %s", slot, to))

@@ -24,7 +24,8 @@ func (m Machine) String() string {
 	case m.Guest == nil:
 		return "host " + m.Host
 	}
-	kind, name := "VM", ""
+	kind := "VM"
+	name := ""
 	if m.Guest.GetType() == "lxc" {
 		kind = "container"
 	}
@@ -38,7 +39,8 @@ func (m Machine) String() string {
 func EachAddress(hosts map[string]Observed, do func(netip.Addr, Machine)) {
 	add := func(m Machine, addresses ...string) {
 		for _, text := range addresses {
-			if text, _, _ = strings.Cut(text, "/"); text == "" {
+			text, _, _ = strings.Cut(text, "/")
+			if text == "" {
 				continue
 			}
 			if a, err := netip.ParseAddr(text); err == nil {

@@ -62,7 +62,8 @@ func New(in Input) *Fleet {
 		}
 	}
 	for _, h := range f.Order {
-		f.Hosts[h.Name], h.Removed = h, in.Removed[h.Name]
+		f.Hosts[h.Name] = h
+		h.Removed = in.Removed[h.Name]
 	}
 	f.indexVMs()
 	f.indexUnlisted()

@@ -106,7 +106,8 @@ func (f *Fleet) indexEntry(c *pveCluster, node string, e *homelabv1.ClusterVmid)
 	host := node
 	if h := c.seenNodes[node]; h != nil {
 		listedByHost := e.GetType() == "qemu" && fact.IsYes(h.Obs.GetVmsKnown())
-		if host = h.Name; h.VMs[e.GetVmid()] != nil || listedByHost {
+		host = h.Name
+		if h.VMs[e.GetVmid()] != nil || listedByHost {
 			return
 		}
 	}

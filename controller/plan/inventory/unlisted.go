@@ -56,7 +56,8 @@ func (f *Fleet) LastSeen(guest string) (at Place, ok bool) {
 
 func (f *Fleet) indexLastSeen() {
 	for _, name := range slices.Sorted(maps.Keys(f.in.Hosts)) {
-		seen, listed := f.in.Hosts[name], f.Hosts[name]
+		seen := f.in.Hosts[name]
+		listed := f.Hosts[name]
 		observed := seen.Answers()
 		if listed != nil {
 			observed = listed.Want.Enabled

@@ -18,7 +18,8 @@ func (vm *VM) takeNetwork() {
 // configureAddresses gives the interfaces in Proxmox the addresses of want.
 func (vm *VM) configureAddresses(want *homelabv1.Hardware) {
 	for i, nic := range vm.Hardware.GetNics()[:min(len(vm.Hardware.GetNics()), len(want.GetNics()))] {
-		nic.Address, nic.Gateway = want.GetNics()[i].GetAddress(), want.GetNics()[i].GetGateway()
+		nic.Address = want.GetNics()[i].GetAddress()
+		nic.Gateway = want.GetNics()[i].GetGateway()
 	}
 }
 

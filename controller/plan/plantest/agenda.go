@@ -24,19 +24,26 @@ type Watcher interface {
 // the cluster holds up a goal.
 func (w *World) Request(op *assess.Operation, noRestart bool, watcher Watcher) bool {
 	ask := func(want *assess.Want) {
-		want.Operation, want.NoRestart = op, noRestart
+		want.Operation = op
+		want.NoRestart = noRestart
 		if op != nil && op.Upkeep != nil {
 			want.Inspection = w.Inspect(len(op.Upkeep.Hosts) > 0)
 		}
 	}
 	p := w.PlanWith(ask)
-	w.named, w.op = op.On(), op
-	defer func() { w.named, w.op = nil, nil }()
+	w.named = op.On()
+	w.op = op
+	defer func() {
+		w.named = nil
+		w.op = nil
+	}()
 	ok := w.Apply(watcher.Begin(op, p), func(s *homelabv1.Step) Outcome {
 		want := w.Want()
-		want.Operation, want.NoRestart = op, noRestart
+		want.Operation = op
+		want.NoRestart = noRestart
 		blocked := plan.Allowed(want, w.Seen(), s, w.Now).GetReason()
-		if how := watcher.How(s, blocked); blocked == "" {
+		how := watcher.How(s, blocked)
+		if blocked == "" {
 			return how
 		}
 		return Fails
@@ -54,10 +61,12 @@ func HeldUp(p *homelabv1.Plan) bool {
 // Upkeep runs an update or a reboot until a part fails or is held up, and reports whether none was. Unlike the engine it makes no
 // preview, so that each part must refuse by itself.
 func (w *World) Upkeep(ask plan.Upkeep, watcher Watcher) bool {
-	seen, want := w.survey(w.Spec), w.Want()
+	seen := w.survey(w.Spec)
+	want := w.Want()
 	want.Inspection = w.Inspect(!ask.Reboots)
 	for _, part := range plan.Agenda(ask, []*assess.State{assess.Of(want, seen, w.Now)}) {
-		if h := w.Hosts[part.Op.Host]; part.Op.Is(assess.OpUndrain) {
+		if part.Op.Is(assess.OpUndrain) {
+			h := w.Hosts[part.Op.Host]
 			if !h.StaysOff {
 				w.PowerOn(h.Name)
 			}

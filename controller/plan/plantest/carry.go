@@ -34,7 +34,8 @@ var errStep = errors.New("step did not end well")
 // step's outcome. Apply reports whether all steps succeeded.
 func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool {
 	w.BeginRun(p)
-	failed, reboots := map[string]bool{}, map[string]bool{}
+	failed := map[string]bool{}
+	reboots := map[string]bool{}
 	well := true
 	for _, s := range p.GetSteps() {
 		if slices.ContainsFunc(s.GetAfter(), func(id string) bool { return failed[id] }) {
@@ -45,7 +46,8 @@ func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool
 			continue
 		}
 		if err := w.Carry(s, how(s)); err != nil {
-			failed[s.GetId()], well = true, false
+			failed[s.GetId()] = true
+			well = false
 		} else if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
 			reboots[s.GetGuest()] = w.Hosts[s.GetHost()].VMs[s.GetVmid()].NeedsReboot
 		}
@@ -258,14 +260,20 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 		if missing := w.missingData(vm); missing != "" {
 			w.violate("step %s starts VM %d without its data disk %s", s.GetId(), vm.VMID, missing)
 		}
-		vm.Power, vm.Started, vm.QEMU = homelabv1.Power_POWER_RUNNING, w.Now, ""
-		vm.Mute, vm.Memory, vm.Pending = vm.Ruined, vm.Hardware.GetMemoryBytes(), nil
+		vm.Power = homelabv1.Power_POWER_RUNNING
+		vm.Started = w.Now
+		vm.QEMU = ""
+		vm.Mute = vm.Ruined
+		vm.Memory = vm.Hardware.GetMemoryBytes()
+		vm.Pending = nil
 		vm.takeNetwork()
 		vm.boot()
 	case homelabv1.Action_ACTION_RESTART:
 		vm.Active = vm.Data
 	case homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_RESET:
-		vm.Power, vm.QEMU, vm.Mute = homelabv1.Power_POWER_RUNNING, "", vm.Ruined
+		vm.Power = homelabv1.Power_POWER_RUNNING
+		vm.QEMU = ""
+		vm.Mute = vm.Ruined
 	case homelabv1.Action_ACTION_MIGRATE:
 		w.migrate(h, s, vm)
 	case homelabv1.Action_ACTION_CHANGE:
@@ -281,7 +289,9 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 	case homelabv1.Action_ACTION_HALT:
 		w.halt(s, vm, false)
 	case homelabv1.Action_ACTION_CLEAN:
-		vm.Data, vm.Active, vm.K3sRuined = false, false, false
+		vm.Data = false
+		vm.Active = false
+		vm.K3sRuined = false
 	case homelabv1.Action_ACTION_DETACH:
 		return w.detach(h, s, vm, how)
 	case homelabv1.Action_ACTION_ATTACH:
@@ -290,7 +300,8 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 		if vm.Power != homelabv1.Power_POWER_RUNNING || vm.Mute || how == Killed {
 			return errStep
 		}
-		vm.Booted, vm.MachineID = true, "m-"+vm.UUID
+		vm.Booted = true
+		vm.MachineID = "m-" + vm.UUID
 		if vm.Data {
 			vm.Active = true // enabled: it starts with its guest
 		}
@@ -358,19 +369,23 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		return err
 	}
 	if !vm.Data {
-		vm.Data, vm.Agent = true, g.IsAgent()
+		vm.Data = true
+		vm.Agent = g.IsAgent()
 	}
 	if m == nil || m.VM != vm {
 		m = w.member(vm)
 	}
 	if how == Killed {
 		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Memory[vm.Guest].Joined {
-			m.Learner, m.NoNode = true, true
+			m.Learner = true
+			m.NoNode = true
 		}
 		vm.Active = back || w.number%2 == 0 // the step does not touch a full member
 		return errStep
 	}
-	vm.Active, m.Learner, m.NoNode = true, false, false
+	vm.Active = true
+	m.Learner = false
+	m.NoNode = false
 	if how == Well {
 		if w.Cluster == nil {
 			w.Cluster = &homelabv1.ClusterRecord{}

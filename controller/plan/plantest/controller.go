@@ -30,7 +30,9 @@ func (w *World) write(writes ...records.Write) error {
 			if !known {
 				rec = records.Guest{Name: write.Guest, Generation: 1}
 			}
-			rec.Inside, rec.Attempts = maps.Clone(rec.Inside), slices.Clone(rec.Attempts) // the store decodes a copy
+			// The store decodes a copy.
+			rec.Inside = maps.Clone(rec.Inside)
+			rec.Attempts = slices.Clone(rec.Attempts)
 			if err := write.Change(&rec); err != nil {
 				return err
 			}
@@ -47,12 +49,14 @@ func (w *World) write(writes ...records.Write) error {
 // survey observes the world, corrects the records, and adds the observation to the health histories. last is the
 // stored Spec, or nil.
 func (w *World) survey(last *spec.Spec) assess.Seen {
-	seen, want := w.Seen(), w.Want()
+	seen := w.Seen()
+	want := w.Want()
 	want.Last = last
 	correct.Marks(want, seen, w.Now)
 	correct.Looks(want, seen)
 	st := assess.Of(want, seen, w.Now)
-	w.History, w.Memory = st.Track(), want.Guests
+	w.History = st.Track()
+	w.Memory = want.Guests
 	for _, g := range st.Guests {
 		if rec, known := w.Memory[g.Name]; known && g.Condition.Health == assess.Healthy && rec.Healthy(w.Now) {
 			w.Memory[g.Name] = rec
@@ -64,7 +68,8 @@ func (w *World) survey(last *spec.Spec) assess.Seen {
 // BeginRun begins the run of a plan. Carry then takes its steps.
 func (w *World) BeginRun(p *homelabv1.Plan) {
 	w.dropUnusedRestore()
-	w.run, w.started = plan.RunOf(assess.Want{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Seen(), p), map[string]bool{}
+	w.run = plan.RunOf(assess.Want{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Seen(), p)
+	w.started = map[string]bool{}
 	w.pauses = (w.op.Is(assess.OpStop) && w.op.Everyone) || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING && strings.Contains(n.GetText(), "Kubernetes does not answer")
 	})

@@ -27,7 +27,10 @@ func (sys *System) packages() *homelabv1.Packages {
 	return pk
 }
 
-func (sys *System) boot() { sys.Boots, sys.NeedsReboot = sys.Boots+1, false }
+func (sys *System) boot() {
+	sys.Boots++
+	sys.NeedsReboot = false
+}
 
 func (w *World) install(s *homelabv1.Step, sys *System) {
 	if sys.FailingRepository {

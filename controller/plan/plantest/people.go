@@ -15,7 +15,11 @@ func (w *World) CutPower() {
 	for _, h := range w.Hosts {
 		h.Off = true
 		for _, vm := range h.VMs {
-			vm.Power, vm.QEMU, vm.Booted, vm.Active, vm.Mute = homelabv1.Power_POWER_STOPPED, "", false, false, false
+			vm.Power = homelabv1.Power_POWER_STOPPED
+			vm.QEMU = ""
+			vm.Booted = false
+			vm.Active = false
+			vm.Mute = false
 		}
 	}
 }
@@ -23,7 +27,8 @@ func (w *World) CutPower() {
 // PowerOn boots a host; Proxmox starts the VMs that start at boot.
 func (w *World) PowerOn(name string) {
 	h := w.Hosts[name]
-	h.Off, h.Since = false, w.Now
+	h.Off = false
+	h.Since = w.Now
 	h.boot()
 	for _, vm := range h.VMs {
 		if vm.OnBoot && !vm.Template {
@@ -34,18 +39,28 @@ func (w *World) PowerOn(name string) {
 
 // boots starts a VM that ran before, with its enabled services.
 func (w *World) boots(vm *VM) {
-	vm.Power, vm.Started, vm.QEMU = homelabv1.Power_POWER_RUNNING, w.Now, ""
-	vm.Booted, vm.Active = vm.MachineID != "", vm.Data
+	vm.Power = homelabv1.Power_POWER_RUNNING
+	vm.Started = w.Now
+	vm.QEMU = ""
+	vm.Booted = vm.MachineID != ""
+	vm.Active = vm.Data
 	vm.boot()
 }
 
 // ShutDown simulates a user's shutdown, from the Proxmox UI or inside the VM.
 func (vm *VM) ShutDown() {
-	vm.Power, vm.QEMU, vm.Booted, vm.Active = homelabv1.Power_POWER_STOPPED, "", false, false
+	vm.Power = homelabv1.Power_POWER_STOPPED
+	vm.QEMU = ""
+	vm.Booted = false
+	vm.Active = false
 }
 
 // Pause simulates a user's pause in the Proxmox UI.
-func (vm *VM) Pause() { vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, "paused", false }
+func (vm *VM) Pause() {
+	vm.Power = homelabv1.Power_POWER_PAUSED
+	vm.QEMU = "paused"
+	vm.Active = false
+}
 
 // Ask plans a confirmed operation, and runs each step with the outcome Well.
 func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
@@ -55,8 +70,12 @@ func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 // AskWith is Ask with the outcomes that how chooses.
 func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) (*homelabv1.Plan, bool) {
 	p := w.PlanWith(func(want *assess.Want) { want.Operation = &op })
-	w.named, w.op = op.On(), &op
-	defer func() { w.named, w.op = nil, nil }()
+	w.named = op.On()
+	w.op = &op
+	defer func() {
+		w.named = nil
+		w.op = nil
+	}()
 	return p, w.Apply(p, how)
 }
 
@@ -107,7 +126,8 @@ func (w *World) Pass(d time.Duration) {
 		switch {
 		case !quorum, !m.Learner:
 		case w.up(m.VM):
-			m.Learner, m.NoNode = false, false
+			m.Learner = false
+			m.NoNode = false
 		default:
 			delete(w.Members, node)
 		}
@@ -118,10 +138,12 @@ func (w *World) Pass(d time.Duration) {
 
 // QuorumIsRuined reports whether too few voters can ever work again.
 func (w *World) QuorumIsRuined() bool {
-	voters, sound := 0, 0
+	voters := 0
+	sound := 0
 	for _, m := range w.Members {
 		if m.Server && !m.Learner {
-			if voters++; w.HostOf(m.VM) != nil && m.VM.Data && !m.VM.Ruined && !m.VM.K3sRuined {
+			voters++
+			if w.HostOf(m.VM) != nil && m.VM.Data && !m.VM.Ruined && !m.VM.K3sRuined {
 				sound++
 			}
 		}

@@ -121,7 +121,9 @@ func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
 	}
 	vm.Active = false
 	if power {
-		vm.Power, vm.Booted, vm.QEMU = homelabv1.Power_POWER_STOPPED, false, ""
+		vm.Power = homelabv1.Power_POWER_STOPPED
+		vm.Booted = false
+		vm.QEMU = ""
 	}
 	// A single server may restart, or stop after its snapshot; otherwise it could never be changed.
 	voters, healthy, after := w.Quorum()
@@ -257,7 +259,8 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 
 // keep moves a VM's system disk to a new keeper VM.
 func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
-	name, uuid := w.Memory[vm.Guest].Keeper.Name, w.Memory[vm.Guest].Keeper.UUID
+	name := w.Memory[vm.Guest].Keeper.Name
+	uuid := w.Memory[vm.Guest].Keeper.UUID
 	w.mayMake(h, &homelabv1.Step{Id: s.GetId(), Guest: name, Vmid: s.GetHolderVmid()})
 	h.VMs[s.GetHolderVmid()] = &VM{
 		VMID: s.GetHolderVmid(), Name: "hl-kept-" + vm.Guest, UUID: uuid, Guest: name, Generation: vm.Generation,
@@ -299,7 +302,8 @@ func (w *World) checkData(s *homelabv1.Step) {
 
 // detach moves data disks to the holder, which it creates if needed.
 func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
-	vmid, uuid := s.GetHolderVmid(), cmp.Or(s.GetHolderUuid(), w.Memory[vm.Guest].Holder.UUID)
+	vmid := s.GetHolderVmid()
+	uuid := cmp.Or(s.GetHolderUuid(), w.Memory[vm.Guest].Holder.UUID)
 	if vm.Power != homelabv1.Power_POWER_STOPPED {
 		w.violate("step %s takes disks from VM %d, which runs", s.GetId(), vm.VMID)
 		return errStep

@@ -14,7 +14,9 @@ func (w *World) expectRestore(server string) {
 	if w.Cluster == nil { // a run identifies a cluster whose record is lost
 		w.Cluster = &homelabv1.ClusterRecord{}
 	}
-	w.Cluster.CaHash, w.Cluster.FirstGuest, w.Cluster.Restoration = "ca", server, &homelabv1.Restoration{Snapshot: &homelabv1.Snapshot{Name: "before-recreation"}}
+	w.Cluster.CaHash = "ca"
+	w.Cluster.FirstGuest = server
+	w.Cluster.Restoration = &homelabv1.Restoration{Snapshot: &homelabv1.Snapshot{Name: "before-recreation"}}
 }
 
 func (w *World) dropUnusedRestore() {
@@ -37,7 +39,8 @@ func (w *World) restore(s *homelabv1.Step, vm *VM, how Outcome) error {
 	case !vm.Booted || vm.Mute || how == Killed:
 		return errStep
 	}
-	vm.Data, vm.Active = true, true
+	vm.Data = true
+	vm.Active = true
 	w.member(vm)
 	return nil
 }

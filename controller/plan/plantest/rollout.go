@@ -24,7 +24,8 @@ func (w *World) equip(m *Member) {
 		return
 	}
 	m.Config = w.configOf(g)
-	m.Labels, m.Taints = append([]string{"kubernetes.io/hostname=" + m.Node}, g.K3s.LabelList()...), g.K3s.Taints
+	m.Labels = append([]string{"kubernetes.io/hostname=" + m.Node}, g.K3s.LabelList()...)
+	m.Taints = g.K3s.Taints
 }
 
 // update changes k3s of a member to what the step says. interrupted is true if an earlier update has not ended.
@@ -54,7 +55,8 @@ func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome)
 			}
 		}
 	}
-	m.Config, m.Version = config, w.Spec.K3s.Version
+	m.Config = config
+	m.Version = w.Spec.K3s.Version
 	return nil
 }
 

@@ -65,8 +65,10 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		o.Quorate = No("1 of 2 votes")
 	}
 	if h.PVEGone {
-		o.PveCluster, o.Quorate = No("pmxcfs is not mounted"), Unknown("/etc/pve is gone")
-		o.VmsKnown, o.ClusterVmidsKnown = Unknown("/etc/pve is gone"), Unknown("/etc/pve is gone")
+		o.PveCluster = No("pmxcfs is not mounted")
+		o.Quorate = Unknown("/etc/pve is gone")
+		o.VmsKnown = Unknown("/etc/pve is gone")
+		o.ClusterVmidsKnown = Unknown("/etc/pve is gone")
 		return o
 	}
 	for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
@@ -96,7 +98,10 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		}
 	}
 	if h.NoCorosync {
-		o.PveClusterName, o.PveNodes, o.Quorate, o.ClusterVmidsKnown = "", nil, No("corosync does not run"), Unknown("corosync does not run")
+		o.PveClusterName = ""
+		o.PveNodes = nil
+		o.Quorate = No("corosync does not run")
+		o.ClusterVmidsKnown = Unknown("corosync does not run")
 	}
 	return o
 }
@@ -122,10 +127,12 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 		Hardware: WithBackups(vm.Hardware), Pending: slices.Clone(vm.Pending), PendingChanges: len(vm.Pending) > 0,
 	}
 	for _, n := range vm.Hardware.GetNics() {
-		v.Bridges, v.Macs = append(v.Bridges, n.GetBridge()), append(v.Macs, n.GetMac())
+		v.Bridges = append(v.Bridges, n.GetBridge())
+		v.Macs = append(v.Macs, n.GetMac())
 	}
 	if vm.Power != homelabv1.Power_POWER_STOPPED {
-		v.Process, v.QemuStatus = Yes(), vm.QEMU
+		v.Process = Yes()
+		v.QemuStatus = vm.QEMU
 		if !vm.Started.IsZero() {
 			v.ProcessStarted = timestamppb.New(vm.Started)
 		}
@@ -165,13 +172,20 @@ func volumeOf(vm *VM, d *homelabv1.Disk) string {
 func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	l := &homelabv1.GuestLook{Identity: &homelabv1.Identity{Fleet: Fleet, Guest: vm.Guest, Vmid: vm.VMID, Uuid: vm.UUID}}
 	if vm.Mute || !vm.Booted {
-		l.Ssh, l.SshWhy, l.Booted = No("no answer within 3s"), "filtered", Unknown("SSH does not answer")
+		l.Ssh = No("no answer within 3s")
+		l.SshWhy = "filtered"
+		l.Booted = Unknown("SSH does not answer")
 		l.GuestAgent = No("no answer in 300 ms")
 		l.K3S = &homelabv1.K3SLook{Looked: Unknown("timeout")}
 		return l
 	}
-	l.Ssh, l.Booted, l.MachineId, l.GuestAgent = Yes(), Yes(), vm.MachineID, Yes()
-	l.Addresses, l.Mounts, l.MountsKnown = []string{vm.Address()}, vm.seenMounts(), true
+	l.Ssh = Yes()
+	l.Booted = Yes()
+	l.MachineId = vm.MachineID
+	l.GuestAgent = Yes()
+	l.Addresses = []string{vm.Address()}
+	l.Mounts = vm.seenMounts()
+	l.MountsKnown = true
 	if vm.Updates > 0 || vm.NeedsReboot {
 		l.Packages = vm.packages()
 	}
@@ -180,8 +194,10 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
 		ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
 	}
-	if unit := map[bool]*homelabv1.Fact{false: k.GetServerActive(), true: k.GetAgentActive()}[vm.Agent]; vm.Data && !vm.Active && !vm.K3sRuined {
-		unit.Reason, unit.Cause = "inactive", homelabv1.Cause_CAUSE_K3S_DEAD
+	if vm.Data && !vm.Active && !vm.K3sRuined {
+		unit := map[bool]*homelabv1.Fact{false: k.GetServerActive(), true: k.GetAgentActive()}[vm.Agent]
+		unit.Reason = "inactive"
+		unit.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
 	l.K3S = k
 	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm {
@@ -192,10 +208,12 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	}
 	m := w.Members[w.nodeName(vm.Guest)]
 	if member := m != nil && m.VM == vm && !m.NoNode; !quorum || !w.up(vm) || !member {
-		k.Nodes, k.Etcd = &homelabv1.NodesView{Known: Unknown("connection refused")}, &homelabv1.EtcdView{Known: Unknown("connection refused")}
+		k.Nodes = &homelabv1.NodesView{Known: Unknown("connection refused")}
+		k.Etcd = &homelabv1.EtcdView{Known: Unknown("connection refused")}
 		return l
 	}
-	k.Nodes, k.Etcd = &homelabv1.NodesView{Known: Yes(), VolumesKnown: Yes()}, &homelabv1.EtcdView{Known: Yes(), ClusterId: "c1"}
+	k.Nodes = &homelabv1.NodesView{Known: Yes(), VolumesKnown: Yes()}
+	k.Etcd = &homelabv1.EtcdView{Known: Yes(), ClusterId: "c1"}
 	k.Etcd.Space = &homelabv1.EtcdSpace{Bytes: 1 << 20, UsedBytes: 1 << 20, QuotaBytes: 2 << 30}
 	for _, node := range slices.Sorted(maps.Keys(w.Members)) {
 		m := w.Members[node]

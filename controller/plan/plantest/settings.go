@@ -35,7 +35,8 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.
 		w.violate("step %s changes %s, which the Spec does not name", s.GetId(), vm.Guest)
 		return
 	}
-	r, inside := w.Memory[vm.Guest], change.Inside(w.Spec, wanted)
+	r := w.Memory[vm.Guest]
+	inside := change.Inside(w.Spec, wanted)
 	target := change.Target(w.hardware(r.AsCreated(wanted), h.Name, r), vm.Hardware, applied)
 	for _, c := range s.GetChanges() {
 		switch {
@@ -63,7 +64,8 @@ var proxmoxKeys = map[string]string{"cpus": "cores", "pci": "hostpci0"}
 
 // set changes one setting of a VM.
 func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *homelabv1.Hardware) {
-	hw, setting := vm.Hardware, c.GetSetting()
+	hw := vm.Hardware
+	setting := c.GetSetting()
 	name, part, _ := strings.Cut(setting, ".")
 	switch {
 	case setting == "backup", part == "backup":
@@ -99,7 +101,8 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	case setting == "tags":
 		hw.Tags = target.GetTags()
 	case setting == "onboot":
-		hw.Onboot, vm.OnBoot = target.GetOnboot(), target.GetOnboot()
+		hw.Onboot = target.GetOnboot()
+		vm.OnBoot = target.GetOnboot()
 	default:
 		w.violate("step %s changes %s, which no VM has", s.GetId(), setting)
 	}
@@ -114,7 +117,8 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 // setNIC adds, changes or removes an interface. Proxmox unplugs it for another MTU or number of queues.
 func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1.Hardware) {
 	i, _ := strconv.Atoi(strings.TrimPrefix(name, "net"))
-	have, want := vm.Hardware.GetNics(), target.GetNics()
+	have := vm.Hardware.GetNics()
+	want := target.GetNics()
 	switch {
 	case i >= len(want):
 		vm.Hardware.Nics = have[:min(i, len(have))]
@@ -163,7 +167,8 @@ func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv
 		vm.Hardware.SystemDisk.SizeBytes = target.GetSystemDisk().GetSizeBytes()
 		return
 	}
-	have, want := diskAt(vm.Hardware.GetDataDisks(), slot), diskAt(target.GetDataDisks(), slot)
+	have := diskAt(vm.Hardware.GetDataDisks(), slot)
+	want := diskAt(target.GetDataDisks(), slot)
 	switch {
 	case want < 0:
 		w.violate("step %s unplugs disk %s of VM %d, and leaves it where the VM's destruction frees it", s.GetId(), slot, vm.VMID)

@@ -284,13 +284,17 @@ func (w *World) newVM(g *spec.Guest, r records.Guest) *VM {
 
 // Run starts and boots a guest's VM, and updates its record.
 func (w *World) Run(vm *VM) {
-	vm.Power, vm.Booted, vm.MachineID, vm.Started = homelabv1.Power_POWER_RUNNING, true, "m-"+vm.UUID, w.Now
+	vm.Power = homelabv1.Power_POWER_RUNNING
+	vm.Booted = true
+	vm.MachineID = "m-" + vm.UUID
+	vm.Started = w.Now
 	w.setUp(homelabv1.Action_ACTION_BOOT, vm)
 }
 
 // Join makes a running VM a member as a finished INIT or JOIN would.
 func (w *World) Join(vm *VM) {
-	vm.Data, vm.Active = true, true
+	vm.Data = true
+	vm.Active = true
 	w.member(vm)
 	w.setUp(homelabv1.Action_ACTION_JOIN, vm)
 	if w.Cluster == nil {

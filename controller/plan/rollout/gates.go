@@ -54,7 +54,8 @@ func (ga *gates) enter(q *queue, t *Task) {
 	ga.since = nil
 	for _, check := range ga.checks[t.Guest.Name] {
 		ga.left = slices.DeleteFunc(ga.left, func(d *decide.Decision) bool { return d == check })
-		if ga.passed[check] = false; !slices.Contains(ga.due, check) {
+		ga.passed[check] = false
+		if !slices.Contains(ga.due, check) {
 			ga.due = append(ga.due, check)
 		}
 	}
@@ -69,14 +70,16 @@ func (ga *gates) open(q *queue, t *Task) {
 			continue
 		}
 		first := *check
-		first.Precedes, ga.passed[check] = t.Kind, true
+		first.Precedes = t.Kind
+		ga.passed[check] = true
 		ga.check(q, first)
 	}
 	for _, check := range ga.due {
 		ga.passed[check] = true
 		ga.check(q, *check)
 	}
-	ga.left, ga.due = excused, nil
+	ga.left = excused
+	ga.due = nil
 	checked := slices.ContainsFunc(ga.since, func(c *Task) bool { return c.Kind == decide.VerifyCluster })
 	if t.Gate.Via != nil && !checked {
 		first := decide.Decision{Guest: t.Guest, Kind: decide.VerifyCluster, Details: decide.Details{Via: t.Gate.Via, Precedes: t.Kind}}
@@ -98,7 +101,8 @@ func mayCure(t *Task, check *decide.Decision) bool {
 	if !t.TakesTurn() {
 		return false
 	}
-	g, own := t.Guest, t.Guest.Name == check.Guest.Name
+	g := t.Guest
+	own := t.Guest.Name == check.Guest.Name
 	if check.Kind == decide.Verify {
 		return own || g.Record.FailedVerify(g.Want)
 	}

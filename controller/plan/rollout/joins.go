@@ -30,14 +30,16 @@ func (j *joins) enter(q *queue, t *Task) {
 	}
 	switch {
 	case t.Kind == decide.Recreate:
-		t.Rank, j.servers = -1, point{}
+		t.Rank = -1
+		j.servers = point{}
 		if t.Rejoin != "" {
 			j.servers = point{t, Done}
 		}
 	case t.Restarting != nil && t.Restarting.K3s != "":
 		j.agents = point{t, Updated}
 	case t.Kind == decide.Init, t.Kind == decide.Restore:
-		j.servers, j.agents = point{t, Done}, point{t, Done}
+		j.servers = point{t, Done}
+		j.agents = point{t, Done}
 	case t.Kind == decide.SetAside && t.Guest.Want.IsServer():
 		j.strays = append(j.strays, t)
 	case t.RemovesDeadVoter():
@@ -54,9 +56,11 @@ func (j *joins) place(q *queue, t *Task) {
 	var before point
 	switch {
 	case !t.Guest.Want.IsServer():
-		before, t.Rank = j.agents, t.Rank+len(q.st.Guests)
+		before = j.agents
+		t.Rank += len(q.st.Guests)
 	case !t.Joining.Votes: // a voter adds no learner, so it waits for nobody
-		before, j.servers = j.servers, point{t, Done}
+		before = j.servers
+		j.servers = point{t, Done}
 	}
 	t.await(before.task, before.until)
 	for _, stray := range j.strays {

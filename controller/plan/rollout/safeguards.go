@@ -30,7 +30,8 @@ func (s *safeguards) enter(t *Task) {
 	case decide.Restart:
 		if action.Upgrades(t.Changes) && !s.upgrading { // later restarts wait for this one
 			s.protect(t)
-			s.upgrading, t.SnapshotFirst = true, t.Restarting.SnapshotVia != nil
+			s.upgrading = true
+			t.SnapshotFirst = t.Restarting.SnapshotVia != nil
 		}
 	default:
 	}

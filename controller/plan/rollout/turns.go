@@ -39,7 +39,11 @@ func (tu *turns) enter(q *queue, t *Task) {
 func (tu *turns) note(t *Task) {
 	if t.TakesTurn() {
 		takesServer := t.Disrupts != decide.NoDisruption && t.Outcome().Want.IsServer()
-		tu.last, tu.soaking, tu.server = t, nil, tu.server || takesServer
+		tu.last = t
+		tu.soaking = nil
+		if takesServer {
+			tu.server = true
+		}
 	}
 }
 

@@ -32,7 +32,8 @@ func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
 		s.Id += "/again"
 	}
 	b.added[s.GetId()] = len(b.entries)
-	b.entries, c.steps = append(b.entries, newEntry(s, c.Task, len(b.entries))), append(c.steps, s)
+	b.entries = append(b.entries, newEntry(s, c.Task, len(b.entries)))
+	c.steps = append(c.steps, s)
 	if c.Kind == decide.Change || c.Kind == decide.Mount {
 		b.changes[s.GetGuest()] = append(b.changes[s.GetGuest()], s)
 	}

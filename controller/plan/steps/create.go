@@ -12,8 +12,12 @@ import (
 func create(c *chain) {
 	n := c.Creation
 	s := c.step(homelabv1.Action_ACTION_CREATE, n.Reason)
-	s.Image, s.ImageSha256, s.Clone, s.Slots = c.guest.Want.Image, n.ImageSHA256, n.Clone, n.Slots
-	s.TemplateVmid, s.TemplateUuid = n.TemplateVMID, n.TemplateUUID
+	s.Image = c.guest.Want.Image
+	s.ImageSha256 = n.ImageSHA256
+	s.Clone = n.Clone
+	s.Slots = n.Slots
+	s.TemplateVmid = n.TemplateVMID
+	s.TemplateUuid = n.TemplateUUID
 	returnDisks(c)
 	start(c, "the new VM")
 	comeBack(c)
@@ -36,7 +40,8 @@ func recreate(c *chain) {
 
 // rollBack removes what an interrupted creation or destruction left.
 func rollBack(c *chain) {
-	h, id := c.Intent.Host, c.Intent.Intent.GetIdentity()
+	h := c.Intent.Host
+	id := c.Intent.Intent.GetIdentity()
 	s := c.add(&homelabv1.Step{
 		Id: "rollback/" + h.Name + "/" + id.GetGuest(), Action: homelabv1.Action_ACTION_ROLLBACK, Guest: id.GetGuest(), Host: h.Name,
 		Reason: c.Intent.Reason(), Vmid: id.GetVmid(), Uuid: id.GetUuid(), Generation: id.GetGeneration(), Destroys: true,
@@ -49,7 +54,9 @@ func rename(c *chain) {
 	r := c.Renaming
 	if r.VM {
 		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
-		s.Id, s.Guest, s.Was = "adopt/"+s.GetHost()+"/"+r.To, r.To, r.From
+		s.Id = "adopt/" + s.GetHost() + "/" + r.To
+		s.Guest = r.To
+		s.Was = r.From
 		c.next(s)
 	}
 	carry := func(at inventory.Place, what string) *homelabv1.Step {

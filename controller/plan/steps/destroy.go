@@ -13,10 +13,12 @@ import (
 // destroy saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the holder, and
 // destroys the VM.
 func destroy(c *chain) {
-	g, d := c.guest, c.Destruction
+	g := c.guest
+	d := c.Destruction
 	snapshotBeforeLeaving(c)
 	save := c.step(homelabv1.Action_ACTION_SAVE, "its configuration is kept on "+g.Host.Name)
-	save.Kept, save.Loss = d.Kept, d.Loss
+	save.Kept = d.Kept
+	save.Loss = d.Loss
 	saveCluster(c)
 	leave(c, func() {
 		if c.Departure.First {
@@ -28,14 +30,19 @@ func destroy(c *chain) {
 		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Holder, slots, fmt.Sprintf("its data disks (%s) are kept in VM %d", strings.Join(slots, ", "), d.Holder.VMID))
 	}
 	s := c.step(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
-	if s.Destroys, s.Loss = true, d.Loss; !g.Disks().GoWithVM() {
+	s.Destroys = true
+	s.Loss = d.Loss
+	if !g.Disks().GoWithVM() {
 		s.Slots = g.Disks().Data()
 	}
-	s.Kept, s.HolderVmid, s.HolderUuid = d.Kept, d.Kept.GetVmid(), d.KeeperUUID
+	s.Kept = d.Kept
+	s.HolderVmid = d.Kept.GetVmid()
+	s.HolderUuid = d.KeeperUUID
 }
 
 func destroyReason(c *chain) string {
-	g, d := c.guest, c.Destruction
+	g := c.guest
+	d := c.Destruction
 	reason := fmt.Sprintf("destroys VM %d and its system disk", g.VMID)
 	if d.Kept != nil {
 		reason = fmt.Sprintf("destroys VM %d; its system disk is kept in %s", g.VMID, assess.KeptText(d.Kept))
@@ -53,7 +60,8 @@ func destroyReason(c *chain) string {
 func freeKept(c *chain) {
 	k := c.Kept
 	s := free(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
-	s.Generation, s.Kept = k.Owner.Generation, k.Describe()
+	s.Generation = k.Owner.Generation
+	s.Kept = k.Describe()
 }
 
 // freeHolder destroys a holder whose guest has no other step for it.
@@ -87,5 +95,8 @@ func sweep(c *chain) {
 func freeData(c *chain) {
 	holder := c.Freeing.Holder
 	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("its data disks are destroyed with VM %d, for good", holder.VMID)))
-	s.HolderVmid, s.HolderUuid, s.Destroys, s.Loss = holder.VMID, holder.UUID, true, c.Freeing.Loss
+	s.HolderVmid = holder.VMID
+	s.HolderUuid = holder.UUID
+	s.Destroys = true
+	s.Loss = c.Freeing.Loss
 }

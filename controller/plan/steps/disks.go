@@ -14,7 +14,9 @@ import (
 // moveDisks adds a step that detaches disks into another VM, or attaches them from it.
 func moveDisks(c *chain, do homelabv1.Action, other records.Holder, slots []string, reason string) *homelabv1.Step {
 	s := c.step(do, reason)
-	s.HolderVmid, s.HolderUuid, s.Slots = other.VMID, other.UUID, slots
+	s.HolderVmid = other.VMID
+	s.HolderUuid = other.UUID
+	s.Slots = slots
 	return s
 }
 
@@ -36,7 +38,8 @@ func returnDisks(c *chain) {
 
 // undo takes the guest out of the cluster, swaps its system disk for the kept one, and brings it back.
 func undo(c *chain) {
-	away, back := c.Swap.Away, c.Swap.Back
+	away := c.Swap.Away
+	back := c.Swap.Back
 	snapshotBeforeLeaving(c)
 	leave(c, func() {
 		if c.guest.Situation != assess.Stopped {
@@ -50,7 +53,8 @@ func undo(c *chain) {
 	}
 	attach := moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{diskslot.System},
 		fmt.Sprintf("its system disk of generation %d comes back from VM %d", back.Owner.Generation, back.VM.GetVmid()))
-	attach.Kept, attach.Restores = back.Describe(), c.Swap.HasCluster
+	attach.Kept = back.Describe()
+	attach.Restores = c.Swap.HasCluster
 	start(c, "with its old system disk")
 	if c.Swap.Cleans {
 		cleanOldDisk(c)
@@ -74,7 +78,8 @@ func moveFiles(c *chain) {
 		drainForRestart(c, r.DrainVia)
 	}
 	s := c.step(homelabv1.Action_ACTION_MOVE, c.Reason)
-	s.Moves, s.Restarts = c.Moves, true
+	s.Moves = c.Moves
+	s.Restarts = true
 	s.PausesCluster = c.PausesCluster
 	comeBack(c)
 	if r != nil && r.Uncordons {

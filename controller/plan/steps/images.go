@@ -39,7 +39,10 @@ func prune(c *chain) {
 	switch t := p.Template; {
 	case t != nil:
 		s.Id = fmt.Sprintf("prune/%s/%s/%d", c.Host.Name, t.Guest, t.VM.GetVmid())
-		s.Vmid, s.Uuid, s.Generation, s.Loss = t.VM.GetVmid(), t.VM.GetUuid(), t.Owner.Generation, loss.Of(t.VM)
+		s.Vmid = t.VM.GetVmid()
+		s.Uuid = t.VM.GetUuid()
+		s.Generation = t.Owner.Generation
+		s.Loss = loss.Of(t.VM)
 	case p.Partial:
 		s.Id += "@" + p.Storage + ".part"
 	case p.SecondCopy:

@@ -23,7 +23,8 @@ func leave(c *chain, stop func()) {
 		reason += " (" + d.Arithmetic + ")"
 	}
 	s := c.through(d.Via, homelabv1.Action_ACTION_LEAVE, reason)
-	s.MemberId, s.Quorum = d.Member.GetId(), d.Arithmetic
+	s.MemberId = d.Member.GetId()
+	s.Quorum = d.Arithmetic
 }
 
 // snapshotBeforeLeaving takes an etcd snapshot if a server leaves.

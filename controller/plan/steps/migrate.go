@@ -42,14 +42,18 @@ func moveVM(c *chain, reason string) {
 	}
 	s := c.step(homelabv1.Action_ACTION_MIGRATE, reason)
 	s.EjectsCloudInit = ejects
-	s.Target, s.Slots, s.Storages, s.Restarts = c.guest.Target.Name, c.Route.Unlinks, c.Route.Storages, c.Restarting != nil
+	s.Target = c.guest.Target.Name
+	s.Slots = c.Route.Unlinks
+	s.Storages = c.Route.Storages
+	s.Restarts = c.Restarting != nil
 	c.guest = c.Becomes
 }
 
 // untilMoved returns the ids of the steps of a move, up to its migration.
 func (c *chain) untilMoved() (ids []string) {
 	for _, s := range c.steps {
-		if ids = append(ids, s.GetId()); s.GetAction() == homelabv1.Action_ACTION_MIGRATE {
+		ids = append(ids, s.GetId())
+		if s.GetAction() == homelabv1.Action_ACTION_MIGRATE {
 			break
 		}
 	}
@@ -58,7 +62,8 @@ func (c *chain) untilMoved() (ids []string) {
 
 func placeSnippet(c *chain) {
 	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_SNIPPET, c.Reason))
-	if s.Snippet = c.Snippet.Volume; c.Snippet.VMHost != c.Host {
+	s.Snippet = c.Snippet.Volume
+	if c.Snippet.VMHost != c.Host {
 		s.Target = c.Snippet.VMHost.Name
 	}
 }

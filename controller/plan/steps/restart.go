@@ -20,13 +20,17 @@ func restart(c *chain) {
 	}
 	if r.K3s != "" {
 		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
-		s.Changes, s.Deletes, s.Restarts, s.EtcdFull = c.Changes, c.Deletes, true, c.EtcdFull
+		s.Changes = c.Changes
+		s.Deletes = c.Deletes
+		s.Restarts = true
+		s.EtcdFull = c.EtcdFull
 		s.PausesCluster = c.PausesCluster
 	}
 	if r.VM != "" {
 		if c.guest.NotStopped() || c.Kind != decide.Migrate {
 			s := c.step(homelabv1.Action_ACTION_STOP, r.VM)
-			s.Restarts, s.PausesCluster = true, c.PausesCluster
+			s.Restarts = true
+			s.PausesCluster = c.PausesCluster
 		}
 		changeOffline(c)
 		if c.Kind == decide.Migrate {
@@ -60,13 +64,15 @@ func despiteLiveChanges(c *chain) {
 // update changes settings of k3s that need no restart.
 func update(c *chain) {
 	s := c.step(homelabv1.Action_ACTION_UPDATE, c.Reason)
-	s.Changes, s.Deletes = c.Changes, c.Deletes
+	s.Changes = c.Changes
+	s.Deletes = c.Deletes
 }
 
 // drainForRestart drains the Node of a guest that keeps everything, so pods that stay do not stop the plan.
 func drainForRestart(c *chain, server *assess.Guest) {
 	s := drain(c, server)
-	s.Restarts, s.PausesCluster = true, c.PausesCluster
+	s.Restarts = true
+	s.PausesCluster = c.PausesCluster
 	if !c.Pods.KeepsBudgets {
 		s.Reason += "; " + decide.DrainLimitText(c.guest)
 	}

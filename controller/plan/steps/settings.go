@@ -23,15 +23,18 @@ func changeOffline(c *chain) {
 	o := c.Offline
 	if slots := decide.SettingsOf(o.Released); len(slots) > 0 {
 		s := moveDisks(c, homelabv1.Action_ACTION_DETACH, o.Holder, slots, fmt.Sprintf("%s to holder VM %d, until the Spec has it again", strings.Join(slots, ", "), o.Holder.VMID))
-		s.Changes, s.Restarts = o.Released, true
+		s.Changes = o.Released
+		s.Restarts = true
 	}
 	if slots := decide.SettingsOf(o.Returned); len(slots) > 0 {
 		s := moveDisks(c, homelabv1.Action_ACTION_ATTACH, o.Holder, slots, fmt.Sprintf("%s comes back from holder VM %d, with its data", strings.Join(slots, ", "), o.Holder.VMID))
-		s.Changes, s.Restarts = o.Returned, true
+		s.Changes = o.Returned
+		s.Restarts = true
 	}
 	if len(o.Others) > 0 {
 		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(o.Others))
-		s.Id, s.Changes = s.GetId()+"/stopped", o.Others // the guest may also have a change step before its stop
+		s.Id += "/stopped" // the guest may also have a change step before its stop
+		s.Changes = o.Others
 		c.next(s)
 	}
 }

@@ -51,7 +51,8 @@ func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 	for i, e := range entries {
 		index[e.added] = i
 	}
-	waitsFor, dependents := make([]int, len(entries)), make([][]int, len(entries))
+	waitsFor := make([]int, len(entries))
+	dependents := make([][]int, len(entries))
 	ready := &indexHeap{}
 	for i, e := range entries {
 		for _, id := range e.step.GetAfter() {
@@ -68,7 +69,8 @@ func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 		i := heap.Pop(ready).(int)
 		sorted = append(sorted, entries[i].step)
 		for _, d := range dependents[i] {
-			if waitsFor[d]--; waitsFor[d] == 0 {
+			waitsFor[d]--
+			if waitsFor[d] == 0 {
 				heap.Push(ready, d)
 			}
 		}

@@ -145,9 +145,12 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 
 // emitQuorum emits the gauges of one Spec's cluster.
 func emitQuorum(s *controllerv1.StatusResponse, list problem.List, emit func(*prometheus.Desc, float64, ...string)) {
-	c, gauges, labels := s.GetCluster(), oldestCluster, []string(nil)
+	c := s.GetCluster()
+	gauges := oldestCluster
+	labels := []string(nil)
 	if label := problem.Label(s); label != "" {
-		gauges, labels = laterClusters, []string{label}
+		gauges = laterClusters
+		labels = []string{label}
 	}
 	listed := c.GetVoters() > 0 && fact.IsYes(c.GetEtcd())
 	if c != nil && list.NoQuorum() {

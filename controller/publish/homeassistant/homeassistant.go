@@ -92,7 +92,8 @@ func (p *Publisher) Run(ctx context.Context) error {
 		case err == nil && failing:
 			p.log.Info("MQTT broker updated again")
 		}
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			p.disconnect()
 			sleep.For(ctx, brokerTimeout)
 		}
@@ -158,7 +159,8 @@ func (p *Publisher) differences(want []message) []message {
 func (p *Publisher) note(m message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.retained[m.topic] = m.payload; m.payload == "" {
+	p.retained[m.topic] = m.payload
+	if m.payload == "" {
 		delete(p.retained, m.topic)
 	}
 }

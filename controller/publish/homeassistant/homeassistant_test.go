@@ -83,7 +83,8 @@ func TestOnlyWhatChangedIsPublished(t *testing.T) {
 			`"value_template":"{{ value_json.problem }}"}`, "ID", c.topics.id))
 
 	ill := fleetOf("web", "db")
-	ill.Guests[1].Health, ill.Guests[1].Reason = controllerv1.Health_HEALTH_UNWELL, "k3s has failed\na line of its log"
+	ill.Guests[1].Health = controllerv1.Health_HEALTH_UNWELL
+	ill.Guests[1].Reason = "k3s has failed\na line of its log"
 	c.sees(ill)
 	db := c.topics.state("guest-db")
 	const hangs = `{"state":"unwell","problem":"ON","reason":"db hangs: k3s has failed","kind":"guest-hangs","severity":"critical","command":"hlctl plan","host":"pve1","vmid":201}`
@@ -95,9 +96,11 @@ func TestOnlyWhatChangedIsPublished(t *testing.T) {
 }
 
 func TestAGuestThatLeftMeanwhileIsRemovedFromItsOwnFleetOnly(t *testing.T) {
-	b, key := mqtttest.NewBroker(t, ""), newKey(t)
+	b := mqtttest.NewBroker(t, "")
+	key := newKey(t)
 	cfg := Config{Broker: b.URL}
-	ours, other := start(t, cfg, key, fleetOf("web", "db")), start(t, cfg, newKey(t), fleetOf("db"))
+	ours := start(t, cfg, key, fleetOf("web", "db"))
+	other := start(t, cfg, newKey(t), fleetOf("db"))
 	for _, c := range []*controller{ours, other} {
 		b.Await(t, c.topics.availability(), online)
 		c.stop()
@@ -111,7 +114,8 @@ func TestAGuestThatLeftMeanwhileIsRemovedFromItsOwnFleetOnly(t *testing.T) {
 }
 
 func TestTheFleetStaysOnlineWhenOneOfTwoControllersEnds(t *testing.T) {
-	b, key := mqtttest.NewBroker(t, ""), newKey(t)
+	b := mqtttest.NewBroker(t, "")
+	key := newKey(t)
 	first := start(t, Config{Broker: b.URL}, key, fleetOf())
 	b.Await(t, first.topics.availability(), online)
 	second := start(t, Config{Broker: b.URL}, key, fleetOf("web"))

@@ -59,7 +59,10 @@ func (d device) with(problems problem.List) device {
 		return d
 	}
 	p := problems[0]
-	d.Reason, d.Kind, d.Severity, d.Command = p.Text(), p.Kind, p.Severity.String(), p.Fix.FirstCommand().Line()
+	d.Reason = p.Text()
+	d.Kind = p.Kind
+	d.Severity = p.Severity.String()
+	d.Command = p.Fix.FirstCommand().Line()
 	switch {
 	case p.Severity == problem.Info:
 	case p.Kind == problem.GuestUnknown, p.Kind == problem.HostUnknown, p.Kind == problem.ClusterUnknown:
@@ -91,7 +94,8 @@ func clusterDevice(fleet string, c *controllerv1.ClusterStatus, problems problem
 	case problems.NoQuorum():
 		d.State = "no-quorum"
 	case c.GetVoters() > 0:
-		d.State, d.MayFail = "quorum", new(c.GetMayFail())
+		d.State = "quorum"
+		d.MayFail = new(c.GetMayFail())
 	case len(problems) == 0:
 		d.Problem = notKnown
 	}
@@ -131,7 +135,8 @@ func (t topics) messages(s *controllerv1.StatusResponse, now time.Time) []messag
 		}
 		d := clusterDevice(t.fleet, one.GetCluster(), problems.OfSpec(one).OfCluster())
 		if label := problem.Label(one); label != "" {
-			d.key, d.name = d.key+"-"+label, label+" cluster"
+			d.key = d.key + "-" + label
+			d.name = label + " cluster"
 		}
 		all = append(all, t.describe(d)...)
 	}

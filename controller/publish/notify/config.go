@@ -94,7 +94,8 @@ func (c Config) services() ([]service, error) {
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "notify.urlFiles: %w", err)
 		}
 		for line := range strings.Lines(string(text)) {
-			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			line = strings.TrimSpace(line)
+			if line != "" && line[0] != '#' {
 				urls = append(urls, line)
 			}
 		}

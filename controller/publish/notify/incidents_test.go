@@ -19,7 +19,8 @@ type fleet = problemtest.Fleet
 
 func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 	long := noon.Add(-time.Hour - settle)
-	lasting, over := store.Incident{Since: long}, store.Incident{Since: long, Resolved: noon.Add(-settle)}
+	lasting := store.Incident{Since: long}
+	over := store.Incident{Since: long, Resolved: noon.Add(-settle)}
 	storage := store.Incident{Since: long, Warning: true, Title: "Storage local on pve4 is nearly full", HiddenBy: []string{"host pve4"}}
 	freed := storage
 	freed.Resolved = over.Resolved
@@ -51,12 +52,16 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 		{"it left the Spec", open{"guest db": over}, func(*fleet) {}, []string{"-Guest db is not in the Spec any more, after 1 h"}},
 		{"two VMs are gone", nil, func(f *fleet) {
 			f.Crash(4, 5)
-			f.Guest(4).Power, f.Guest(5).Power = homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_ABSENT
+			f.Guest(4).Power = homelabv1.Power_POWER_ABSENT
+			f.Guest(5).Power = homelabv1.Power_POWER_ABSENT
 		}, []string{"+guest k3s-4", "+guest k3s-5"}},
 		{"the quorum is lost", nil, func(f *fleet) { f.Crash(1, 2) }, []string{"+quorum"}},
 		{"nobody can tell any more", open{"quorum": lasting}, (*fleet).Silence, nil},
 		{"the quorum is back, but not both servers", open{"quorum": over}, func(f *fleet) { f.Crash(2) }, []string{"+guest k3s-2", "-Kubernetes is up again, after 1 h"}},
-		{"a warning waits", nil, func(f *fleet) { f.Began, f.Storage(4).FreeBytes = noon.Add(-time.Minute), 5<<30 }, nil},
+		{"a warning waits", nil, func(f *fleet) {
+			f.Began = noon.Add(-time.Minute)
+			f.Storage(4).FreeBytes = 5 << 30
+		}, nil},
 		{"it is announced once", open{"storage pve4/local": storage}, func(f *fleet) { f.Storage(4).FreeBytes = 5 << 30 }, nil},
 		{"and again when it gets worse", open{"storage pve4/local": storage}, func(f *fleet) { f.Storage(4).FreeBytes = 0 }, []string{"+storage pve4/local"}},
 		{"a silent host hides it", open{"storage pve4/local": storage, "host pve4": lasting}, func(f *fleet) { f.HostOff(4) }, nil},

@@ -105,7 +105,8 @@ func (n *Notifier) update(ctx context.Context, st Notices, changes func(open map
 // apply records the changes, and queues a notice for each service.
 func (n *Notifier) apply(s *store.Notices, changes []change, at time.Time) {
 	for _, c := range changes {
-		if s.Open[c.key] = c.now; c.ends {
+		s.Open[c.key] = c.now
+		if c.ends {
 			delete(s.Open, c.key)
 		}
 		if c.text == "" {
@@ -144,7 +145,9 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	}) || len(mine) == 0 {
 		return
 	}
-	sent, failed, until := make(map[int64]bool), make(map[string]bool), n.Now().Add(claimTime/2)
+	sent := make(map[int64]bool)
+	failed := make(map[string]bool)
+	until := n.Now().Add(claimTime / 2)
 	for _, q := range mine {
 		if failed[q.To] || ctx.Err() != nil || n.Now().After(until) {
 			continue // the next update sends this notice
@@ -160,7 +163,8 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	n.change(context.WithoutCancel(ctx), st, func(s *store.Notices) {
 		s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return sent[q.ID] })
 		for _, q := range mine {
-			if delete(s.BlockedUntil, q.To); failed[q.To] {
+			delete(s.BlockedUntil, q.To)
+			if failed[q.To] {
 				s.BlockedUntil[q.To] = n.Now().Add(retryDelay)
 			}
 		}

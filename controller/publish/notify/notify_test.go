@@ -134,7 +134,8 @@ func ntfy(t *testing.T, r *receiver) string {
 
 func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	r := new(receiver)
-	cfg, st := Config{URLs: []string{ntfy(t, r)}}, new(memory)
+	cfg := Config{URLs: []string{ntfy(t, r)}}
+	st := new(memory)
 	n := newRig(t, st, cfg)
 	n.look(t, 0)
 	took(t, r)
@@ -198,7 +199,8 @@ func TestQuietHoursHoldAllButALostQuorum(t *testing.T) {
 }
 
 func TestATestSaysWhichServiceDoesNotWork(t *testing.T) {
-	up, down := new(receiver), &receiver{down: true}
+	up := new(receiver)
+	down := &receiver{down: true}
 	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, up), ntfy(t, down)}})
 	results := n.Test(t.Context())
 	if len(results) != 2 || results[0].GetError() != "" || !strings.Contains(results[1].GetError(), "503") {

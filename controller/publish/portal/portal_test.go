@@ -110,7 +110,8 @@ func TestABrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
 		}
 	}
 
-	link, phone := invite(pki.RoleAdmin), open()
+	link := invite(pki.RoleAdmin)
+	phone := open()
 	code, text := phone.ask(http.MethodGet, "/", nil)
 	expect("without a session", code, http.StatusForbidden, text, "ask an admin for a link")
 	for range 2 {

@@ -50,7 +50,8 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	} else if len(all) >= maxSessions {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d sessions; %v", len(all), wayout.Sessions.To("revoke some"))
 	}
-	secret, now := rand.Text(), p.now().UTC()
+	secret := rand.Text()
+	now := p.now().UTC()
 	s := store.Session{
 		ID: strings.ToLower(rand.Text()[:12]), Hash: pki.SecretHash([]byte(secret)), Name: req.GetName(), Role: req.GetRole(), By: by.String(),
 		Created: now, Expires: now.Add(linkLife),
@@ -178,7 +179,9 @@ func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	secret := rand.Text()
-	s.Hash, s.Opened, s.Expires = pki.SecretHash([]byte(secret)), p.now().UTC(), p.now().Add(sessionLife).UTC()
+	s.Hash = pki.SecretHash([]byte(secret))
+	s.Opened = p.now().UTC()
+	s.Expires = p.now().Add(sessionLife).UTC()
 	if ok, err := p.table.Put(r.Context(), s); err != nil || !ok {
 		refusal("This link was just used.").ServeHTTP(w, r)
 		return

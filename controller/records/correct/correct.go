@@ -115,7 +115,8 @@ func (c *byMarks) names() {
 		vmid int32
 		uuid string
 	}
-	marked, guests := make(map[vmKey]records.Found, len(c.marked)), c.want.Guests
+	marked := make(map[vmKey]records.Found, len(c.marked))
+	guests := c.want.Guests
 	for _, f := range c.marked {
 		marked[vmKey{f.VM.GetVmid(), f.VM.GetUuid()}] = f
 	}
@@ -143,14 +144,17 @@ func (c *byMarks) guests(st *assess.State) {
 		if g.VM == nil {
 			continue
 		}
-		rec, generation := c.want.Guests[g.Name], g.Owner.Generation
+		rec := c.want.Guests[g.Name]
+		generation := g.Owner.Generation
 		switch {
 		case rec.UUID != "" && rec.Generation > generation:
 			continue // the VM is an older copy, or its successor is about to be created
 		case rec.UUID != g.VM.GetUuid() || rec.Generation < generation:
 			rec = c.recovered(records.Found{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
 		case rec.Host != g.Want.Host:
-			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // Proxmox moved the VM, and the Spec agrees
+			// Proxmox moved the VM, and the Spec agrees.
+			rec.MovedFrom = rec.Host
+			rec.Host = g.Want.Host
 		case !slices.Contains(c.Guests, g.Name): // names has not moved it
 			continue
 		}
@@ -173,10 +177,12 @@ func (c *byMarks) holders(all []assess.HolderState) {
 		if slices.ContainsFunc(all, remembered) || (known && rec.Host != h.Host) || c.want.OfOthers[h.Guest] {
 			continue
 		}
-		rec.Name, rec.Host = h.Guest, h.Host
+		rec.Name = h.Guest
+		rec.Host = h.Host
 		owner := c.want.VerifyMark(h.VM, assess.HolderName(h.Guest))
 		rec.Holder = records.Holder{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
-		if c.want.Guests[h.Guest] = rec; known || c.want.Spec.Guests[h.Guest] != nil {
+		c.want.Guests[h.Guest] = rec
+		if known || c.want.Spec.Guests[h.Guest] != nil {
 			c.set(rec)
 		}
 	}
@@ -195,7 +201,8 @@ func (c *byMarks) dropped(fleet *inventory.Fleet) {
 		case old.UUID == "", outdated && !sameVM:
 			c.set(c.recovered(f))
 		case outdated && old.Host != f.Host:
-			old.MovedFrom, old.Host = old.Host, f.Host
+			old.MovedFrom = old.Host
+			old.Host = f.Host
 			c.set(old)
 		}
 	}

@@ -24,12 +24,15 @@ func Looks(want assess.Want, seen assess.Seen) (corrected []string) {
 		if stated := sp.Guests[name]; stated != nil {
 			g := &guest{sp: sp, stated: stated, asCreated: rec.AsCreated(stated), rec: rec, host: seen.Hosts[rec.Host], cluster: c}
 			g.correct(want.Last)
-			rec, changed = g.rec, g.changed
+			rec = g.rec
+			changed = g.changed
 		} else if last := lastSettings(want.Last, rec); last != nil {
-			rec.LastSettings, changed = last, true
+			rec.LastSettings = last
+			changed = true
 		}
 		if changed {
-			want.Guests[name], corrected = rec, append(corrected, name)
+			want.Guests[name] = rec
+			corrected = append(corrected, name)
 		}
 	}
 	return corrected
@@ -48,12 +51,14 @@ type guest struct {
 // correct corrects the record. last is the stored Spec, or nil.
 func (g *guest) correct(last *spec.Spec) {
 	rec := &g.rec
-	vm, look := rec.VMIn(g.host.Observation), g.host.Looked[g.stated.Name]
+	vm := rec.VMIn(g.host.Observation)
+	look := g.host.Looked[g.stated.Name]
 	if look.GetIdentity().GetUuid() != rec.UUID || !fact.IsYes(look.GetSsh()) {
 		look = nil
 	}
 	if rec.LastSettings != nil {
-		rec.LastSettings, g.changed = nil, true
+		rec.LastSettings = nil
+		g.changed = true
 	}
 	g.complete(vm)
 	observed := rec.UUID != "" && g.host.Answers()
@@ -71,18 +76,23 @@ func (g *guest) correct(last *spec.Spec) {
 
 // complete adds what a record lacks because an older version wrote it, or because it was lost.
 func (g *guest) complete(vm *homelabv1.VirtualMachine) {
-	rec, created := &g.rec, g.asCreated
+	rec := &g.rec
+	created := g.asCreated
 	if rec.UUID == "" {
 		return
 	}
 	if rec.NodeName == "" {
-		rec.NodeName, rec.Role, rec.User, g.changed = created.NodeName(), records.RoleOf(created), created.User, true
+		rec.NodeName = created.NodeName()
+		rec.Role = records.RoleOf(created)
+		rec.User = created.User
+		g.changed = true
 		if g.sp.Hosts[created.Host] != nil {
 			rec.DataDisks = records.AttachedDisks(records.DataDisks(g.sp, created), vm)
 		}
 	}
 	if rec.Generation == 0 && rec.AtAdoption == nil {
-		rec.AtAdoption, g.changed = change.Digests(g.sp, g.stated), true
+		rec.AtAdoption = change.Digests(g.sp, g.stated)
+		g.changed = true
 	}
 }
 
@@ -91,12 +101,15 @@ func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	switch {
 	case rec.Resting && vm.GetPower() == homelabv1.Power_POWER_RUNNING:
-		rec.Resting, g.changed = false, true
+		rec.Resting = false
+		g.changed = true
 	case !rec.Resting && g.stated.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
-		rec.Resting, g.changed = true, true
+		rec.Resting = true
+		g.changed = true
 	}
 	if rec.Holder.UUID != "" && hasDisksBack(g.host.Observation, vm, *rec) {
-		rec.Holder, g.changed = records.Holder{}, true
+		rec.Holder = records.Holder{}
+		g.changed = true
 	}
 }
 
@@ -104,31 +117,38 @@ func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
 func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
 	rec := &g.rec
 	if rec.MovedFrom != "" {
-		rec.MovedFrom, g.changed = "", true
+		rec.MovedFrom = ""
+		g.changed = true
 	}
 	if rec.MachineID == "" && look.GetMachineId() != "" && fact.IsYes(look.GetBooted()) {
-		rec.MachineID, g.changed = look.GetMachineId(), true
+		rec.MachineID = look.GetMachineId()
+		g.changed = true
 	}
 	if found := records.PlainAddresses(look.GetAddresses()); len(found) > 0 && !slices.Equal(found, rec.Addresses) {
-		rec.Addresses, g.changed = found, true
+		rec.Addresses = found
+		g.changed = true
 	}
 	if mounts := assess.MountsIn(look); look.GetMountsKnown() && !maps.Equal(mounts, rec.Mounts) {
 		rec.Mounts = mounts
 		g.changed = true
 	}
 	if inside := correctedInside(g.sp, g.stated, *rec, vm); inside != nil {
-		rec.Inside, g.changed = inside, true
+		rec.Inside = inside
+		g.changed = true
 	}
 }
 
 // membership records that a guest is a member, and under which name in etcd. A Ready Node alone proves nothing for a guest
 // with old data, because a snapshot brings back the Nodes of its time.
 func (g *guest) membership(look *homelabv1.GuestLook) {
-	rec, k := &g.rec, look.GetK3S()
+	rec := &g.rec
+	k := look.GetK3S()
 	name := cluster.SelfName(k)
-	listed, empty := g.cluster.Lists(name), fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
+	listed := g.cluster.Lists(name)
+	empty := fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
 	if rec.GivenUp && (listed || empty) {
-		rec.GivenUp, g.changed = false, true
+		rec.GivenUp = false
+		g.changed = true
 	}
 	if g.cluster.Split != "" || rec.GivenUp || (name != "" && !listed) {
 		return
@@ -136,7 +156,11 @@ func (g *guest) membership(look *homelabv1.GuestLook) {
 	role := runningRole(look)
 	works := role != "" && (g.asCreated.IsMember() || rec.Stale) && fact.IsYes(g.cluster.Node(g.asCreated.NodeName()).GetReady())
 	if works && !rec.Joined {
-		rec.Joined, rec.OlderCopy, rec.EarlierNode, rec.Role, g.changed = true, false, "", role, true
+		rec.Joined = true
+		rec.OlderCopy = false
+		rec.EarlierNode = ""
+		rec.Role = role
+		g.changed = true
 	}
 	g.changed = rec.SetEtcdMember(name) || g.changed
 }

@@ -31,7 +31,9 @@ func (g *guest) catchUp(last *spec.Spec, vm *homelabv1.VirtualMachine, look *hom
 
 // catchUpWithVM notes the Spec's settings that the VM has.
 func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
-	rec, have, host := &g.rec, vm.GetHardware(), g.sp.Hosts[g.rec.Host]
+	rec := &g.rec
+	have := vm.GetHardware()
+	host := g.sp.Hosts[g.rec.Host]
 	if have == nil || host == nil || vm.GetHalfBuilt() || !fact.IsYes(vm.GetReadable()) {
 		return
 	}
@@ -64,16 +66,21 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 
 // catchUpWithLook notes whether the guest has left the cluster or has another role in it.
 func (g *guest) catchUpWithLook(look *homelabv1.GuestLook) {
-	rec, k := &g.rec, look.GetK3S()
+	rec := &g.rec
+	k := look.GetK3S()
 	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || !rec.Joined {
 		return
 	}
-	node, role := g.cluster.Node(g.asCreated.NodeName()), runningRole(look)
+	node := g.cluster.Node(g.asCreated.NodeName())
+	role := runningRole(look)
 	switch {
 	case node == nil && fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData()):
-		rec.Joined, rec.Removed = false, true
+		rec.Joined = false
+		rec.Removed = true
 	case role != "" && fact.IsYes(node.GetReady()):
-		if rec.Role, rec.Removed = role, false; rec.Inside != nil && rec.Generation > 0 {
+		rec.Role = role
+		rec.Removed = false
+		if rec.Inside != nil && rec.Generation > 0 {
 			rec.Inside = maps.Clone(rec.Inside)
 			rec.Inside["k3s.role"] = string(role)
 		}

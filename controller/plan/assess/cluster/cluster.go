@@ -192,7 +192,9 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 		c.Reported = append(c.Reported, n)
 		if works := c.works(n); works != n.GetReady() {
 			n = proto.CloneOf(n)
-			n.Ready, c.nodes[name], c.WithoutCNI = works, n, append(c.WithoutCNI, name)
+			n.Ready = works
+			c.nodes[name] = n
+			c.WithoutCNI = append(c.WithoutCNI, name)
 		}
 		c.Nodes = append(c.Nodes, n)
 	}

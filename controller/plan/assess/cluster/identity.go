@@ -89,7 +89,8 @@ func (c *State) choose(answers []Answer) []Answer {
 	all := slices.DeleteFunc(groups(answers), func(g group) bool { return !slices.ContainsFunc(g, func(a Answer) bool { return !a.Old }) })
 	if who := slices.IndexFunc(answers, func(a Answer) bool { return a.Rejoins }); who >= 0 && len(all) == 2 {
 		if i := slices.IndexFunc(all, func(g group) bool { return g.holds(answers[who]) }); i >= 0 {
-			c.Rejected, all = all[i].names(), slices.Delete(all, i, i+1)
+			c.Rejected = all[i].names()
+			all = slices.Delete(all, i, i+1)
 		}
 	}
 	if len(all) > 1 {
@@ -104,7 +105,8 @@ func (c *State) choose(answers []Answer) []Answer {
 func (c *State) split(all []group) {
 	var parts []string
 	for _, g := range all {
-		c.SplitServers, parts = append(c.SplitServers, g[0].Who), append(parts, strings.Join(g.names(), " + "))
+		c.SplitServers = append(c.SplitServers, g[0].Who)
+		parts = append(parts, strings.Join(g.names(), " + "))
 	}
 	c.Split = fmt.Sprintf("the servers belong to %d etcd clusters (%s)", len(all), strings.Join(parts, ", "))
 }

@@ -130,13 +130,15 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	now := c.Tally()
 	noQuorum := block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))
 	if !l.Votes() {
-		if l.Left = now; l.Any() && !now.Holds() { // etcd must record the removal
+		l.Left = now
+		if l.Any() && !now.Holds() { // etcd must record the removal
 			return l, noQuorum
 		}
 		return l, block.Reason{}
 	}
 	stopped := now.Down(l.Member)
-	if l.Left = now.Without(l.Member); l.Left.Voters < 1 {
+	l.Left = now.Without(l.Member)
+	if l.Left.Voters < 1 {
 		l.Only = true
 		return l, block.Refused("it is the only server and has all data of the cluster, so it cannot leave")
 	}

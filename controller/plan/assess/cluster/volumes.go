@@ -57,9 +57,11 @@ func (l *localVolumes) add(view *homelabv1.NodesView) {
 func (c *State) LocalVolumes(node string) (volumes []Volume, known bool) {
 	switch l := c.volumes; {
 	case l.listed != nil:
-		volumes, known = slices.Concat(l.listed[node], l.listed[""]), true
+		volumes = slices.Concat(l.listed[node], l.listed[""])
+		known = true
 	case l.ofNodes != nil:
-		volumes, known = slices.Clone(l.ofNodes[node]), c.Node(node) != nil
+		volumes = slices.Clone(l.ofNodes[node])
+		known = c.Node(node) != nil
 	}
 	return distinct(volumes), known && fact.IsYes(c.API)
 }

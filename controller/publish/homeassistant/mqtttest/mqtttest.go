@@ -52,10 +52,14 @@ func (b *Broker) serve(conn net.Conn) {
 	for open := true; open; {
 		packet, err := packets.ReadPacket(conn)
 		b.mu.Lock()
-		if open = err == nil; open {
+		open = err == nil
+		if open {
 			b.answer(conn, packet, &will)
-		} else if delete(b.filters, conn); will.topic != "" {
-			b.publish(will)
+		} else {
+			delete(b.filters, conn)
+			if will.topic != "" {
+				b.publish(will)
+			}
 		}
 		b.mu.Unlock()
 	}
@@ -67,7 +71,8 @@ func (b *Broker) answer(conn net.Conn, packet packets.ControlPacket, will *messa
 	case *packets.ConnectPacket:
 		ack := &packets.ConnackPacket{FixedHeader: header(packets.Connack), ReturnCode: packets.ErrRefusedNotAuthorised}
 		if string(p.Password) == b.Password {
-			ack.ReturnCode, *will = packets.Accepted, message{p.WillTopic, string(p.WillMessage)}
+			ack.ReturnCode = packets.Accepted
+			*will = message{p.WillTopic, string(p.WillMessage)}
 		}
 		_ = ack.Write(conn)
 	case *packets.SubscribePacket:
@@ -88,7 +93,8 @@ func (b *Broker) answer(conn net.Conn, packet packets.ControlPacket, will *messa
 
 func (b *Broker) publish(m message) {
 	b.published = append(b.published, m.topic)
-	if b.retained[m.topic] = m.payload; m.payload == "" {
+	b.retained[m.topic] = m.payload
+	if m.payload == "" {
 		delete(b.retained, m.topic)
 	}
 	for conn := range b.filters {
@@ -117,7 +123,8 @@ func (b *Broker) Await(t *testing.T, topic, payload string) []string {
 	for limit := time.After(time.Minute); ; {
 		b.mu.Lock()
 		has := maps.Clone(b.retained)
-		published, b.published = append(published, b.published...), nil
+		published = append(published, b.published...)
+		b.published = nil
 		b.mu.Unlock()
 		if has[topic] == payload {
 			return published
