@@ -396,7 +396,8 @@ func Name(a homelabv1.Action) string {
 
 // Describe describes a step for the user: "create k3s-2 on pve2".
 func Describe(s *homelabv1.Step) string {
-	i, what := Of(s.GetAction()), s.GetGuest()
+	i := Of(s.GetAction())
+	what := s.GetGuest()
 	format := i.Sentence
 	switch {
 	case i.Subject == Image && i.AlwaysDestroys && s.GetVmid() != 0:

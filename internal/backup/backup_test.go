@@ -70,7 +70,8 @@ func TestABackupReturnsWhatWasWritten(t *testing.T) {
 		t.Error("the file is not encrypted")
 	}
 
-	want.Snapshot, want.Token = nil, k3s.Secret{}
+	want.Snapshot = nil
+	want.Token = k3s.Secret{}
 	var plain bytes.Buffer
 	must(t, Write(&plain, keyOf(t, 1), want, nil))
 	got, err = Read(&plain, keyOf(t, 1), nil)
@@ -162,8 +163,10 @@ func keep(ctx context.Context, p Place, name string, n int) error {
 // testPlace is the contract of all places.
 func testPlace(t *testing.T, p Place) {
 	t.Helper()
-	ctx, day := t.Context(), 24*time.Hour
-	otherFleet, earlierRecords := Name{"work", noon.Add(-9 * day), series}.String(), Name{"home", noon.Add(-8 * day), "ffffffffffff"}.String()
+	ctx := t.Context()
+	day := 24 * time.Hour
+	otherFleet := Name{"work", noon.Add(-9 * day), series}.String()
+	earlierRecords := Name{"home", noon.Add(-8 * day), "ffffffffffff"}.String()
 	for _, name := range []string{otherFleet, earlierRecords, nameAt(3 * day), nameAt(day + time.Hour), nameAt(day), nameAt(2 * time.Minute), nameAt(time.Minute), nameAt(0)} {
 		must(t, keep(ctx, p, name, 2))
 	}

@@ -32,7 +32,8 @@ func ParseCredentials(text []byte) (Credentials, error) {
 	}
 	for line := range strings.Lines(string(text)) {
 		key, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
-		key, value = strings.ToUpper(strings.TrimSpace(key)), strings.Trim(strings.TrimSpace(value), `"'`)
+		key = strings.ToUpper(strings.TrimSpace(key))
+		value = strings.Trim(strings.TrimSpace(value), `"'`)
 		switch field := fields[key]; {
 		case field == nil:
 		case *field != "":

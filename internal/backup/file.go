@@ -91,7 +91,8 @@ func (c *Contents) Snapshots() []Snapshot {
 // AddSnapshot appends an etcd snapshot.
 func (c *Contents) AddSnapshot(s Snapshot) {
 	if c.Snapshot == nil {
-		c.Snapshot, c.Token = s.Snapshot, s.Token
+		c.Snapshot = s.Snapshot
+		c.Token = s.Token
 		return
 	}
 	c.More = append(c.More, s)

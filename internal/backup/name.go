@@ -74,7 +74,8 @@ func backupsAmong(files []File) []File {
 // files of the same series expire. Of those, the newest keep stay, and the last one of each of the latest keep days
 // that have one: a busy hour must not push out yesterday's backup.
 func expired(files []File, latest Name, keep int) (old []File) {
-	count, days := 0, map[string]bool{}
+	count := 0
+	days := map[string]bool{}
 	for _, f := range files {
 		n, _ := ParseName(f.Name)
 		if n.Fleet != latest.Fleet || n.Series != latest.Series || n.At.After(latest.At) {
@@ -83,7 +84,8 @@ func expired(files []File, latest Name, keep int) (old []File) {
 		day := n.At.Format(time.DateOnly)
 		lastOfDay := !days[day]
 		days[day] = true
-		if count++; count > keep && !(lastOfDay && len(days) <= keep) {
+		count++
+		if count > keep && !(lastOfDay && len(days) <= keep) {
 			old = append(old, f)
 		}
 	}

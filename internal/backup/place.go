@@ -46,7 +46,8 @@ func checkName(name string) error {
 
 // Keep stores a backup, reads it back, and only then calls Prune. It deletes a copy that reads back differently.
 func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error {
-	sent, got := sha256.New(), sha256.New()
+	sent := sha256.New()
+	got := sha256.New()
 	if err := p.Put(ctx, f, io.TeeReader(from, sent)); err != nil {
 		return err
 	}

@@ -30,14 +30,18 @@ func parseS3Address(address string) (s3Address, error) {
 	if err != nil || (u.Scheme != "https" && u.Scheme != "http") {
 		return s3Address{}, errS3Address
 	}
-	a, path := s3Address{secure: u.Scheme == "https", bucketInHost: true}, strings.Trim(u.Path, "/")
+	a := s3Address{secure: u.Scheme == "https", bucketInHost: true}
+	path := strings.Trim(u.Path, "/")
 	switch known := bucketAtProvider.FindStringSubmatch(u.Host); {
 	case known != nil:
-		a.bucket, a.server, a.prefix = known[1], known[2], path
+		a.bucket = known[1]
+		a.server = known[2]
+		a.prefix = path
 	case path == "" && net.ParseIP(u.Hostname()) == nil:
 		a.bucket, a.server, _ = strings.Cut(u.Host, ".")
 	default:
-		a.server, a.bucketInHost = u.Host, false
+		a.server = u.Host
+		a.bucketInHost = false
 		a.bucket, a.prefix, _ = strings.Cut(path, "/")
 	}
 	const shortestBucket = 3 // so https://s3.example.org names none

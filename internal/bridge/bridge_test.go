@@ -14,9 +14,12 @@ func TestOnlyWhatProxmoxRefusesIsRefused(t *testing.T) {
 	plain := func(kind homelabv1.BridgeKind, ports ...string) *homelabv1.Bridge {
 		return &homelabv1.Bridge{Name: "vmbr0", Kind: kind, Ports: ports, Up: fact.Yes(""), Carrier: fact.Nof("none"), VlanAware: fact.Nof("no"), Mtu: 1500}
 	}
-	aware, down := plain(vnet), plain(linux, "eno1")
-	aware.VlanAware, down.Up = fact.Yes(""), fact.Nof("down")
-	tagged, trunks := &homelabv1.Nic{Vlan: 20}, &homelabv1.Nic{Options: map[string]string{"trunks": "10;20"}}
+	aware := plain(vnet)
+	down := plain(linux, "eno1")
+	aware.VlanAware = fact.Yes("")
+	down.Up = fact.Nof("down")
+	tagged := &homelabv1.Nic{Vlan: 20}
+	trunks := &homelabv1.Nic{Options: map[string]string{"trunks": "10;20"}}
 	for _, c := range []struct {
 		name   string
 		bridge *homelabv1.Bridge

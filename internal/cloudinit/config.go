@@ -247,7 +247,8 @@ type copier struct {
 // enter counts a node, and reports whether the tree is now too deep or too large.
 func (c *copier) enter(n *yaml.Node) (tooMany bool) {
 	c.left -= 1 + len(n.Value)
-	if c.depth++; c.depth > maxDepth {
+	c.depth++
+	if c.depth > maxDepth {
 		c.left = -1
 	}
 	return c.left < 0
@@ -284,7 +285,8 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 		return
 	}
 	var merged []*yaml.Node
-	own, added := map[string]bool{}, map[string]bool{}
+	own := map[string]bool{}
+	added := map[string]bool{}
 	for key, value := range yamlnode.Pairs(n) {
 		if key.Kind == yaml.AliasNode {
 			key = key.Alias
@@ -306,7 +308,8 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 				yamlnode.Set(out, key.Value, c.copy(value, at))
 			}
 		case !have[key.Value]:
-			have[key.Value], added[key.Value] = true, true
+			have[key.Value] = true
+			added[key.Value] = true
 			out.Content = append(out.Content, c.copy(key, at), c.copy(value, at))
 		}
 		own[key.Value] = true

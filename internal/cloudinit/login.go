@@ -246,7 +246,8 @@ func (f *Faults) checkSSHD(file *yaml.Node, at, name, login string) {
 func isLogin(user *yaml.Node, login string) bool {
 	name := user.Value
 	if user.Kind == yaml.MappingNode {
-		if name = yamlnode.Text(user, "name"); name == "" && yamlnode.Text(user, "snapuser") == "" {
+		name = yamlnode.Text(user, "name")
+		if name == "" && yamlnode.Text(user, "snapuser") == "" {
 			name = "default"
 		}
 	}

@@ -142,7 +142,8 @@ func (f *File) find(key string) (line int, there bool) {
 		if n != nil && n.Kind == yaml.MappingNode {
 			for i := 0; i+1 < len(n.Content); i += 2 {
 				if n.Content[i].Value == part {
-					line, next = n.Content[i].Line, n.Content[i+1]
+					line = n.Content[i].Line
+					next = n.Content[i+1]
 				}
 			}
 		}

@@ -113,7 +113,8 @@ func TestReadingAFileThatIsNotThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Check(f); f.Err() != nil || s.CA != filepath.Join(dir, "ca.pem") {
+	s.Check(f)
+	if f.Err() != nil || s.CA != filepath.Join(dir, "ca.pem") {
 		t.Error(f.Err(), s.CA)
 	}
 }

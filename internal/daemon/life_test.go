@@ -40,7 +40,8 @@ func TestADaemonKnowsWhyItWasStarted(t *testing.T) {
 }
 
 func TestALifeIsToldOfByTheNext(t *testing.T) {
-	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	dir := t.TempDir()
+	log := slog.New(slog.DiscardHandler)
 	if got := RecordStart(dir, log).StartReason; !strings.Contains(got, "first start") {
 		t.Error(got)
 	}

@@ -182,7 +182,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 		return nil
 	})
 	err = group.Wait()
-	if e := ml.Shutdown(); err == nil && e != nil {
+	e := ml.Shutdown()
+	if err == nil && e != nil {
 		err = fmt.Errorf("gossip: %w", e)
 	}
 	return err
@@ -203,13 +204,20 @@ func (g *Gossip) create(ctx context.Context) (*memberlist.Memberlist, *self, err
 	c := memberlist.DefaultLANConfig()
 	c.Name = memberName(g.cfg.Role, g.cfg.Name)
 	c.Transport = tr
-	c.BindAddr, c.BindPort = g.cfg.Bind, g.cfg.Port
-	c.AdvertiseAddr, c.AdvertisePort = g.cfg.Advertise, g.cfg.Port
+	c.BindAddr = g.cfg.Bind
+	c.BindPort = g.cfg.Port
+	c.AdvertiseAddr = g.cfg.Advertise
+	c.AdvertisePort = g.cfg.Port
 	c.Keyring = g.ring
 	c.Logger = bridge
-	c.Delegate, c.Events, c.Conflict, c.Ping = me, g.peers, g.peers, pings{me, g.peers}
-	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, suspicionMaxMult
+	c.Delegate = me
+	c.Events = g.peers
+	c.Conflict = g.peers
+	c.Ping = pings{me, g.peers}
+	c.ProbeInterval = probeInterval
+	c.ProbeTimeout = probeTimeout
+	c.SuspicionMult = suspicionMult
+	c.SuspicionMaxTimeoutMult = suspicionMaxMult
 	c.GossipInterval = gossipInterval
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second

@@ -201,7 +201,8 @@ func TestPeersFindEachOther(t *testing.T) {
 		if got[i].Since.Before(before) || got[i].Started.Before(before.Truncate(time.Millisecond)) {
 			t.Errorf("%s since %s, started %s: before the test", got[i].Name, got[i].Since, got[i].Started)
 		}
-		got[i].Since, got[i].Started = time.Time{}, time.Time{}
+		got[i].Since = time.Time{}
+		got[i].Started = time.Time{}
 	}
 	want := []Peer{
 		{Name: "pve1", Role: pki.RoleAgent, Address: n.ip(1) + ":7443", Version: "v1", Alive: true},
@@ -221,7 +222,8 @@ func TestPeersFindEachOther(t *testing.T) {
 func TestAStrangerWithoutTheKeyIsNobody(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
-	one, two := n.start(1, pki.RoleAgent, "pve1"), n.start(2, pki.RoleAgent, "pve2")
+	one := n.start(1, pki.RoleAgent, "pve1")
+	two := n.start(2, pki.RoleAgent, "pve2")
 	one.eventually(t, "pve2", alive(1))
 	stranger := n.start(66, pki.RoleAgent, "pve66", func(c *Config) { c.Keys = [][]byte{NewKey()} })
 	// One who sends without encrypting.
@@ -252,7 +254,8 @@ func TestAStrangerWithoutTheKeyIsNobody(t *testing.T) {
 func TestKeysChangeOneHostAtATime(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
-	old, fresh := n.keys[0], NewKey()
+	old := n.keys[0]
+	fresh := NewKey()
 	one := n.start(1, pki.RoleAgent, "pve1", func(c *Config) { c.Keys = [][]byte{old, fresh} })
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Keys = [][]byte{fresh, old} })
 	one.eventually(t, "pve2", alive(1))
@@ -432,7 +435,8 @@ func TestKeysFile(t *testing.T) {
 func TestKeysChangeWhileItRuns(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
-	one, two := n.start(1, pki.RoleController, "c1"), n.start(2, pki.RoleAgent, "pve1")
+	one := n.start(1, pki.RoleController, "c1")
+	two := n.start(2, pki.RoleAgent, "pve1")
 	one.eventually(t, "both", alive(1))
 	two.eventually(t, "both", alive(1))
 	fresh := NewKey()

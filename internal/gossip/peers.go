@@ -166,11 +166,14 @@ func (p *peers) update(n *memberlist.Node, message string) {
 		p.members[n.Name] = m
 	}
 	if !m.Alive {
-		m.Alive, m.Since = true, p.now()
+		m.Alive = true
+		m.Since = p.now()
 	} else if m.Started.UnixMilli() != told.Started {
 		m.restarted = true // the peer refuted our suspicion, but may not know us
 	}
-	m.Address, m.Version, m.Started = told.RPC, told.Version, time.UnixMilli(told.Started)
+	m.Address = told.RPC
+	m.Version = told.Version
+	m.Started = time.UnixMilli(told.Started)
 	m.LeftGracefully = told.Leaving
 	m.gossip = gossipAddress(n)
 	p.changed()
@@ -208,7 +211,8 @@ func (p *peers) NotifyLeave(n *memberlist.Node) {
 		return
 	}
 	// The peer's earlier announcement has set m.LeftGracefully.
-	m.Alive, m.Since = false, p.now()
+	m.Alive = false
+	m.Since = p.now()
 	p.changed()
 	p.log.Info("peer is gone", "peer", m.Name, "role", m.Role, "leftByItself", m.LeftGracefully)
 }
@@ -216,7 +220,8 @@ func (p *peers) NotifyLeave(n *memberlist.Node) {
 // NotifyConflict implements memberlist.ConflictDelegate. memberlist keeps the process that it knew
 // first.
 func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
-	first, second := gossipAddress(existing), gossipAddress(other)
+	first := gossipAddress(existing)
+	second := gossipAddress(other)
 	if existing.Name == p.self {
 		p.log.Error("another process has the same name: rename one of them", "name", existing.Name, "ours", first, "its", second)
 		return
@@ -230,7 +235,8 @@ func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 		return
 	}
 	news := m.Conflict != second.String() || p.now().Sub(m.conflictAt) > conflictFor
-	m.Conflict, m.conflictAt = second.String(), p.now()
+	m.Conflict = second.String()
+	m.conflictAt = p.now()
 	if news {
 		p.changed()
 		p.log.Error("two processes have one name: give one another name", "name", existing.Name, "first", first, "second", second)

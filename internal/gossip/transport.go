@@ -161,7 +161,9 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 // safe to call twice.
 func (t *transport) Shutdown() error {
 	t.cut()
-	_, _ = t.tcp.Close(), t.udp.Close() // both fail on a second Shutdown
+	// Both fail on a second Shutdown.
+	_ = t.tcp.Close()
+	_ = t.udp.Close()
 	t.readers.Wait()
 	return nil
 }

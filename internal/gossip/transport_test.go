@@ -28,7 +28,8 @@ func (n *network) listen(host int) *transport {
 
 func TestAPacketHasMemoryOfItsOwnAndNoMoreThanItNeeds(t *testing.T) {
 	n := newNetwork(t)
-	one, two := n.listen(1), n.listen(2)
+	one := n.listen(1)
+	two := n.listen(2)
 	address := two.udp.LocalAddr().String()
 	var got []*memberlist.Packet
 	for _, text := range []string{"first", "other", strings.Repeat("x", 60000)} {

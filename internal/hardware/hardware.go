@@ -47,7 +47,8 @@ func Of(vmid int32, c *pveparse.Config) *homelabv1.Hardware {
 			disk.Backup = homelabv1.Backup_BACKUP_EXCLUDE
 		}
 		if d.Slot == diskslot.System {
-			hw.SystemDisk, hw.ExcludeFromBackup = disk, excluded
+			hw.SystemDisk = disk
+			hw.ExcludeFromBackup = excluded
 		} else {
 			hw.DataDisks = append(hw.DataDisks, disk)
 		}
@@ -82,10 +83,12 @@ func nic(n pveparse.NIC, value string) *homelabv1.Nic {
 // addresses fills in an interface's static addresses. It skips keywords such as dhcp and auto.
 func addresses(n *homelabv1.Nic, ipconfig map[string]string) {
 	if strings.Contains(ipconfig["ip"], "/") {
-		n.Address, n.Gateway = ipconfig["ip"], ipconfig["gw"]
+		n.Address = ipconfig["ip"]
+		n.Gateway = ipconfig["gw"]
 	}
 	if strings.Contains(ipconfig["ip6"], "/") {
-		n.Address6, n.Gateway6 = ipconfig["ip6"], ipconfig["gw6"]
+		n.Address6 = ipconfig["ip6"]
+		n.Gateway6 = ipconfig["gw6"]
 	}
 }
 

@@ -13,12 +13,14 @@ import (
 // one decimal place, because readers compare sizes: "12 GiB needed, 12 GiB free" would hide why
 // something was refused.
 func Size(bytes int64) string {
-	value, unit := float64(bytes), "B"
+	value := float64(bytes)
+	unit := "B"
 	for _, u := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
 		if value < 1024 && value > -1024 {
 			break
 		}
-		value, unit = value/1024, u
+		value = value / 1024
+		unit = u
 	}
 	return strings.TrimSuffix(strconv.FormatFloat(value, 'f', 1, 64), ".0") + " " + unit
 }

@@ -15,7 +15,8 @@ func Seen(text string) string {
 	if m == nil {
 		return text
 	}
-	health, reason := m[1], text[len(m[0]):]
+	health := m[1]
+	reason := text[len(m[0]):]
 	if PlannedStop(text) {
 		return reason
 	}

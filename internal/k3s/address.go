@@ -13,7 +13,8 @@ import (
 func Uses(config string) (own []string, server string) {
 	for line := range strings.Lines(config) {
 		key, value, _ := strings.Cut(line, ":")
-		switch value = strings.Trim(value, " \"'\n"); key {
+		value = strings.Trim(value, " \"'\n")
+		switch key {
 		case "server":
 			server = AddressIn(value)
 		case "node-ip":

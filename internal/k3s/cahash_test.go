@@ -26,7 +26,8 @@ func authority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}
 	if over == nil {
-		over, overKey = c, key
+		over = c
+		overKey = key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, over, key.Public(), overKey)
 	if err != nil {

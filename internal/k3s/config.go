@@ -278,7 +278,8 @@ var agentKeys = func() map[string]bool {
 		"flannel-cni-conf", "vpn-auth-file", "kubelet-arg", "kube-proxy-arg", "enable-pprof",
 		"rootless", "prefer-bundled-bin", "disable-apiserver-lb", "airgap-extra-registry",
 	} {
-		keys[key], keys[key+"+"] = true, true
+		keys[key] = true
+		keys[key+"+"] = true
 	}
 	return keys
 }()

@@ -57,7 +57,8 @@ func CriticalDiffer(have, want map[string]string) []Setting {
 func KeepCritical(user, present map[string]any) {
 	for _, s := range CriticalDiffer(Comparable(present), Comparable(user)) {
 		for _, key := range []string{s.Key, s.Key + "+"} {
-			if delete(user, key); present[key] != nil {
+			delete(user, key)
+			if present[key] != nil {
 				user[key] = present[key]
 			}
 		}

@@ -43,7 +43,8 @@ func ReadManifest(text string) (Manifest, error) {
 	if isJSON(text) {
 		text = surrogate.ReplaceAllLiteralString(plainSlashes(text), `\ufffd`) // YAML has no such escape; the length stays the same
 	}
-	m, sizes := Manifest{Bytes: len(text)}, expansion{}
+	m := Manifest{Bytes: len(text)}
+	sizes := expansion{}
 	tags := yamlsyntax.NewTagFinder([]byte(text))
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var doc yaml.Node
@@ -57,7 +58,8 @@ func ReadManifest(text string) (Manifest, error) {
 		}
 		root := doc.Content[0]
 		_, repeated := sizes.of(root)
-		if m.Bytes += repeated; m.Bytes-len(text) > MaxManifests {
+		m.Bytes += repeated
+		if m.Bytes-len(text) > MaxManifests {
 			return Manifest{}, ErrManifestSize
 		}
 		if dropped := tags.Dropped(root); len(dropped) > 0 && m.Doubt == nil {
@@ -95,7 +97,8 @@ func (e expansion) of(n *yaml.Node) (size, repeated int) {
 	size = len(n.Value) + 1
 	for _, child := range n.Content {
 		s, r := e.of(child)
-		size, repeated = min(size+s, tooLarge), min(repeated+r, tooLarge)
+		size = min(size+s, tooLarge)
+		repeated = min(repeated+r, tooLarge)
 	}
 	if n.Anchor != "" {
 		e[n] = size
@@ -106,7 +109,8 @@ func (e expansion) of(n *yaml.Node) (size, repeated int) {
 // valueOf returns the value of a key in a mapping, or nil. It follows aliases and merge keys. Of two
 // equal keys the last one counts, as in k3s: Helm charts produce such files.
 func valueOf(n *yaml.Node, key string) *yaml.Node {
-	if n = resolved(n); n == nil || n.Kind != yaml.MappingNode {
+	n = resolved(n)
+	if n == nil || n.Kind != yaml.MappingNode {
 		return nil
 	}
 	var merged []*yaml.Node

@@ -135,7 +135,8 @@ func Classify(text string, w FailureContext) Failure {
 	}
 	f := Failure{Kind: FailureOther, Reason: "k3s did not start", Next: w.fillArgs(nextLogs)}
 	for _, lines := range slices.Backward(all) {
-		if f.Line = lastError(lines); f.Line != "" {
+		f.Line = lastError(lines)
+		if f.Line != "" {
 			return f
 		}
 	}

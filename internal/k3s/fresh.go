@@ -95,9 +95,11 @@ func (l Process) Reported(n Node) bool {
 	if !l.Active || n.BootID != l.BootID {
 		return false
 	}
-	started, settled := l.Started, l.ActiveAt.Add(statusPeriod)
+	started := l.Started
+	settled := l.ActiveAt.Add(statusPeriod)
 	if l.ActiveAt.After(l.Now) { // the clock was set back since k3s started
-		started, settled = l.Now.Add(-statusPeriod), l.Now.Add(-statusPeriod)
+		started = l.Now.Add(-statusPeriod)
+		settled = l.Now.Add(-statusPeriod)
 	}
 	// Ignore times in the future: they predate a clock change, or come from another machine. The
 	// extra second is there because Now is truncated to seconds.

@@ -26,8 +26,10 @@ func TestOnlyWhatThePresentKubeletReportedCounts(t *testing.T) {
 		"unchanged, with a settled lease": {func(l *Process, n *Node) { n.Heartbeat, l.LeaseRenewed = at(-5), at(31) }, true},
 		"the clock was set back since":    {func(l *Process, _ *Node) { l.Now, l.LeaseRenewed = at(-3600), at(-3605) }, true},
 	} {
-		l, n := Process{Active: true, Started: at(0), ActiveAt: at(20), Now: at(40), BootID: "b"}, Node{Heartbeat: at(22), BootID: "b"}
-		if tc.change(&l, &n); l.Reported(n) != tc.want {
+		l := Process{Active: true, Started: at(0), ActiveAt: at(20), Now: at(40), BootID: "b"}
+		n := Node{Heartbeat: at(22), BootID: "b"}
+		tc.change(&l, &n)
+		if l.Reported(n) != tc.want {
 			t.Errorf("%s: %t expected", name, tc.want)
 		}
 	}

@@ -52,7 +52,8 @@ func ParseFsyncs(metrics io.Reader) (Fsyncs, error) {
 		if rises := b.bound > last.bound && b.count >= last.count; !ok || !rises {
 			return nil, fmt.Errorf("bucket %d of etcd's fsync durations is invalid", len(all)+1)
 		}
-		all, last = append(all, bucket{b.bound, b.count - last.count}), b
+		all = append(all, bucket{b.bound, b.count - last.count})
+		last = b
 		if math.IsInf(b.bound, 1) {
 			return all, nil
 		}
@@ -80,7 +81,8 @@ func (f Fsyncs) sameBounds(other Fsyncs) bool {
 func (f Fsyncs) since(earlier Fsyncs) Fsyncs {
 	added := slices.Clone(f)
 	for i := range added {
-		if added[i].count -= earlier[i].count; added[i].count < 0 {
+		added[i].count -= earlier[i].count
+		if added[i].count < 0 {
 			return f
 		}
 	}
@@ -102,7 +104,8 @@ func (f Fsyncs) p99() time.Duration {
 			lower += (b.bound - lower) * rank / b.count
 			break
 		}
-		rank, lower = rank-b.count, b.bound
+		rank -= b.count
+		lower = b.bound
 	}
 	return time.Duration(lower * float64(time.Second))
 }
@@ -137,7 +140,8 @@ func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
 		return EtcdDisk{P99: reading.p99(), readAt: now, last: reading}
 	}
 	writes := reading.since(d.last)
-	if d.last = reading; writes.p99() == 0 {
+	d.last = reading
+	if writes.p99() == 0 {
 		return d // a member without a quorum writes nothing, which says nothing about its disk
 	}
 	recent := slices.DeleteFunc(slices.Clone(d.periods), func(p period) bool { return now.Sub(p.end).Abs() >= fsyncWindow })
@@ -147,7 +151,9 @@ func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
 			sum[i].count += p.writes[i].count
 		}
 	}
-	d.P99, d.readAt, d.periods = sum.p99(), now, append(recent, period{now, writes})
+	d.P99 = sum.p99()
+	d.readAt = now
+	d.periods = append(recent, period{now, writes})
 	contradicts := (d.Slow && d.P99 < recoveredFsync) || (!d.Slow && d.P99 > SlowFsync)
 	switch {
 	case !contradicts:
@@ -155,7 +161,8 @@ func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
 	case d.disputed.IsZero() || now.Before(d.disputed):
 		d.disputed = now
 	case now.Sub(d.disputed) >= fsyncLasts:
-		d.Slow, d.disputed = !d.Slow, time.Time{}
+		d.Slow = !d.Slow
+		d.disputed = time.Time{}
 	}
 	return d
 }

@@ -63,9 +63,11 @@ func TestADiskIsSlowOnlyWhenThatLasts(t *testing.T) {
 	} {
 		var disk EtcdDisk
 		var got string
-		now, counts := time.Unix(1e9, 0), Fsyncs{{0.004, 0}, {0.256, 0}, {0.4, 0}, {2, 0}, {math.Inf(1), 0}}
+		now := time.Unix(1e9, 0)
+		counts := Fsyncs{{0.004, 0}, {0.256, 0}, {0.4, 0}, {2, 0}, {math.Inf(1), 0}}
 		for _, event := range c.story {
-			switch now = now.Add(2 * time.Minute); event {
+			now = now.Add(2 * time.Minute)
+			switch event {
 			case 'H':
 				counts[0].count += 1e9
 			case 'f':

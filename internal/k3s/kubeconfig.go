@@ -48,7 +48,8 @@ func RewriteKubeconfig(data []byte, serverURL, name string) ([]byte, error) {
 		return nil, err
 	}
 	cluster["server"] = serverURL
-	context["cluster"], context["user"] = name, name
+	context["cluster"] = name
+	context["user"] = name
 	c["current-context"] = name
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)

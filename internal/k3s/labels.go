@@ -46,10 +46,12 @@ func Relabel(config []byte, from, to string) ([]byte, error) {
 	if err := yaml.Unmarshal(config, &all); err != nil {
 		return nil, errors.New("its config.yaml is not YAML") // the parser's error could quote the file
 	}
-	if labels[i] = to; to == "" {
+	labels[i] = to
+	if to == "" {
 		labels = slices.Delete(labels, i, i+1)
 	}
-	if all[NodeLabel] = labels; len(labels) == 0 {
+	all[NodeLabel] = labels
+	if len(labels) == 0 {
 		delete(all, NodeLabel)
 	}
 	text, err := yaml.Marshal(all)

@@ -38,7 +38,8 @@ func ManifestsOf(files []File) Manifests {
 func AreLarge(manifests map[string]string) bool {
 	total := 0
 	for _, text := range manifests {
-		if total += len(text); len(text) > 1<<20 {
+		total += len(text)
+		if len(text) > 1<<20 {
 			return true
 		}
 	}
@@ -114,7 +115,8 @@ func ParsePlaced(out []byte) (Placed, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		if objects = slices.DeleteFunc(objects, func(o Object) bool { return o.Stays }); len(objects) > 0 {
+		objects = slices.DeleteFunc(objects, func(o Object) bool { return o.Stays })
+		if len(objects) > 0 {
 			all[path] = objects
 		}
 	}

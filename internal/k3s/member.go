@@ -22,7 +22,9 @@ const NodesScript = scriptEnv + "timeout -k 1 8 k3s kubectl get nodes -o json --
 // certificate allows only its own. With wait, the script first waits up to 5 s for the guest's Node
 // to become Ready. It does not wait if the Node or the API is missing.
 func OwnNodesScript(r Role, name string, wait bool) string {
-	node, config, only := quote(name), "", ""
+	node := quote(name)
+	config := ""
+	only := ""
 	if r == Agent {
 		config = " --kubeconfig=" + KubeletConfig
 		only = " --field-selector=metadata.name=" + node

@@ -38,7 +38,8 @@ func readNeeds(sections map[string]Section) Needs {
 			continue
 		}
 		if used, err := strconv.Atoi(strings.TrimSuffix(fields[4], "%")); err == nil && used >= n.DiskPercent {
-			n.DiskPercent, n.Disk = used, fields[5]
+			n.DiskPercent = used
+			n.Disk = fields[5]
 		}
 	}
 	text, _ = read(sections, "time", 0)

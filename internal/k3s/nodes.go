@@ -121,7 +121,8 @@ func ParseNodes(data []byte) ([]Node, error) {
 		if item.Metadata.Name == "" || otherKind {
 			return nil, errors.New("list of nodes: one of them is not a Node")
 		}
-		labels, annotations := item.Metadata.Labels, item.Metadata.Annotations
+		labels := item.Metadata.Labels
+		annotations := item.Metadata.Annotations
 		n := Node{
 			Name: item.Metadata.Name, UID: item.Metadata.UID, Created: item.Metadata.Created,
 			Ready: Unknown, ReadyReason: "it has no Ready condition",
@@ -144,8 +145,10 @@ func ParseNodes(data []byte) ([]Node, error) {
 			default:
 				n.Ready = Unknown
 			}
-			n.Heartbeat, n.LacksCNI = c.Heartbeat, n.Ready == False && strings.HasPrefix(c.Message, networkNotReady)
-			n.ReadyReason, n.Silent = strings.TrimSuffix(c.Reason+": "+c.Message, ": "), c.Reason == "NodeStatusUnknown"
+			n.Heartbeat = c.Heartbeat
+			n.LacksCNI = n.Ready == False && strings.HasPrefix(c.Message, networkNotReady)
+			n.ReadyReason = strings.TrimSuffix(c.Reason+": "+c.Message, ": ")
+			n.Silent = c.Reason == "NodeStatusUnknown"
 		}
 		for _, a := range item.Status.Addresses {
 			switch {

@@ -73,14 +73,16 @@ func ObjectsIn(text string) ([]Object, error) {
 // objectsOf returns a document's object, or its items. The items of a ConfigMapList and the like may
 // omit their apiVersion and kind. An object may lack its name.
 func objectsOf(root *yaml.Node) (all []Object) {
-	list, nodes := objectOf(root), []*yaml.Node{root}
+	list := objectOf(root)
+	nodes := []*yaml.Node{root}
 	if items := valueOf(root, "items"); items != nil && items.Kind == yaml.SequenceNode {
 		nodes = items.Content
 	}
 	for _, n := range nodes {
 		o := objectOf(n)
 		if o.Kind == "" && o.APIVersion == "" {
-			o.Kind, o.APIVersion = strings.TrimSuffix(list.Kind, "List"), list.APIVersion
+			o.Kind = strings.TrimSuffix(list.Kind, "List")
+			o.APIVersion = list.APIVersion
 		}
 		if o.Kind != "" {
 			all = append(all, o)
@@ -140,15 +142,19 @@ func insert(text string, edits []insertion) string {
 	slices.SortFunc(edits, func(a, b insertion) int { return cmp.Or(a.line-b.line, a.column-b.column) })
 	edits = slices.Compact(edits) // an alias repeats an object
 	var b strings.Builder
-	line, column, copied := 1, 1, 0
+	line := 1
+	column := 1
+	copied := 0
 	for at, r := range text + "\n" { // an edit may be at the very end
 		if len(edits) > 0 && edits[0].line == line && edits[0].column == column {
 			b.WriteString(text[copied:at])
 			b.WriteString(edits[0].text)
 			edits, copied = edits[1:], min(at+edits[0].replaces, len(text))
 		}
-		if column++; r == '\n' {
-			line, column = line+1, 1
+		column++
+		if r == '\n' {
+			line++
+			column = 1
 		}
 	}
 	if len(edits) > 0 {
@@ -166,7 +172,8 @@ func guard(o Object) (edit insertion, ok bool) {
 	entries := []string{`"` + PruneLabel + `": "false"`, `"` + guardLabel + `": "true"`}
 	into := valueOf(o.metadata, "labels")
 	if into == nil {
-		into, entries = o.metadata, []string{`"labels": {` + strings.Join(entries, ", ") + `}`}
+		into = o.metadata
+		entries = []string{`"labels": {` + strings.Join(entries, ", ") + `}`}
 	}
 	switch {
 	case into.Tag == "!!null" && into.Anchor == "" && into.Style == 0:
@@ -176,7 +183,8 @@ func guard(o Object) (edit insertion, ok bool) {
 	case len(into.Content) == 0:
 		return insertion{into.Line, into.Column + 1, strings.Join(entries, ", "), 0}, true
 	}
-	first, between := into.Content[0], ", "
+	first := into.Content[0]
+	between := ", "
 	if into.Style&yaml.FlowStyle == 0 {
 		between = "\n" + strings.Repeat(" ", first.Column-1)
 	}

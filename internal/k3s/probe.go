@@ -143,8 +143,11 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.VolumeFolders = readVolumeFolders(sections)
 	p.Nodes, p.Volumes = readNodes(sections)
 	if _, reason := read(sections, "no-k3s", 0); reason == "" {
-		p.Version, p.ServerUnit, p.AgentUnit = known(""), known("inactive"), known("inactive")
-		p.ServerData, p.AgentData = known(false), known(false)
+		p.Version = known("")
+		p.ServerUnit = known("inactive")
+		p.AgentUnit = known("inactive")
+		p.ServerData = known(false)
+		p.AgentData = known(false)
 	}
 	return p, nil
 }
@@ -323,7 +326,8 @@ func readNodes(sections map[string]Section) (Reading[[]Node], Reading[Volumes]) 
 	if reason != "" {
 		return unknown[[]Node](reason), unknown[Volumes](reason)
 	}
-	nodes, volumes := unknown[[]Node](""), unknown[Volumes]("")
+	nodes := unknown[[]Node]("")
+	volumes := unknown[Volumes]("")
 	if list, err := ParseNodes([]byte(text)); err != nil {
 		nodes.Reason = "nodes: " + err.Error()
 	} else {

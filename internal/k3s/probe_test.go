@@ -156,7 +156,9 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 }
 
 func TestServerDataIsAbsentOnlyWhenBothAreSeenToBe(t *testing.T) {
-	yes, no, unseen := known(true), known(false), unknown[bool]("x")
+	yes := known(true)
+	no := known(false)
+	unseen := unknown[bool]("x")
 	for _, c := range []struct{ a, b, want Reading[bool] }{
 		{yes, no, yes}, {no, yes, yes}, {no, no, no}, {yes, unseen, yes}, {unseen, yes, yes}, {no, unseen, unseen}, {unseen, no, unseen}, {unseen, unseen, unseen},
 	} {
@@ -199,7 +201,9 @@ func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
 		"no JSON":                    {reply{"x", 0}, reply{"{}", 0}, booted, unknown[CloudInit]("cloud-init: its status file cannot be read: no JSON in it")},
 	} {
 		g := server(t)
-		g.commands["cat "+cloudInitStatus], g.commands["cat "+cloudInitResult], g.commands[lsCloudInit] = c.status, c.result, c.files
+		g.commands["cat "+cloudInitStatus] = c.status
+		g.commands["cat "+cloudInitResult] = c.result
+		g.commands[lsCloudInit] = c.files
 		if diff := cmp.Diff(c.want, probe(t, g).CloudInit); diff != "" {
 			t.Error(name, diff)
 		}

@@ -25,7 +25,8 @@ func Tolerance(voters, healthy int) int { return healthy - Quorum(voters) }
 // CanLose reports whether a voter can leave etcd without losing the quorum. reason gives the
 // counts. leavingHealthy is true if the leaving voter is healthy. The only voter can never leave.
 func CanLose(voters, healthy int, leavingHealthy bool) (ok bool, reason string) {
-	stay, stayHealthy := voters-1, healthy
+	stay := voters - 1
+	stayHealthy := healthy
 	if leavingHealthy {
 		stayHealthy--
 	}
@@ -48,7 +49,8 @@ func CanLose(voters, healthy int, leavingHealthy bool) (ok bool, reason string) 
 // stopped voter still counts until it has left, so the others must form a quorum of all voters.
 // runs is true if the voter is healthy.
 func CanStop(voters, healthy int, runs bool) (ok bool, reason string) {
-	if ok, reason = CanLose(voters, healthy, runs); !ok || !runs || healthy-1 >= Quorum(voters) {
+	ok, reason = CanLose(voters, healthy, runs)
+	if !ok || !runs || healthy-1 >= Quorum(voters) {
 		return ok, reason
 	}
 	return false, fmt.Sprintf("%d %s, %d healthy: stopped before it leaves, %d of %d are healthy and %d needed",

@@ -26,7 +26,8 @@ const (
 
 // ArchOf returns the architecture for the output of uname -m.
 func ArchOf(machine string) Arch {
-	switch machine = strings.TrimSpace(machine); machine {
+	machine = strings.TrimSpace(machine)
+	switch machine {
 	case "x86_64":
 		return AMD64
 	case "aarch64":

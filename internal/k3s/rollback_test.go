@@ -72,7 +72,9 @@ func TestEveryFileOfAnUpdateComesBack(t *testing.T) {
 		f.run(RevertScript(Server, release))
 		want := maps.Clone(before)
 		if !release {
-			want[BinaryPath], want[ImagesDir+"/changed.tar"], want[ImagesDir+"/added.tar"] = "new", "new", "new"
+			want[BinaryPath] = "new"
+			want[ImagesDir+"/changed.tar"] = "new"
+			want[ImagesDir+"/added.tar"] = "new"
 			delete(want, ImagesDir+"/dropped.tar")
 		}
 		f.mustHold(want)

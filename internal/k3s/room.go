@@ -39,7 +39,8 @@ func ParseRoom(out []byte) (Room, error) {
 			continue
 		}
 		if free, err := strconv.ParseInt(f[3], 10, 64); err == nil && (r.At == "" || free<<10 < r.Free) {
-			r.Free, r.At = free<<10, f[5]
+			r.Free = free << 10
+			r.At = f[5]
 		}
 	}
 	if r.At == "" {

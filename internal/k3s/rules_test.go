@@ -104,7 +104,8 @@ func TestAServerThatIsStoppedToLeaveCountsUntilItHasLeft(t *testing.T) {
 
 func TestWhoeverLeavesQuorumStays(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		voters, healthy := rapid.IntRange(-1, 9).Draw(t, "voters"), rapid.IntRange(-1, 9).Draw(t, "healthy")
+		voters := rapid.IntRange(-1, 9).Draw(t, "voters")
+		healthy := rapid.IntRange(-1, 9).Draw(t, "healthy")
 		leaving := rapid.Bool().Draw(t, "leavingHealthy")
 		ok, reason := CanLose(voters, healthy, leaving)
 		if reason == "" {

@@ -136,7 +136,8 @@ func ParseInstall(out []byte) Installed {
 		in.TimedOut = s.Exit == 124 || s.Exit == 137
 	}
 	unit, reason := read(sections, "unit")
-	in.Unit, in.Active = unit, unit == "active"
+	in.Unit = unit
+	in.Active = unit == "active"
 	if in.Reason == "" {
 		in.Reason = reason
 	}
@@ -264,7 +265,8 @@ func ParseEtcdFiles(out []byte) (EtcdFiles, error) {
 	pem := func(names ...string) (text string, err error) {
 		for _, name := range names {
 			var reason string
-			if text, reason = read(sections, name, 0); reason == "" && strings.HasPrefix(text, "-----BEGIN ") {
+			text, reason = read(sections, name, 0)
+			if reason == "" && strings.HasPrefix(text, "-----BEGIN ") {
 				return text + "\n", nil
 			} else if err == nil {
 				// The reason could quote a broken key file, so only name the file.
@@ -285,6 +287,8 @@ func ParseEtcdFiles(out []byte) (EtcdFiles, error) {
 	if err != nil {
 		return EtcdFiles{}, err
 	}
-	f.CA, f.Cert, f.Key = []byte(ca), []byte(cert), NewSecret(key)
+	f.CA = []byte(ca)
+	f.Cert = []byte(cert)
+	f.Key = NewSecret(key)
 	return f, nil
 }

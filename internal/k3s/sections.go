@@ -57,7 +57,8 @@ func ParseSections(out []byte) map[string]Section {
 			if open != "" {
 				add(open, Section{Text: strings.Join(text, "\n"), Reason: unfinished})
 			}
-			open, text = rest, nil
+			open = rest
+			text = nil
 		case word == "end":
 			name, exit, _ := strings.Cut(rest, " ")
 			code, err := strconv.Atoi(exit)
@@ -65,7 +66,8 @@ func ParseSections(out []byte) map[string]Section {
 				continue
 			}
 			add(open, Section{Text: strings.TrimSuffix(strings.Join(text, "\n"), "\n"), Exit: code})
-			open, text = "", nil
+			open = ""
+			text = nil
 		case word == "skip":
 			name, reason, _ := strings.Cut(rest, " ")
 			add(name, Section{Reason: reason})

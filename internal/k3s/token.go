@@ -41,7 +41,8 @@ func ParseToken(s Secret) (Token, error) {
 	}
 	user, password, named := strings.Cut(credentials, ":")
 	if !named {
-		user, password = "", credentials
+		user = ""
+		password = credentials
 	}
 	if password == "" {
 		return Token{}, errors.New("the token's password is empty")

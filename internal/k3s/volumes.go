@@ -127,7 +127,8 @@ func (v object) claim() string {
 // machines returns the names of the Nodes whose disks may hold the volume's data. It returns none for storage outside
 // the Nodes.
 func (v object) machines(all []object) []string {
-	isHostPath, bound := v.Spec.HostPath != nil, len(v.Spec.Affinity.Required.Terms) > 0
+	isHostPath := v.Spec.HostPath != nil
+	bound := len(v.Spec.Affinity.Required.Terms) > 0
 	switch {
 	case isHostPath && !bound:
 		return []string{""}

@@ -22,7 +22,8 @@ func TestClaimsWhoseDataIsOnOneNodeOnly(t *testing.T) {
 	list := func(items ...string) string {
 		return `{"apiVersion":"v1","kind":"List","items":[` + strings.Join(items, ",") + `]}`
 	}
-	one, two := node("k3s-1"), node("k3s-2")
+	one := node("k3s-1")
+	two := node("k3s-2")
 	for name, c := range map[string]struct {
 		out  string
 		want map[string][]string

@@ -44,7 +44,8 @@ func Beyond(listed, now *homelabv1.Loss) string {
 			more.Incoming = append(more.Incoming, d)
 		}
 	}
-	more.Snapshots, more.Claims = without(now.GetSnapshots(), listed.GetSnapshots()), without(now.GetClaims(), listed.GetClaims())
+	more.Snapshots = without(now.GetSnapshots(), listed.GetSnapshots())
+	more.Claims = without(now.GetClaims(), listed.GetClaims())
 	return strings.Join(Lines(more), ", ")
 }
 

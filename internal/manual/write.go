@@ -22,7 +22,8 @@ func Add(root *cobra.Command, section string) {
 }
 
 func write(root *cobra.Command, section, dir string) error {
-	man, completions := filepath.Join(dir, "man"), filepath.Join(dir, "completions")
+	man := filepath.Join(dir, "man")
+	completions := filepath.Join(dir, "completions")
 	for _, d := range []string{man, completions} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return err

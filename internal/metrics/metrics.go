@@ -135,7 +135,8 @@ func (d *authenticator) check(r *http.Request) error {
 		if err == nil && (id.Role == pki.RoleAdmin || id.Role == pki.RoleViewer) {
 			return nil
 		}
-		if reason = err; err == nil {
+		reason = err
+		if err == nil {
 			reason = fmt.Errorf("%s may not read the metrics: only viewers and admins may", id)
 		}
 	}

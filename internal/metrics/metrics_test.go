@@ -123,10 +123,12 @@ func (f *fleet) serve(t *testing.T, cfg config.Metrics, creds *rpc.Credentials, 
 }
 
 func TestWhoMayScrape(t *testing.T) {
-	f, other := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	other := newFleet(t, "home")
 	creds := f.creds(pki.RoleAgent, "pve1")
 	file := f.write("token", []byte(token+"\n"))
-	byToken, byCert := config.Metrics{TokenFile: file}, config.Metrics{ClientCertificates: true}
+	byToken := config.Metrics{TokenFile: file}
+	byCert := config.Metrics{ClientCertificates: true}
 	both := config.Metrics{TokenFile: file, ClientCertificates: true}
 	for _, c := range []struct {
 		name        string

@@ -36,7 +36,8 @@ func readDnf(o output) (t transaction, known *homelabv1.Fact) {
 				t.removals = append(t.removals, u.name)
 				continue
 			case u.name == release:
-				u.from, u.marksRelease = version, true
+				u.from = version
+				u.marksRelease = true
 			case dnfKernel.MatchString(u.name):
 				u.kernel = strings.TrimPrefix(u.to, "0:") + "." + row[2]
 			}

@@ -90,7 +90,8 @@ func ParseJob(out []byte) (Job, error) {
 		j.State = Succeeded
 	default:
 		lines := strings.Split(withoutSecrets(log), "\n")
-		j.State, j.Failure = Failed, cmp.Or(repositoryFailure(log), failedPackage(log), firstError(log))
+		j.State = Failed
+		j.Failure = cmp.Or(repositoryFailure(log), failedPackage(log), firstError(log))
 		j.Output = strings.Join(lines[max(0, len(lines)-10):], "\n")
 	}
 	return j, nil

@@ -54,7 +54,8 @@ func readKernels(o output) kernels {
 	slices.SortFunc(k.installed, CompareKernels)
 	k.pins = append(strings.Fields(o.text("pins")), grubPins(o, k)...)
 	if len(k.pins) > 0 {
-		k.next, k.pinned = oneLine(k.pins[0]), true
+		k.next = oneLine(k.pins[0])
+		k.pinned = true
 	}
 	booted := number(strings.TrimPrefix(o.value("booted"), "btime "))
 	for name, f := range k.files {

@@ -58,7 +58,8 @@ func repositoryFailure(text string) string {
 	if m == nil {
 		return ""
 	}
-	repository, cause := belowBase.ReplaceAllString(oneLine(m[1]), ""), oneLine(m[2])
+	repository := belowBase.ReplaceAllString(oneLine(m[1]), "")
+	cause := oneLine(m[2])
 	if strings.Contains(repository, "://enterprise.proxmox.com/") && strings.HasPrefix(cause, "401") {
 		cause += "; it needs a subscription: add one, or switch to the no-subscription repository (in Proxmox: Updates, Repositories)"
 	}

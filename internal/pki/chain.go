@@ -23,7 +23,8 @@ func ParseRoots(data []byte, fleet string) ([]*x509.Certificate, error) {
 	var roots []*x509.Certificate
 	for rest := data; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {
@@ -167,7 +168,8 @@ func CertificatesIn(text []byte) []*x509.Certificate {
 	var certs []*x509.Certificate
 	for rest := text; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return certs
 		}
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {

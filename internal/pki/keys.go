@@ -61,7 +61,8 @@ func (t Token) CheckEnrolled(cert, bundle []byte, key crypto.Signer, now time.Ti
 	if err != nil {
 		return err
 	}
-	pool, named := x509.NewCertPool(), false
+	pool := x509.NewCertPool()
+	named := false
 	for _, root := range roots {
 		pool.AddCert(root)
 		named = named || RootHash(root) == t.Root

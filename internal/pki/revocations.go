@@ -123,7 +123,8 @@ func ParseRevocations(data []byte) (*Revocations, error) {
 	r := &Revocations{text: bytes.Clone(data), revoked: make(map[string]time.Time)}
 	for rest := data; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		var err error

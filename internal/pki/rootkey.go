@@ -49,7 +49,8 @@ func (k RootKey) RootAbove(certs []*x509.Certificate, lifetime time.Duration, no
 			continue
 		}
 		template := caTemplate(cert.Issuer.CommonName, cert.Issuer.Organization[0], lifetime, now)
-		template.MaxPathLen, template.SubjectKeyId = 1, cert.AuthorityKeyId
+		template.MaxPathLen = 1
+		template.SubjectKeyId = cert.AuthorityKeyId
 		if root, err := newCA(template, template, k.key, k.key); err == nil && cert.CheckSignatureFrom(root.cert) == nil {
 			return root
 		}

@@ -21,7 +21,8 @@ func chainOf(ca *CA, role string) []*x509.Certificate {
 func TestARetiredCAKeepsItsAgentsAndLosesItsController(t *testing.T) {
 	now := time.Now()
 	root := must(NewCA("home", time.Hour, now))
-	old, successor := must(root.NewIssuing("pve1", time.Hour, now)), must(root.NewIssuing("pve1", time.Hour, now))
+	old := must(root.NewIssuing("pve1", time.Hour, now))
+	successor := must(root.NewIssuing("pve1", time.Hour, now))
 	list := must(successor.SignRevocations(1, map[string]time.Time{Retirement(old.Certificate()): now}, now))
 	for role, refused := range map[string]bool{RoleController: true, RoleAgent: false, RoleAdmin: false} {
 		if err := list.ChainError(chainOf(old, role)); (err != nil) != refused {
@@ -38,7 +39,8 @@ func TestARetiredCAKeepsItsAgentsAndLosesItsController(t *testing.T) {
 
 func TestTheRootKeyAloneSignsForItsFleet(t *testing.T) {
 	now := time.Now()
-	root, other := must(NewCA("home", time.Hour, now)), must(NewCA("home", time.Hour, now))
+	root := must(NewCA("home", time.Hour, now))
+	other := must(NewCA("home", time.Hour, now))
 	shown := chainOf(must(root.NewIssuing("pve1", time.Hour, now)), RoleAgent)
 	if other.Key().RootAbove(shown, time.Hour, now) != nil || other.Key().RootAmong([]*x509.Certificate{root.Certificate()}) != nil {
 		t.Error("another key passes for the root's")

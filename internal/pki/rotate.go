@@ -50,7 +50,9 @@ func (ca *CA) CrossSign(issuing *x509.Certificate, lifetime time.Duration, now t
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not an issuing CA of fleet %s", issuing.Subject.CommonName, ca.Fleet())
 	}
 	template := caTemplate("", ca.Fleet(), lifetime, now)
-	template.SerialNumber, template.RawSubject, template.SubjectKeyId = issuing.SerialNumber, issuing.RawSubject, issuing.SubjectKeyId
+	template.SerialNumber = issuing.SerialNumber
+	template.RawSubject = issuing.RawSubject
+	template.SubjectKeyId = issuing.SubjectKeyId
 	template.MaxPathLenZero = true
 	if template.NotAfter.After(ca.cert.NotAfter) {
 		template.NotAfter = ca.cert.NotAfter

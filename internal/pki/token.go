@@ -117,12 +117,14 @@ func ParseToken(text string) (Token, error) {
 			return bad("it ends too early")
 		}
 		n := 1 + int(data[0])
-		*part, data = string(data[1:n]), data[n:]
+		*part = string(data[1:n])
+		data = data[n:]
 	}
 	if len(data) != sha256.Size+secretBytes {
 		return bad("its length is wrong")
 	}
-	t.Root, t.Secret = hex.EncodeToString(data[:sha256.Size]), data[sha256.Size:]
+	t.Root = hex.EncodeToString(data[:sha256.Size])
+	t.Secret = data[sha256.Size:]
 	if err := t.check(); err != nil {
 		return Token{}, fmt.Errorf("token: %w", err)
 	}
@@ -132,7 +134,8 @@ func ParseToken(text string) (Token, error) {
 // Verify checks that a server is a controller of the token's fleet, and that it chains to the
 // token's root.
 func (t *Token) Verify(cs tls.ConnectionState, now time.Time) error {
-	roots, above := x509.NewCertPool(), x509.NewCertPool()
+	roots := x509.NewCertPool()
+	above := x509.NewCertPool()
 	found := false
 	for _, cert := range cs.PeerCertificates[1:] {
 		if RootHash(cert) == t.Root {

@@ -58,7 +58,8 @@ var ofAction = func() map[homelabv1.Action]*Effect {
 		i := action.Of(a)
 		all[a] = &Effect{Needs: needs(a), Mark: i.Mark, Word: action.Name(a), Sum: i.Sum, Did: i.Done, Minor: i.Minor, Chain: a == homelabv1.Action_ACTION_LEAVE}
 	}
-	all[homelabv1.Action_ACTION_ATTACH].Did, all[homelabv1.Action_ACTION_DETACH].Did = "data disks attached", "data disks detached"
+	all[homelabv1.Action_ACTION_ATTACH].Did = "data disks attached"
+	all[homelabv1.Action_ACTION_DETACH].Did = "data disks detached"
 	all[homelabv1.Action_ACTION_DESTROY] = Delete
 	return all
 }()
@@ -75,7 +76,8 @@ var All = func() (all []*Effect) {
 		if e := before[a]; e != nil {
 			all = append(all, e)
 		}
-		if all = append(all, ofAction[a]); a == homelabv1.Action_ACTION_CREATE {
+		all = append(all, ofAction[a])
+		if a == homelabv1.Action_ACTION_CREATE {
 			all = append(all, Undo)
 		}
 	}
@@ -91,7 +93,8 @@ func (e *Effect) In(list []homelabv1.Action) bool {
 func Of(p *homelabv1.Plan) map[string]*Effect {
 	effects := map[string]*Effect{}
 	for _, d := range p.GetDecisions() {
-		if effects[d.GetGuest()] = ofKind[d.GetKind()]; effects[d.GetGuest()] == nil {
+		effects[d.GetGuest()] = ofKind[d.GetKind()]
+		if effects[d.GetGuest()] == nil {
 			effects[d.GetGuest()] = ofAction[d.GetAction()]
 		}
 	}
@@ -114,7 +117,9 @@ func OfSteps(steps []*homelabv1.Step) *Effect {
 	var list []homelabv1.Action
 	var leading homelabv1.Action
 	for _, s := range steps {
-		switch list, leading = append(list, s.GetAction()), action.Leading(leading, s); {
+		list = append(list, s.GetAction())
+		leading = action.Leading(leading, s)
+		switch {
 		case s.GetAction() == homelabv1.Action_ACTION_ATTACH && s.GetKept() != nil:
 			return Undo
 		case s.GetWas() != "":

@@ -34,7 +34,9 @@ func (j *judge) backup(b *controllerv1.BackupStatus) {
 	p := j.add(BackupOverdue, Subject{Type: Fleet, Name: word}, hlctl("to write one now", "backup create"), "The backup %s is overdue", where)
 	p.Detail = "the last one arrived " + human.Span(j.now.Sub(at)) + " ago"
 	if b.GetFailed() != "" {
-		p.Title, p.Detail, p.Fix.Purpose = "The backup "+where+" has failed", b.GetFailed(), "correct that, then"
+		p.Title = "The backup " + where + " has failed"
+		p.Detail = b.GetFailed()
+		p.Fix.Purpose = "correct that, then"
 	}
 }
 

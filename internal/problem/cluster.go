@@ -21,7 +21,8 @@ func (j *judge) judgeCluster() {
 		return
 	}
 	v := j.voters()
-	outage, etcd := j.outage(c, v), j.etcd(c)
+	outage := j.outage(c, v)
+	etcd := j.etcd(c)
 	first := len(j.all)
 	if outage == nil {
 		j.quorumAtRisk(c, v)
@@ -33,7 +34,8 @@ func (j *judge) judgeCluster() {
 	if j.status.GetRun() != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
 		for _, p := range j.all[first:] {
 			if !j.knownBefore(p) && p.Cause == "" {
-				p.Fix, p.Else = hlctl("to watch", "runs follow"), wayout.Way{}
+				p.Fix = hlctl("to watch", "runs follow")
+				p.Else = wayout.Way{}
 				p.intend()
 			}
 		}
@@ -66,7 +68,8 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 		p.Detail = "its members have different data (alarm CORRUPT)"
 	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmNoSpace):
 		p = j.addAdvised(EtcdFull, wholeCluster, "etcd is full")
-		if p.Detail = "Kubernetes takes no changes (alarm NOSPACE)"; space != nil {
+		p.Detail = "Kubernetes takes no changes (alarm NOSPACE)"
+		if space != nil {
 			p.Detail += "; " + size
 		}
 	case k3s.NearQuota(space.GetBytes(), space.GetQuotaBytes()):
@@ -92,7 +95,8 @@ func (j *judge) sharedAddress(c *controllerv1.ClusterStatus) {
 		return
 	}
 	p := j.addAdvised(VIPSilent, wholeCluster, "The shared address %s does not answer", c.GetVip())
-	p.Detail, p.Else = "kubectl cannot reach the cluster there", j.kubectl("to see whether kube-vip runs", "get pods -A")
+	p.Detail = "kubectl cannot reach the cluster there"
+	p.Else = j.kubectl("to see whether kube-vip runs", "get pods -A")
 	j.blame(p, j.find(j.label, EtcdFull)) // kube-vip cannot renew its lease
 }
 
@@ -109,7 +113,8 @@ func (j *judge) cordons(c *controllerv1.ClusterStatus) {
 		p := j.add(NodeCordoned, guestSubject(g), j.kubectl("to uncordon it", "uncordon "+g.GetNodeName()), "Node %s is cordoned", g.GetNodeName())
 		p.Detail = "it takes no new pods"
 		if g.GetOwnCordon() {
-			p.Detail, p.Fix = "a run drained it, and did not finish", seePlan
+			p.Detail = "a run drained it, and did not finish"
+			p.Fix = seePlan
 			j.takeAdvice(p)
 		}
 		if drain := j.find(g.GetHost(), HostDrained, HostBack); drain != nil {
@@ -125,7 +130,8 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 		if !f.GetBad() {
 			continue
 		}
-		text, named := evidence(f.GetText(), wayout.Of(f.GetWaysOut())...), Subject{Type: Cluster, Name: f.GetName()}
+		text := evidence(f.GetText(), wayout.Of(f.GetWaysOut())...)
+		named := Subject{Type: Cluster, Name: f.GetName()}
 		switch f.GetKind() {
 		case "restore":
 			p := j.addAdvised(RestoreUnfinished, wholeCluster, "The restore of snapshot %s has not finished", f.GetName())
@@ -139,7 +145,8 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 			j.blame(p, outage)
 		case "no-cni":
 			p := j.addAdvised(NoCNI, wholeCluster, "Nodes wait for a CNI")
-			p.Detail, p.Else = text, j.kubectl("if it has one, to see its pods", "get pods -A")
+			p.Detail = text
+			p.Else = j.kubectl("if it has one, to see its pods", "get pods -A")
 		case "ghost-node":
 			p := j.add(GhostNode, named, j.kubectl("if its machine is gone", "delete node "+f.GetName()), "%s", text)
 			if f.GetGuest() != "" {
@@ -155,20 +162,23 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 
 // difference adds a finding about a member's settings. A guest that is not healthy has a greater problem.
 func (j *judge) difference(f *controllerv1.ClusterFinding, text string) {
-	about, title := Subject{Type: Cluster, Name: f.GetName()}, "The servers have different settings"
+	about := Subject{Type: Cluster, Name: f.GetName()}
+	title := "The servers have different settings"
 	if i := slices.IndexFunc(j.status.GetGuests(), func(g *controllerv1.GuestStatus) bool { return g.GetName() == f.GetGuest() }); i >= 0 {
 		g := j.status.GetGuests()[i]
 		if g.GetBusy() || j.ofGuest[g.GetName()] != nil {
 			return
 		}
-		about, title = guestSubject(g), g.GetName()+" differs from the Spec"
+		about = guestSubject(g)
+		title = g.GetName() + " differs from the Spec"
 	}
 	j.add(MemberDiffers, about, hlctl("to see what corrects it", "plan"), "%s", title).Detail = text
 }
 
 // placement adds the problem of a host whose loss costs the quorum.
 func (j *judge) placement() {
-	hostOf, usable := map[string]string{}, 0
+	hostOf := map[string]string{}
+	usable := 0
 	for _, g := range j.allGuests() {
 		if g.GetVoter() {
 			hostOf[g.GetName()] = g.GetHost()
@@ -187,6 +197,7 @@ func (j *judge) placement() {
 	p := j.add(ServersOnOneHost, wholeCluster, wayout.Edit("guests", "", "give one of them another host in the Spec").Then(wayout.Apply), "Kubernetes stops if %s fails", host)
 	p.Detail = fmt.Sprintf("it has %d of the %d servers (%s)", len(servers), len(hostOf), strings.Join(servers, ", "))
 	if usable < 3 {
-		p.Severity, p.Fix = Info, hlctl("it takes a third host to avoid that", "help hosts add")
+		p.Severity = Info
+		p.Fix = hlctl("it takes a third host to avoid that", "help hosts add")
 	}
 }

@@ -17,13 +17,15 @@ func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
 	if !measured.GetSlow() {
 		return nil
 	}
-	disk, storage := diskOfEtcd(g), "The storage"
+	disk := diskOfEtcd(g)
+	storage := "The storage"
 	if disk.GetStorage() != "" {
 		storage = "Storage " + disk.GetStorage()
 	}
 	p := j.add(EtcdSlow, guestSubject(g), toFasterStorage(g, disk), "%s on %s is too slow for etcd in %s", storage, g.GetHost(), g.GetName())
 	took := measured.GetFsyncP99().AsDuration()
-	if p.Detail = fmt.Sprintf("the slowest 1 %% of its writes take %s, where 10 ms is good", human.Latency(took)); took <= k3s.SlowFsync {
+	p.Detail = fmt.Sprintf("the slowest 1 %% of its writes take %s, where 10 ms is good", human.Latency(took))
+	if took <= k3s.SlowFsync {
 		p.Detail += "; that is better than before"
 	}
 	return p
@@ -47,7 +49,8 @@ func (j *judge) blameSlowEtcd(down, slow *Problem) {
 	if slow == nil || down.Kind != K3sDown || down.Cause != "" {
 		return
 	}
-	slow.Severity, slow.Else = down.Severity, down.Fix
+	slow.Severity = down.Severity
+	slow.Else = down.Fix
 	slow.Detail += "; k3s ends when etcd waits too long, and a new VM on that storage would not help"
 	j.blame(down, slow)
 }

@@ -37,7 +37,8 @@ func OfClient(client, controller string) List {
 
 // judgeFleet adds the problems that belong to no host, guest or cluster.
 func (j *judge) judgeFleet() {
-	s, fleet := j.status, Subject{Type: Fleet}
+	s := j.status
+	fleet := Subject{Type: Fleet}
 	switch {
 	case len(s.GetHosts()) == 0:
 		j.add(NoHosts, fleet, hlctl("to see how to add one", "help hosts add"), "No host has joined yet").Detail = "the controller finds no agent"
@@ -55,7 +56,9 @@ func (j *judge) judgeFleet() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {
 		p := j.add(ControllerSilent, Subject{Type: Controller, Name: name}, startController, "Controller %s is silent", name)
-		p.Severity, p.Since, p.Detail = Warning, timeOf(s.GetSilentControllers()[name]), "another controller does its work"
+		p.Severity = Warning
+		p.Since = timeOf(s.GetSilentControllers()[name])
+		p.Detail = "another controller does its work"
 		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Shell)
 	}
 	if why := s.GetHeartbeatFailed(); why != "" {
@@ -80,7 +83,8 @@ func (j *judge) selftest(s *controllerv1.SelftestStatus) {
 		p.intend()
 	case s != nil:
 		p := j.add(SelftestLeft, fleet, hlctl("to remove them", wayout.Selftest), "A selftest has left its guests behind")
-		p.Since, p.Detail = timeOf(s.GetSince()), "it ended without cleaning up"
+		p.Since = timeOf(s.GetSince())
+		p.Detail = "it ended without cleaning up"
 	}
 }
 
@@ -101,7 +105,9 @@ func (j *judge) versions() {
 
 // certificate adds a certificate that should have been renewed by now.
 func (j *judge) certificate(c *controllerv1.CertificateStatus) {
-	holder, ends, verb := c.GetRole()+"@"+c.GetName(), timeOf(c.GetNotAfter()), "expires"
+	holder := c.GetRole() + "@" + c.GetName()
+	ends := timeOf(c.GetNotAfter())
+	verb := "expires"
 	if !ends.After(j.now) {
 		verb = "expired"
 	}
@@ -112,13 +118,15 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 	}
 	switch c.GetRole() {
 	case "root", "issuing":
-		p.Title, p.Fix = "The CA "+strconv.Quote(c.GetName())+" "+when, hlctl("to replace it", "trust rotate-ca")
+		p.Title = "The CA " + strconv.Quote(c.GetName()) + " " + when
+		p.Fix = hlctl("to replace it", "trust rotate-ca")
 	case "controller":
 		p.Fix = onHost("its host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
 	case "agent":
 		p.Fix = onHost(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
 		if !Answers(j.hosts[c.GetName()]) {
-			p.Detail, p.Fix = "it is renewed when the host is back", hlctl("if the host is gone for good", "trust revoke", holder)
+			p.Detail = "it is renewed when the host is back"
+			p.Fix = hlctl("if the host is gone for good", "trust revoke", holder)
 		}
 	case "viewer":
 		p.Fix = hlctl("for a new folder to hand over", "trust add", c.GetName())

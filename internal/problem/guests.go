@@ -31,7 +31,8 @@ func (j *judge) judgeGuests() {
 			j.add(OldVM, guestSubject(g), hlctl("to see how to retire it", "plan"), "%s still has the old VM of %s", old.GetHost(), g.GetName()).Detail =
 				fmt.Sprintf("VM %d has the same address, and must not run", old.GetVmid())
 		}
-		unmounted, slow := j.unmounted(g), j.slowEtcd(g)
+		unmounted := j.unmounted(g)
+		slow := j.slowEtcd(g)
 		j.missingMount(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			j.risks(g)
@@ -84,10 +85,12 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	name := g.GetName()
 	add := func(kind Kind, title string) *Problem {
 		p := j.addAdvised(kind, guestSubject(g), title, name)
-		p.Since, p.Detail = timeOf(g.GetSince()), evidence(g.GetReason())
+		p.Since = timeOf(g.GetSince())
+		p.Detail = evidence(g.GetReason())
 		return p
 	}
-	unwell, checkedMember := g.GetHealth() == controllerv1.Health_HEALTH_UNWELL, g.GetLook() != nil && g.GetNodeName() != ""
+	unwell := g.GetHealth() == controllerv1.Health_HEALTH_UNWELL
+	checkedMember := g.GetLook() != nil && g.GetNodeName() != ""
 	switch {
 	case g.GetBusy() && Answers(j.hosts[g.GetHost()]):
 		return j.busy(g)
@@ -108,7 +111,8 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	case g.GetParked() != "":
 		p := add(GuestParked, "%s is no longer repaired")
 		p.Detail, _, _ = strings.Cut(strings.TrimPrefix(g.GetParked(), "parked: "), ";")
-		p.Fix, p.Else = hlctl("to see why", wayout.Why, name), hlctl("to allow another attempt", wayout.Resume, name)
+		p.Fix = hlctl("to see why", wayout.Why, name)
+		p.Else = hlctl("to allow another attempt", wayout.Resume, name)
 		return p
 	}
 	s := symptomOf(g)
@@ -120,10 +124,14 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	case s.kind == WrongMachine:
 		p.Fix = onHost(g.GetHost(), "to see its MAC", strings.Join(append([]string{"ip neigh show"}, g.GetAddresses()[:min(1, len(g.GetAddresses()))]...), " "))
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
-		p.Title, p.Detail, p.Else = name+" is stopped on purpose", "", wayout.Way{}
+		p.Title = name + " is stopped on purpose"
+		p.Detail = ""
+		p.Else = wayout.Way{}
 		p.intend()
 	case g.GetRemoved() && s.kind == NotMember:
-		p.Title, p.Detail, p.Else = name+" was removed from the cluster", "the Spec still has it there", wayout.Way{}
+		p.Title = name + " was removed from the cluster"
+		p.Detail = "the Spec still has it there"
+		p.Else = wayout.Way{}
 		p.intend()
 	}
 	return p
@@ -135,7 +143,9 @@ func (j *judge) busy(g *controllerv1.GuestStatus) *Problem {
 	p.intend()
 	for _, kind := range []Kind{GuestBusy, GuestStopped, GuestPaused, GuestHangs, K3sDown} {
 		if earlier := (Problem{Kind: kind, Subject: p.Subject}); j.knownBefore(&earlier) {
-			p.Title, p.Severity, p.Intended = g.GetName()+" is being repaired", Critical, false
+			p.Title = g.GetName() + " is being repaired"
+			p.Severity = Critical
+			p.Intended = false
 		}
 	}
 	return p
@@ -148,9 +158,12 @@ func absent(p *Problem, g *controllerv1.GuestStatus) *Problem {
 		p.Detail = "deleted with hlctl, but still in the Spec"
 		p.intend()
 	case g.GetHost() == "":
-		p.Detail, p.Severity, p.Fix = "it has no host or address yet", Warning, hlctl("to see why", "plan")
+		p.Detail = "it has no host or address yet"
+		p.Severity = Warning
+		p.Fix = hlctl("to see why", "plan")
 	case g.GetUuid() == "":
-		p.Detail, p.Severity = "not created yet", Warning
+		p.Detail = "not created yet"
+		p.Severity = Warning
 	default:
 		p.Detail = "deleted in Proxmox, or a run did not finish"
 	}
@@ -203,7 +216,8 @@ func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
 	if p.Severity == Info {
 		return nil
 	}
-	host, off := j.ofHost[g.GetHost()], p.Kind == GuestStopped || p.Kind == GuestAbsent
+	host := j.ofHost[g.GetHost()]
+	off := p.Kind == GuestStopped || p.Kind == GuestAbsent
 	switch {
 	case host == nil:
 	case p.Kind == GuestUnknown && host.Kind != HostBack:
@@ -226,7 +240,8 @@ func (j *judge) risks(g *controllerv1.GuestStatus) {
 	if g.GetBusy() {
 		return
 	}
-	name, k := g.GetName(), g.GetLook().GetK3S()
+	name := g.GetName()
+	k := g.GetLook().GetK3S()
 	switch api := k.GetNodes().GetKnown(); {
 	case g.GetPartlySilent() != "" && g.GetLook().GetInstallsGuestAgent():
 		j.addAdvised(PartlySilent, guestSubject(g), "%s has no guest agent", name).Detail = evidence(g.GetPartlySilent())

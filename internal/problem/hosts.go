@@ -47,7 +47,8 @@ func (j *judge) judgeHosts() {
 
 // hostState adds the problem of a host that is drained, or not online. It returns nil for any other host.
 func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
-	name, drain := h.GetName(), h.GetDrained()
+	name := h.GetName()
+	drain := h.GetDrained()
 	switch {
 	case h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
 		return nil
@@ -74,7 +75,8 @@ func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
 
 // offline adds the problem of a host that is not online.
 func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
-	name, obs := h.GetName(), h.GetObservation()
+	name := h.GetName()
+	obs := h.GetObservation()
 	add := func(kind Kind, fix wayout.Way, title, reason string) *Problem {
 		p := j.add(kind, hostSubject(h), fix, title, name)
 		p.Detail = evidence(reason, wayout.CheckAgent, wayout.ListAgents, wayout.InstallAgent)

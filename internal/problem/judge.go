@@ -36,7 +36,8 @@ func Of(status *controllerv1.StatusResponse, now time.Time) List {
 	for _, s := range status.GetOtherSpecs() {
 		j.judgeSpec(WithSpec(status, s))
 	}
-	j.status, j.label = status, ""
+	j.status = status
+	j.label = ""
 	j.judgeFleet()
 	return j.sorted()
 }
@@ -61,7 +62,8 @@ func (j *judge) add(kind Kind, about Subject, fix wayout.Way, title string, args
 	}
 	p := &Problem{Kind: kind, Subject: about, Severity: kind.Info().Severity, Title: fmt.Sprintf(title, args...), Fix: fix}
 	if j.byID[p.ID()] == nil {
-		j.all, j.byID[p.ID()] = append(j.all, p), p
+		j.all = append(j.all, p)
+		j.byID[p.ID()] = p
 	}
 	return p
 }
@@ -77,7 +79,8 @@ func (j *judge) addAdvised(kind Kind, about Subject, title string, args ...any) 
 func (j *judge) takeAdvice(p *Problem) bool {
 	ways := j.advice(p)
 	if len(ways) > 0 {
-		p.Fix, p.Else = ways[0], append(ways, wayout.Way{})[1]
+		p.Fix = ways[0]
+		p.Else = append(ways, wayout.Way{})[1]
 	}
 	return len(ways) > 0
 }
@@ -113,7 +116,9 @@ func (j *judge) blame(p, cause *Problem) {
 	if cause == nil || p.Cause != "" || j.root(cause) == p {
 		return
 	}
-	p.Cause, p.Severity, p.Intended = cause.ID(), min(p.Severity, cause.Severity), cause.Intended
+	p.Cause = cause.ID()
+	p.Severity = min(p.Severity, cause.Severity)
+	p.Intended = cause.Intended
 }
 
 // knownBefore reports whether the controller saw the problem earlier, and did not find it intended.

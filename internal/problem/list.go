@@ -30,7 +30,8 @@ func (l List) About(concerns func(Problem) bool) List {
 	wanted := map[ID]bool{}
 	for _, p := range slices.Backward(l) { // a cause precedes its effects
 		if concerns(p) || wanted[p.ID()] {
-			wanted[p.ID()], wanted[p.Cause] = true, true
+			wanted[p.ID()] = true
+			wanted[p.Cause] = true
 		}
 	}
 	return l.Filter(func(p Problem) bool { return wanted[p.ID()] })
@@ -56,7 +57,8 @@ func (l List) NoQuorum() bool {
 // Index groups the problems by the host or guest that they belong to. Storages and bridges belong to their host. The
 // most severe problem comes first in each group.
 func (l List) Index() (hosts, guests map[string]List) {
-	hosts, guests = map[string]List{}, map[string]List{}
+	hosts = map[string]List{}
+	guests = map[string]List{}
 	for _, p := range l.bySeverity() {
 		switch s := p.Subject; {
 		case s.Type == Guest:
@@ -101,7 +103,8 @@ func (l List) Roots() []Entry {
 	for _, p := range l {
 		i, below := entryOf[p.Cause]
 		if !below {
-			i, entries = len(entries), append(entries, Entry{Problem: p})
+			i = len(entries)
+			entries = append(entries, Entry{Problem: p})
 		} else {
 			entries[i].Below = append(entries[i].Below, p)
 		}
@@ -123,7 +126,8 @@ func (e *Entry) dropLaterFixes() {
 		part := e.Subject.Type == Cluster && p.Cause == e.ID() && p.Severity == Critical && p.Subject.Type != Cluster
 		repeats := p.Fix.Line() == e.Fix.Line() && p.Fix.Host == e.Fix.Host
 		included := p.Fix.Command == wayout.Start && slices.Contains(e.Fix.Names(), p.Subject.Name)
-		if p.Else = (wayout.Way{}); !part || repeats || included {
+		p.Else = (wayout.Way{})
+		if !part || repeats || included {
 			p.Fix = wayout.Way{}
 		}
 	}
@@ -142,7 +146,8 @@ func merge[T any](items []T, problemOf func(*T) *Problem) []T {
 		severity Severity
 		fix      string
 	}
-	first, names := map[group]int{}, map[group][]string{}
+	first := map[group]int{}
+	names := map[group][]string{}
 	var merged []T
 	for _, item := range items {
 		p := problemOf(&item)
@@ -151,12 +156,15 @@ func merge[T any](items []T, problemOf func(*T) *Problem) []T {
 			continue
 		}
 		g := group{p.Kind, p.Severity, p.Fix.String()}
-		if names[g] = append(names[g], p.Subject.Name); len(names[g]) == 1 {
-			first[g], merged = len(merged), append(merged, item)
+		names[g] = append(names[g], p.Subject.Name)
+		if len(names[g]) == 1 {
+			first[g] = len(merged)
+			merged = append(merged, item)
 			continue
 		}
 		all := problemOf(&merged[first[g]])
-		all.Title, all.Subject = human.Abbreviate(names[g], mostNames)+plurals[p.Kind], Subject{Type: Guest}
+		all.Title = human.Abbreviate(names[g], mostNames) + plurals[p.Kind]
+		all.Subject = Subject{Type: Guest}
 		if all.Detail != p.Detail {
 			all.Detail = ""
 		}

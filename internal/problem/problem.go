@@ -106,7 +106,10 @@ func (p Problem) Advice() (texts []string) {
 }
 
 // intend marks a problem as caused by a person or a running step.
-func (p *Problem) intend() { p.Intended, p.Severity = true, Info }
+func (p *Problem) intend() {
+	p.Intended = true
+	p.Severity = Info
+}
 
 // hlctl returns a way out that runs no plan.
 func hlctl(purpose string, command wayout.Command, args ...string) wayout.Way {

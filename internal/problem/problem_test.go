@@ -70,7 +70,9 @@ var states = []struct {
 	{"an agent missed a new root", func(f *fleet) {
 		f.HostOff(5)
 		h := f.Host(5)
-		h.State, h.Address, h.OtherRoot = homelabv1.HostState_HOST_STATE_AGENT_GONE, "192.0.2.15:8400", true
+		h.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
+		h.Address = "192.0.2.15:8400"
+		h.OtherRoot = true
 	}, "", []string{
 		"agent-other-root:pve5 critical: hlctl hosts add root@192.0.2.15 --replace", "  guest-unknown:k3s-5 warning",
 	}},
@@ -120,23 +122,35 @@ var states = []struct {
 	}},
 	{"the first apply ended before it created the cluster", func(f *fleet) {
 		f.Silence()
-		f.Status.Cluster.Findings, f.Status.Guests = nil, f.Status.GetGuests()[:1]
+		f.Status.Cluster.Findings = nil
+		f.Status.Guests = f.Status.GetGuests()[:1]
 	}, "", []string{"not-member:k3s-1 critical: hlctl plan"}},
 	{"a recreation failed after its server had left etcd", func(f *fleet) {
 		f.Crash(2)
 		c := f.Status.GetCluster()
-		f.Guest(2).Recreating, f.Guest(2).Voter, c.Voters, c.VoterGuests = true, false, 2, 2
+		f.Guest(2).Recreating = true
+		f.Guest(2).Voter = false
+		c.Voters = 2
+		c.VoterGuests = 2
 		f.Advise("guest-stopped:k3s-2", wayout.Apply.To("to continue"))
 	}, "", []string{"guest-stopped:k3s-2 critical: hlctl apply", "  quorum-at-risk warning"}},
 	{"a crashed server was removed from the cluster", func(f *fleet) {
 		f.Crash(2)
 		c := f.Status.GetCluster()
-		f.Guest(2).LeftWithData, f.Guest(2).Voter, c.Voters, c.VoterGuests = true, false, 2, 2
+		f.Guest(2).LeftWithData = true
+		f.Guest(2).Voter = false
+		c.Voters = 2
+		c.VoterGuests = 2
 		f.Advise("guest-stopped:k3s-2", wayout.Recreate.To("to recreate it", "k3s-2"))
 	}, "", []string{"guest-stopped:k3s-2 critical: hlctl guests recreate k3s-2", "  quorum-at-risk warning"}},
 	{"the Spec has two servers", func(f *fleet) {
 		c := f.Status.GetCluster()
-		f.Guest(3).Role, f.Guest(3).Voter, c.Voters, c.HealthyVoters, c.MayFail, c.VoterGuests = homelabv1.Role_ROLE_AGENT, false, 2, 2, 0, 2
+		f.Guest(3).Role = homelabv1.Role_ROLE_AGENT
+		f.Guest(3).Voter = false
+		c.Voters = 2
+		c.HealthyVoters = 2
+		c.MayFail = 0
+		c.VoterGuests = 2
 	}, "Nothing is broken", []string{"quorum-at-risk info: hlctl apply"}},
 	{"a person took a member out of the cluster", func(f *fleet) { f.Signal(4, "membership", "not a member of the cluster"); f.Guest(4).Removed = true }, "", []string{
 		"not-member:k3s-4 info intended: hlctl plan",
@@ -146,7 +160,8 @@ var states = []struct {
 	}, "Controller second is silent", []string{"controller-silent:second warning: systemctl restart hl-controller"}},
 	{"a disabled host", func(f *fleet) { f.HostOff(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED }, "Everything is healthy", nil},
 	{"a VM was deleted in Proxmox", func(f *fleet) {
-		f.Guest(4).Power, f.Guest(4).Health = homelabv1.Power_POWER_ABSENT, controllerv1.Health_HEALTH_UNKNOWN
+		f.Guest(4).Power = homelabv1.Power_POWER_ABSENT
+		f.Guest(4).Health = controllerv1.Health_HEALTH_UNKNOWN
 	}, "k3s-4 has no VM", []string{"guest-absent:k3s-4 critical: hlctl plan"}},
 	{"a full storage has paused its guest", func(f *fleet) {
 		f.Storage(4).FreeBytes = 0
@@ -159,7 +174,8 @@ var states = []struct {
 		}
 	}, "Storage nas does not answer on 5 hosts", []string{"storage-hangs:nas warning: grep /mnt/pve/nas /proc/mounts"}},
 	{"a guest hangs with its storage", func(f *fleet) {
-		f.Storage(4).Hangs, f.Storage(4).Path = true, "/mnt/disks"
+		f.Storage(4).Hangs = true
+		f.Storage(4).Path = "/mnt/disks"
 		f.Signal(4, "silent", "silent")
 	}, "", []string{"storage-hangs:local critical: grep /mnt/disks /proc/mounts", "  guest-hangs:k3s-4 critical"}},
 	{"a thin pool's metadata is filling", func(f *fleet) {
@@ -172,17 +188,26 @@ var states = []struct {
 		f.Storage(4).ThinPool = &homelabv1.ThinPool{Name: "pve/data", DataPercent: 84, ThresholdPercent: 80}
 	}, "", []string{"storage-full:pve4/local warning: lvextend --use-policies pve/data"}},
 	{"other datasets have filled a ZFS pool", func(f *fleet) {
-		f.Storage(4).Type, f.Storage(4).TotalBytes, f.Storage(4).FreeBytes = "zfspool", 15<<20, 3<<20
+		f.Storage(4).Type = "zfspool"
+		f.Storage(4).TotalBytes = 15 << 20
+		f.Storage(4).FreeBytes = 3 << 20
 	}, "Storage local on pve4 is full", []string{"storage-full:pve4/local critical: pvesm list local"}},
-	{"a full storage without guests", func(f *fleet) { f.Storage(4).FreeBytes, f.Storage(4).Name = 0, "backups" }, "", []string{
+	{"a full storage without guests", func(f *fleet) {
+		f.Storage(4).FreeBytes = 0
+		f.Storage(4).Name = "backups"
+	}, "", []string{
 		"storage-full:pve4/backups warning: pvesm list backups",
 	}},
 	{"a shared storage is listed once", func(f *fleet) {
 		for n := 1; n <= 5; n++ {
-			f.Storage(n).FreeBytes, f.Storage(n).Shared = 0, true
+			f.Storage(n).FreeBytes = 0
+			f.Storage(n).Shared = true
 		}
 	}, "Storage local is full", []string{"storage-full:local critical: pvesm list local"}},
-	{"1 % of a large pool is not full", func(f *fleet) { f.Storage(1).TotalBytes, f.Storage(1).FreeBytes = 100<<40, 1<<40 }, "Storage local on pve1 is nearly full", []string{
+	{"1 % of a large pool is not full", func(f *fleet) {
+		f.Storage(1).TotalBytes = 100 << 40
+		f.Storage(1).FreeBytes = 1 << 40
+	}, "Storage local on pve1 is nearly full", []string{
 		"storage-filling:pve1/local warning: pvesm list local",
 	}},
 	{"a storage grows", func(f *fleet) { f.Host(1).StorageGrowth = map[string]int64{"local": 10 << 30} }, "Storage local on pve1 will be full in about 6 days", []string{
@@ -194,12 +219,16 @@ var states = []struct {
 		f.Signal(4, "node-not-ready", "Node k3s-4 is not Ready")
 	}, "", []string{"bridge-down:pve4/vmbr0 critical: ifup vmbr0", "  k3s-down:k3s-4 critical"}},
 	{"corosync is down", func(f *fleet) {
-		degrade(f, 4, func(o *homelabv1.Observation) { o.Quorate, o.PveClusterName = fact.Nof("corosync does not run"), "" })
+		degrade(f, 4, func(o *homelabv1.Observation) {
+			o.Quorate = fact.Nof("corosync does not run")
+			o.PveClusterName = ""
+		})
 	}, "", []string{"pve-no-quorum:pve4 critical: systemctl restart corosync"}},
 	{"Proxmox has no quorum without a host that is off", func(f *fleet) {
 		f.HostOff(5)
 		degrade(f, 4, func(o *homelabv1.Observation) {
-			o.Quorate, o.PveNodes = fact.Nof(""), []*homelabv1.PveNode{{Name: "pve5"}}
+			o.Quorate = fact.Nof("")
+			o.PveNodes = []*homelabv1.PveNode{{Name: "pve5"}}
 		})
 	}, "pve5 is silent", []string{"host-silent:pve5 critical: hlctl hosts", "  pve-no-quorum:pve4 critical", "  guest-unknown:k3s-5 warning"}},
 	{"etcd's disk is slow", func(f *fleet) { f.SlowEtcd(2) }, "Storage local on pve2 is too slow for etcd in k3s-2", []string{
@@ -216,14 +245,17 @@ var states = []struct {
 		"  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
 	}},
 	{"a guest stays without its guest agent", func(f *fleet) {
-		f.Guest(4).PartlySilent, f.Guest(4).Look = "qemu-guest-agent is not installed yet", &homelabv1.GuestLook{InstallsGuestAgent: true}
+		f.Guest(4).PartlySilent = "qemu-guest-agent is not installed yet"
+		f.Guest(4).Look = &homelabv1.GuestLook{InstallsGuestAgent: true}
 	}, "", []string{"guest-partly-silent:k3s-4 warning: hlctl plan"}},
 	{"etcd nears its quota", func(f *fleet) { f.Status.Cluster.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 85, QuotaBytes: 100} }, "", []string{
 		"etcd-filling warning: hlctl plan",
 	}},
 	{"somebody's cordon, and ours", func(f *fleet) {
 		nodes := f.Status.GetCluster().GetNodes()
-		nodes[0].Cordoned, nodes[1].Cordoned, f.Guest(2).OwnCordon = true, true, true
+		nodes[0].Cordoned = true
+		nodes[1].Cordoned = true
+		f.Guest(2).OwnCordon = true
 	}, "2 problems", []string{
 		"node-cordoned:k3s-1 warning: hlctl exec k3s-1 -- sudo k3s kubectl uncordon k3s-1", "node-cordoned:k3s-2 warning: hlctl plan",
 	}},
@@ -272,7 +304,10 @@ var states = []struct {
 			h.Version = "v0.0.0-20260102030405-185ad63c0ffe"
 		}
 	}, "", nil},
-	{"while the hosts are upgraded", func(f *fleet) { f.Host(1).Version, f.Status.Paused = "v0", "upgrade" }, "Nothing is broken", []string{
+	{"while the hosts are upgraded", func(f *fleet) {
+		f.Host(1).Version = "v0"
+		f.Status.Paused = "upgrade"
+	}, "Nothing is broken", []string{
 		"paused info intended: hlctl resume", "  versions-differ info intended",
 	}},
 	{"a certificate has expired", func(f *fleet) {
@@ -281,7 +316,10 @@ var states = []struct {
 	{"an older controller names no voters", func(f *fleet) {
 		f.Crash(1, 2)
 		c := f.Status.GetCluster()
-		c.VoterGuests, c.VoterGuestsNeeded, c.Etcd, f.Status.Guests = 0, 0, fact.Nof("no leader"), f.Status.GetGuests()[:3]
+		c.VoterGuests = 0
+		c.VoterGuestsNeeded = 0
+		c.Etcd = fact.Nof("no leader")
+		f.Status.Guests = f.Status.GetGuests()[:3]
 		for _, g := range f.Status.GetGuests() {
 			g.Voter = false
 		}

@@ -31,7 +31,8 @@ func (j *judge) voters() (v voters) {
 		if !g.GetVoter() && !mayVote {
 			continue
 		}
-		p, host := j.ofGuest[g.GetName()], j.ofHost[g.GetHost()]
+		p := j.ofGuest[g.GetName()]
+		host := j.ofHost[g.GetHost()]
 		if !Answers(j.hosts[g.GetHost()]) {
 			p = cmp.Or(p, host)
 		}
@@ -72,7 +73,10 @@ func uncreated(c *controllerv1.ClusterStatus) bool {
 
 // outage adds the problem of a cluster that does not work, or that cannot be checked. It returns nil if it works.
 func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
-	silent, needed, api, n := unanswered(c), c.GetVoterGuestsNeeded(), fact.IsYes(c.GetApi()), c.GetVoterCount()
+	silent := unanswered(c)
+	needed := c.GetVoterGuestsNeeded()
+	api := fact.IsYes(c.GetApi())
+	n := c.GetVoterCount()
 	// The power of VMs is known before etcd is asked again.
 	tooFewRun := n != nil && c.GetVoters() == n.GetAll() && n.GetAll()-n.GetOff() < needed
 	tooFewWork := n != nil && silent && !api && n.GetAll()-n.GetOff()-n.GetFailed() < needed
@@ -122,7 +126,9 @@ func working(n *controllerv1.VoterCount) int32 {
 func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	p := j.add(ClusterDown, wholeCluster, hlctl("to see why its servers do not find each other", "k3s logs"), "Kubernetes is down")
 	n := c.GetVoterCount()
-	switch needed, up := c.GetVoterGuestsNeeded(), working(n); {
+	needed := c.GetVoterGuestsNeeded()
+	up := working(n)
+	switch {
 	case n == nil:
 		p.Detail = "etcd has no quorum"
 	case c.GetVoterGuests() == 1 && up == 0:
@@ -135,7 +141,8 @@ func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	switch {
 	case !v.beingRepaired() && j.takeAdvice(p):
 	case n.GetUnseen() > 0 && !v.explained():
-		p.Fix, p.Else = hlctl("bring back the hosts of its servers; to see them", wayout.Hosts), wayout.RestoreSome("if they are gone for good")
+		p.Fix = hlctl("bring back the hosts of its servers; to see them", wayout.Hosts)
+		p.Else = wayout.RestoreSome("if they are gone for good")
 	case len(v.faults) > 0:
 		p.Fix = j.root(v.faults[0]).Fix
 	case len(v.excuses) > 0:
@@ -155,9 +162,11 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 	case v.explained() && !j.knownBefore(p) && (p.Kind != ClusterLost || waits):
 		p.intend()
 		if waits {
-			p.Fix, p.Else = v.excuses[0].Fix, wayout.Way{}
+			p.Fix = v.excuses[0].Fix
+			p.Else = wayout.Way{}
 		} else {
-			p.Title, p.Detail = p.Title+" on purpose", ""
+			p.Title += " on purpose"
+			p.Detail = ""
 		}
 	default:
 		for _, f := range v.faults {
@@ -190,7 +199,8 @@ func (j *judge) quorumAtRisk(c *controllerv1.ClusterStatus, v voters) {
 		p.Fix = reasons[0].Fix
 		j.blame(p, reasons[0])
 	case c.GetHealthyVoters() == c.GetVoters():
-		p.Severity, p.Title = Info, "With two servers, Kubernetes stops if either fails"
+		p.Severity = Info
+		p.Title = "With two servers, Kubernetes stops if either fails"
 		p.Fix = wayout.Edit("guests", "", "add a third server to the Spec").Then(wayout.Apply)
 	case len(v.standby) > 0:
 		p.Detail = v.standby[0] + " is stopped, but still counts as a voter"

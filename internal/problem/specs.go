@@ -22,8 +22,13 @@ func WithSpec(fleet, one *controllerv1.StatusResponse) *controllerv1.StatusRespo
 		s.ProtoReflect().Set(field, v)
 		return true
 	})
-	s.Spec, s.SpecState, s.OtherSpecs = one.GetSpec(), one.GetSpecState(), nil
-	s.Guests, s.Dropped, s.Kept, s.Cluster = one.GetGuests(), one.GetDropped(), one.GetKept(), one.GetCluster()
+	s.Spec = one.GetSpec()
+	s.SpecState = one.GetSpecState()
+	s.OtherSpecs = nil
+	s.Guests = one.GetGuests()
+	s.Dropped = one.GetDropped()
+	s.Kept = one.GetKept()
+	s.Cluster = one.GetCluster()
 	return s
 }
 
@@ -69,7 +74,8 @@ func (l List) OfSpec(s *controllerv1.StatusResponse) List {
 // judgeSpec adds the problems of one Spec, its guests and its cluster. Among several Specs, each says which one it is about.
 func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	first := len(j.all)
-	j.status, j.label = s, Label(s)
+	j.status = s
+	j.label = Label(s)
 	j.judgeGuests()
 	j.judgeCluster()
 	j.judgeVolumes()
@@ -80,8 +86,10 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.workloads(s.GetSpecState())
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {
-		p.Spec, p.Label = name, j.label
-		p.Fix, p.Else = p.Fix.ForSpec(name), p.Else.ForSpec(name)
+		p.Spec = name
+		p.Label = j.label
+		p.Fix = p.Fix.ForSpec(name)
+		p.Else = p.Else.ForSpec(name)
 		if name != "" && p.Subject.Type != Guest {
 			p.Title += " (Spec " + name + ")"
 		}
@@ -103,8 +111,10 @@ func fileOf(s *controllerv1.SpecState) string {
 func (j *judge) specState(s *controllerv1.SpecState) {
 	if s.GetRecovered() {
 		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("with your present file", wayout.Apply, "-f", fileOf(s)), "The Spec came from a backup")
-		if p.Detail = "it may be older than yours, so heal waits for an apply"; !s.GetHealWaits() {
-			p.Detail, p.Severity = "it may be older than yours, so old snapshots stay until an apply", Info
+		p.Detail = "it may be older than yours, so heal waits for an apply"
+		if !s.GetHealWaits() {
+			p.Detail = "it may be older than yours, so old snapshots stay until an apply"
+			p.Severity = Info
 		}
 	}
 	goal := s.GetGoal()
@@ -112,8 +122,10 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 		return
 	}
 	p := j.add(GoalInterrupted, Subject{Type: Fleet}, hlctl("to watch", "runs follow"), "The %s was interrupted, and goes on by itself", goal.GetWhat())
-	if p.Since = timeOf(goal.GetSince()); goal.GetWaits() != "" {
-		p.Detail, p.Fix = "it waits: "+evidence(goal.GetWaits(), wayout.EndPause), hlctl("to see its last run", "runs show")
+	p.Since = timeOf(goal.GetSince())
+	if goal.GetWaits() != "" {
+		p.Detail = "it waits: " + evidence(goal.GetWaits(), wayout.EndPause)
+		p.Fix = hlctl("to see its last run", "runs show")
 	}
 	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == wayout.Restore {
 		restore.Fix.Purpose = "to continue it at once"

@@ -34,14 +34,16 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 		case space.LackOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
 			j.closedPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
-			if p := j.space(h, s); s.GetPath() == "/var/lib/vz" {
+			p := j.space(h, s)
+			if s.GetPath() == "/var/lib/vz" {
 				onRoot = p
 			}
 		}
 	}
 	if used := h.GetObservation().GetRootUsedPercent(); used > space.MaxRootPercent {
 		p := j.add(RootFull, hostSubject(h), onHost(h.GetName(), "to see what takes the space", "du -xh -d 2 -t 1G /"), "The root file system of %s is %.0f %% full", h.GetName(), used)
-		p.Detail, p.Else = "no step runs there", j.bestAdvice(p)
+		p.Detail = "no step runs there"
+		p.Else = j.bestAdvice(p)
 		j.blame(p, onRoot)
 	}
 }
@@ -60,7 +62,8 @@ func (j *judge) hung(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	look := onHost(h.GetName(), "switch its server on; to see which that is", "grep "+s.GetPath()+" /proc/mounts")
 	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, look, "Storage %s does not answer on %s", name, where)
 	if !slices.ContainsFunc(hosts, func(host string) bool { return j.holdsGuests(host, name) }) {
-		p.Severity, p.Detail = Warning, "no guest has a disk there"
+		p.Severity = Warning
+		p.Detail = "no guest has a disk there"
 	}
 }
 
@@ -84,18 +87,23 @@ func (j *judge) hungOn(host, storage string) *Problem {
 
 // closedPool adds a thin pool that has free space, and yet creates no volume.
 func (j *judge) closedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
-	host, lack := h.GetName(), space.LackOf(s.GetThinPool())
+	host := h.GetName()
+	lack := space.LackOf(s.GetThinPool())
 	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
 	p := j.add(StorageFull, about, onHost(host, lack.Purpose, lack.Command), "Storage %s on %s creates no volume", s.GetName(), host)
-	if p.Detail = lack.Why; !lack.StopsWrites || !j.holdsGuests(host, s.GetName()) {
+	p.Detail = lack.Why
+	if !lack.StopsWrites || !j.holdsGuests(host, s.GetName()) {
 		p.Severity = Warning
 	}
 }
 
 // space adds the problem of a storage that is short of space. It returns nil if there is enough.
 func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
-	host, free, total := h.GetName(), s.GetFreeBytes(), s.GetTotalBytes()
-	about, name := Subject{Type: Storage, Name: StorageName(h, s), Host: host}, s.GetName()+" on "+host
+	host := h.GetName()
+	free := s.GetFreeBytes()
+	total := s.GetTotalBytes()
+	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
+	name := s.GetName() + " on " + host
 	used := j.holdsGuests(host, s.GetName())
 	if s.GetShared() { // all hosts report it
 		name = s.GetName()
@@ -109,7 +117,9 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 	var p *Problem
 	switch pool := s.GetThinPool(); {
 	case free*100 < total*fullPercent && free < fullBytes, s.GetType() == "zfspool" && space.Exhausted(s):
-		if p, grows = j.add(StorageFull, about, look, "Storage %s is full", name), false; !used {
+		p = j.add(StorageFull, about, look, "Storage %s is full", name)
+		grows = false
+		if !used {
 			p.Severity = Warning
 		}
 	case pool.GetMetadataPercent() >= fillingMetadata*space.MetadataLimit(pool):
@@ -125,7 +135,8 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 	default:
 		return nil
 	}
-	p.Detail, p.Else = fmt.Sprintf("%s of %s is free", human.Size(free), human.Size(total)), j.bestAdvice(p)
+	p.Detail = fmt.Sprintf("%s of %s is free", human.Size(free), human.Size(total))
+	p.Else = j.bestAdvice(p)
 	if grows {
 		p.Detail += ", and its use grows by " + human.Size(h.GetStorageGrowth()[s.GetName()]) + " a day"
 	}

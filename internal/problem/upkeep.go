@@ -40,7 +40,8 @@ func (j *judge) hostUpkeep(h *homelabv1.HostStatus) {
 func (j *judge) window(s *controllerv1.SpecState) {
 	if run := s.GetWindowStoppedBy(); run != 0 {
 		p := j.add(WindowStopped, Subject{Type: Fleet}, hlctl("to see why", "runs show", fmt.Sprint(run)), "The guests are no longer updated in their window")
-		p.Detail, p.Else = fmt.Sprintf("run %d has failed", run), hlctl("to finish the update, and use the window again", wayout.Update)
+		p.Detail = fmt.Sprintf("run %d has failed", run)
+		p.Else = hlctl("to finish the update, and use the window again", wayout.Update)
 	}
 }
 
@@ -63,12 +64,14 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, wayout.Way) {
 	var packages int32
 	for _, g := range AllGuests(status) {
 		if n := g.GetLook().GetPackages().GetUpdates(); n > 0 {
-			guests, packages = guests+1, packages+n
+			guests++
+			packages += n
 		}
 	}
 	for _, h := range status.GetHosts() {
 		if n := h.GetObservation().GetPackages().GetUpdates(); n > 0 && Answers(h) && !h.GetSpare() {
-			hosts, packages = hosts+1, packages+n
+			hosts++
+			packages += n
 		}
 	}
 	var machines []string
@@ -77,7 +80,8 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, wayout.Way) {
 		machines = append(machines, count(guests, "guest"))
 	}
 	if hosts > 0 {
-		machines, way.Args = append(machines, count(hosts, "host")), []string{"--hosts"}
+		machines = append(machines, count(hosts, "host"))
+		way.Args = []string{"--hosts"}
 	}
 	if why := status.GetSpecState().GetUpdateObstacle(); why != "" {
 		way = wayout.Manual("Not now: " + why)

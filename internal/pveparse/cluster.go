@@ -88,7 +88,8 @@ func ReadMembers(text []byte) (Members, error) {
 	}
 	m := Members{NodeName: file.NodeName}
 	if file.Cluster != nil {
-		m.Cluster, m.Quorate = file.Cluster.Name, file.Cluster.Quorate == 1
+		m.Cluster = file.Cluster.Name
+		m.Quorate = file.Cluster.Quorate == 1
 	}
 	for name, n := range file.NodeList {
 		m.Nodes = append(m.Nodes, Member{Name: name, Online: n.Online == 1, Address: n.IP})
@@ -102,7 +103,8 @@ var haHead = regexp.MustCompile(`^(vm|ct):\s*(\d+)\s*$`)
 // RunningGuests reads /etc/pve/.rrd. It returns the VMs and containers that pvestatd last saw running, with the bytes of
 // memory that each used, or 0 if that is unknown.
 func RunningGuests(text []byte) map[int32]int64 {
-	running, latest := map[int32]int64{}, map[int32]int64{}
+	running := map[int32]int64{}
+	latest := map[int32]int64{}
 	for line := range strings.Lines(string(text)) {
 		kind, rest, ok := strings.Cut(strings.TrimSpace(line), "/")
 		isGuest := strings.HasPrefix(kind, "pve-vm-") || kind == "pve2.3-vm" || kind == "pve2-vm"
@@ -117,7 +119,8 @@ func RunningGuests(text []byte) map[int32]int64 {
 		vmid := number(f[0], 0)
 		if at, err := strconv.ParseInt(f[5], 10, 64); err == nil && at >= latest[vmid] {
 			latest[vmid] = at
-			if delete(running, vmid); f[3] == "running" {
+			delete(running, vmid)
+			if f[3] == "running" {
 				running[vmid] = max(bytesAt(f, 9), bytesAt(f, 16))
 			}
 		}

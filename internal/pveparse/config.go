@@ -370,7 +370,8 @@ func (c *Config) NICs() []NIC {
 			case k == "macaddr":
 				n.MAC = strings.ToUpper(v)
 			case macValue.MatchString(v): // virtio=BC:24:11:...
-				n.Model, n.MAC = k, strings.ToUpper(v)
+				n.Model = k
+				n.MAC = strings.ToUpper(v)
 			}
 		}
 		nics = append(nics, n)

@@ -34,12 +34,14 @@ var (
 // ReadFirewall parses a firewall file. It skips the lines that Proxmox would skip.
 func ReadFirewall(text string) Firewall {
 	f := Firewall{Options: map[string]string{}, Groups: map[string][]FirewallRule{}, Aliases: map[string]string{}, Sets: map[string][]string{}}
-	section, name := "", ""
+	section := ""
+	name := ""
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
 		line = strings.TrimSpace(line)
 		if m := firewallSection.FindStringSubmatch(line); m != nil {
-			section, name = strings.ToLower(m[1]), strings.ToLower(m[2])
+			section = strings.ToLower(m[1])
+			name = strings.ToLower(m[2])
 			continue
 		}
 		words := strings.Fields(line)
@@ -73,15 +75,19 @@ func readFirewallRule(words []string) (r FirewallRule, ok bool) {
 	if len(words) < 2 || strings.HasPrefix(words[0], "|") { // a leading | disables the rule
 		return r, false
 	}
-	r.Type, r.Action = strings.ToLower(words[0]), words[1]
+	r.Type = strings.ToLower(words[0])
+	r.Action = words[1]
 	if m := firewallMacro.FindStringSubmatch(r.Action); m != nil {
-		r.Macro, r.Action = m[1], m[2]
+		r.Macro = m[1]
+		r.Action = m[2]
 	}
 	for options := words[2:]; len(options) > 0; options = options[2:] {
 		if len(options) == 1 {
 			return r, false
 		}
-		switch key, value := strings.TrimLeft(options[0], "-"), options[1]; key {
+		key := strings.TrimLeft(options[0], "-")
+		value := options[1]
+		switch key {
 		case "i":
 			r.Interface = value
 		case "p", "proto":

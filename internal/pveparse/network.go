@@ -29,7 +29,8 @@ func VNets(data []byte) []string {
 type stanza map[string][]string
 
 func stanzas(data []byte) map[string]stanza {
-	all, last := map[string]stanza{}, stanza{}
+	all := map[string]stanza{}
+	last := stanza{}
 	for line := range strings.Lines(string(data)) {
 		switch words := strings.Fields(line); {
 		case len(words) < 2:

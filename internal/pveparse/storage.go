@@ -110,7 +110,8 @@ func Storages(text []byte) []StorageConfig {
 	for i := range all {
 		all[i].complete()
 		if base := slices.IndexFunc(all, func(s StorageConfig) bool { return s.Name == all[i].Base }); base >= 0 {
-			all[i].Server, all[i].Servers = all[base].Server, all[base].Servers
+			all[i].Server = all[base].Server
+			all[i].Servers = all[base].Servers
 		}
 	}
 	return withLocal(all)
@@ -186,7 +187,8 @@ func withLocal(all []StorageConfig) []StorageConfig {
 	const folder = "/var/lib/vz"
 	i := slices.IndexFunc(all, func(s StorageConfig) bool { return s.Name == "local" })
 	if i >= 0 && all[i].Type == "dir" && (all[i].Path == "" || all[i].Path == folder) {
-		all[i].Path, all[i].Nodes = folder, nil
+		all[i].Path = folder
+		all[i].Nodes = nil
 		return all
 	}
 	local := StorageConfig{

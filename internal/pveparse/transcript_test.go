@@ -77,7 +77,8 @@ func golden(t *testing.T, name, got string) {
 	if got == string(want) {
 		return
 	}
-	g, w := strings.Split(got, "\n"), strings.Split(string(want), "\n")
+	g := strings.Split(got, "\n")
+	w := strings.Split(string(want), "\n")
 	for i := range max(len(g), len(w)) {
 		var a, b string
 		if i < len(g) {

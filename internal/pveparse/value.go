@@ -71,7 +71,8 @@ func properties(name, value string) map[string]string {
 	for _, part := range strings.FieldsFunc(value, func(r rune) bool { return r == ',' }) {
 		property, v, named := strings.Cut(part, "=")
 		if !named {
-			property, v = "", part
+			property = ""
+			v = part
 		} else if property == unnamed[strings.TrimRight(name, "0123456789")] {
 			property = ""
 		}

@@ -18,7 +18,9 @@ var (
 
 // Votes parses the output of corosync-quorumtool -s, which exits with 2 when there is no quorum.
 func Votes(out string) *homelabv1.Votes {
-	total, needed, own := totalVotes.FindStringSubmatch(out), neededVotes.FindStringSubmatch(out), ownVotes.FindStringSubmatch(out)
+	total := totalVotes.FindStringSubmatch(out)
+	needed := neededVotes.FindStringSubmatch(out)
+	own := ownVotes.FindStringSubmatch(out)
 	if total == nil || needed == nil || own == nil {
 		said, _, _ := strings.Cut(strings.TrimSpace(out), "\n")
 		return &homelabv1.Votes{Known: fact.Unknownf("corosync-quorumtool -s shows no votes (%q)", said)}

@@ -40,7 +40,8 @@ func (q *Queue[T]) take() (items []T) {
 	for len(q.items) == 0 && !q.closed {
 		q.changed.Wait()
 	}
-	items, q.items = q.items, nil
+	items = q.items
+	q.items = nil
 	return items
 }
 

@@ -35,7 +35,8 @@ func (l *Limiter) Report(key string, report, rest func(count int)) {
 		l.seen = make(map[string]*event)
 	}
 	if len(l.seen) >= maxKeys && l.seen[key] == nil {
-		key, report = "", rest
+		key = ""
+		report = rest
 	}
 	if known := l.seen[key]; known != nil {
 		known.count++

@@ -86,7 +86,8 @@ func SetAuditResult(ctx context.Context, result, text string) {
 	if n, ok := ctx.Value(auditNotesKey{}).(*auditNotes); ok {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.result, n.summary = result, text
+		n.result = result
+		n.summary = text
 	}
 }
 

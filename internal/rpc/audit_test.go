@@ -79,7 +79,8 @@ func auditing(t *testing.T, f *fleet, h handlers, k *kept) string {
 
 func TestACallIsAuditedFromItsBeginningToItsEnd(t *testing.T) {
 	audited(t)
-	f, k := newFleet(t, "home"), newKept()
+	f := newFleet(t, "home")
+	k := newKept()
 	addr := auditing(t, f, handlers{
 		unary: func(ctx context.Context, _, in string) (string, error) {
 			switch in {
@@ -122,7 +123,8 @@ func TestACallIsAuditedFromItsBeginningToItsEnd(t *testing.T) {
 
 func TestWhatCannotBeWrittenDownIsNotDone(t *testing.T) {
 	audited(t)
-	f, k := newFleet(t, "home"), newKept()
+	f := newFleet(t, "home")
+	k := newKept()
 	k.full = errdefs.Errorf(errdefs.ErrUnavailable, "the store is away")
 	done := false
 	addr := auditing(t, f, handlers{
@@ -144,7 +146,8 @@ func TestWhatCannotBeWrittenDownIsNotDone(t *testing.T) {
 
 func TestDeniedCallsAreAuditedOnceAMinute(t *testing.T) {
 	audited(t)
-	f, k := newFleet(t, "home"), newKept()
+	f := newFleet(t, "home")
+	k := newKept()
 	addr := auditing(t, f, echoing(), k)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleViewer, "v")})
 	for range 20 {

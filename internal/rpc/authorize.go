@@ -105,7 +105,8 @@ func (g *tapAuthorizer) handle(ctx context.Context, info *tap.Info) (context.Con
 		return ctx, nil
 	}
 	who, _ := PeerIdentity(ctx) // empty if the caller is unknown
-	from, method := PeerIP(ctx), info.FullMethodName
+	from := PeerIP(ctx)
+	method := info.FullMethodName
 	if _, known := g.table[method]; !known {
 		method = "unknown" // a caller can send any method name
 	}

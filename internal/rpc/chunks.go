@@ -14,7 +14,8 @@ const chunkBytes = 256 << 10
 func SendChunks(from io.Reader, send func(data []byte) error) error {
 	for {
 		// gRPC may use a message after Send has returned, so each one has its own buffer.
-		buf, n := make([]byte, chunkBytes), 0
+		buf := make([]byte, chunkBytes)
+		n := 0
 		var err error
 		for n < len(buf) && err == nil {
 			var more int

@@ -131,7 +131,8 @@ func (g *connLimiter) release(source string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.all--
-	if g.open[source]--; g.open[source] == 0 {
+	g.open[source]--
+	if g.open[source] == 0 {
 		delete(g.open, source)
 	}
 }
@@ -197,7 +198,8 @@ func (c *Credentials) VerifyCaller(ctx context.Context, grace time.Duration) (*x
 		return nil, pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "no certificate was shown; %v",
 			wayout.CreateToken.To("a host without one needs a token", "HOST"))
 	}
-	leaf, now := shown[0], c.Now()
+	leaf := shown[0]
+	now := c.Now()
 	if now.After(leaf.NotAfter) {
 		if now.Sub(leaf.NotAfter) > grace {
 			return nil, pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "the certificate expired on %s, too long ago; %v",

@@ -14,7 +14,8 @@ func (c *Credentials) HTTPS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		l := c.current()
 		cfg := c.config(l)
-		cfg.ClientAuth, cfg.ClientCAs = tls.VerifyClientCertIfGiven, l.pool
+		cfg.ClientAuth = tls.VerifyClientCertIfGiven
+		cfg.ClientCAs = l.pool
 		return cfg, nil
 	}}
 }

@@ -45,7 +45,8 @@ func (f *fleet) by(ca *pki.CA, role, name string) *rpc.Credentials {
 
 func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 	f := newFleet(t, "home")
-	one, two := f.issuing("c1"), f.issuing("c2")
+	one := f.issuing("c1")
+	two := f.issuing("c2")
 	addr := serve(t, f.by(one, pki.RoleAgent, "pve1"), echoing(), quiet)
 	for _, creds := range []*rpc.Credentials{
 		f.by(two, pki.RoleController, "c2"),
@@ -58,7 +59,8 @@ func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 }
 
 func TestAnotherRootsIssuingCAIsNotBelieved(t *testing.T) {
-	f, other := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	other := newFleet(t, "home")
 	addr := serve(t, f.by(f.issuing("c1"), pki.RoleAgent, "pve1"), echoing(), quiet)
 	other.by(other.issuing("c1"), pki.RoleAdmin, "me")
 	creds, err := rpc.LoadTLS(f.path("ca.pem"), other.path("admin-me.pem"), other.path("admin-me-key.pem"))
@@ -70,7 +72,8 @@ func TestAnotherRootsIssuingCAIsNotBelieved(t *testing.T) {
 }
 
 func TestTheBundleHoldsTheOldRootAndTheNew(t *testing.T) {
-	f, next := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	next := newFleet(t, "home")
 	both := append(f.ca.Cert(), next.ca.Cert()...)
 	for _, g := range []*fleet{f, next} {
 		if err := os.WriteFile(g.path("ca.pem"), both, 0o600); err != nil {
@@ -108,7 +111,8 @@ func (f *fleet) forge(ca *pki.CA, template *x509.Certificate, role, name string)
 		f.t.Fatal(err)
 	}
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
+	template.NotBefore = time.Now().Add(-time.Minute)
+	template.NotAfter = time.Now().Add(time.Hour)
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
 		f.t.Fatal(err)
@@ -177,7 +181,9 @@ func TestChainsThatAreSoundButNotOurs(t *testing.T) {
 	})
 	t.Run("a CA that poses as somebody", func(t *testing.T) {
 		template := leaf()
-		template.IsCA, template.BasicConstraintsValid, template.MaxPathLenZero = true, true, true
+		template.IsCA = true
+		template.BasicConstraintsValid = true
+		template.MaxPathLenZero = true
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(f.ca, template, pki.RoleAdmin, "me")}), echo, "")
 		denied(t, err, "refuses the certificate")
 	})
@@ -185,7 +191,8 @@ func TestChainsThatAreSoundButNotOurs(t *testing.T) {
 
 func TestTheRootsKeyMayHaveAPassphrase(t *testing.T) {
 	f := newFleet(t, "home")
-	cert, key := f.path("sealed.pem"), f.path("sealed-key.pem")
+	cert := f.path("sealed.pem")
+	key := f.path("sealed-key.pem")
 	if err := f.ca.WriteEncrypted(cert, key, nil); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("empty passphrase: %v", err)
 	}

@@ -55,11 +55,13 @@ func (r *Renewal) Run(ctx context.Context) error {
 			}
 			switch {
 			case err != nil:
-				left, failed = failed, min(2*failed, maxRetry)
+				left = failed
+				failed = min(2*failed, maxRetry)
 			case !r.Credentials.ChainsToAllRoots():
 				// The controller that renewed the certificate does not know all our roots yet, and
 				// may never know them.
-				left, failed = failed, min(2*failed, maxCheckInterval)
+				left = failed
+				failed = min(2*failed, maxCheckInterval)
 			default:
 				failed = minRetry
 				// A certificate with a very short lifetime must not cause a busy loop.

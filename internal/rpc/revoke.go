@@ -82,7 +82,8 @@ func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 	l := c.current()
 	r := &c.revocation
 	r.mu.Lock()
-	if changed, err = list.Replaces(r.list); !changed {
+	changed, err = list.Replaces(r.list)
+	if !changed {
 		r.mu.Unlock()
 		return false, err
 	}
@@ -128,7 +129,8 @@ func (c *Credentials) checkRevoked(chain []*x509.Certificate) error {
 // track registers a connection, so that a later revocation can close it. It also checks the current
 // list, which may have changed during the handshake.
 func (c *Credentials) track(conn, raw net.Conn, info credentials.AuthInfo, cut func(error)) (net.Conn, error) {
-	r, chain := &c.revocation, verifiedChain(info)
+	r := &c.revocation
+	chain := verifiedChain(info)
 	p := &peerConn{Conn: conn, raw: raw, chain: chain, presented: presentedCerts(info), of: r, onClose: cut}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -120,7 +120,8 @@ func TestAClientSpeaksToNoServerThatIsRevoked(t *testing.T) {
 
 func TestAllOfAnIssuingCAGoWithIt(t *testing.T) {
 	f := newFleet(t, "home")
-	lost, kept := f.issuing("c1"), f.issuing("c2")
+	lost := f.issuing("c1")
+	kept := f.issuing("c2")
 	server := f.by(kept, pki.RoleAgent, "pve1")
 	addr := serve(t, server, echoing(), quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.by(lost, pki.RoleController, "c1")})
@@ -147,7 +148,8 @@ func TestAllOfAnIssuingCAGoWithIt(t *testing.T) {
 }
 
 func TestWhichListsAreTaken(t *testing.T) {
-	f, other := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	other := newFleet(t, "home")
 	ca := f.issuing("c1")
 	creds := f.by(ca, pki.RoleAgent, "pve1")
 	if err := creds.LoadRevocations(f.path("revocations.pem")); err != nil {
@@ -221,7 +223,8 @@ func TestTheListIsInForceBeforeTheFirstCallAfterAStart(t *testing.T) {
 }
 
 func TestRootsChangeOnlyWithOneOverlapping(t *testing.T) {
-	f, next := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	next := newFleet(t, "home")
 	creds := f.by(f.issuing("c1"), pki.RoleAgent, "pve1")
 	both := append(f.ca.Cert(), next.ca.Cert()...)
 	foreign, err := pki.NewCA("away", time.Hour, time.Now())

@@ -59,7 +59,8 @@ func (c *Credentials) checkBundle(data []byte, l *loaded) (old []byte, roots []*
 	if roots, err = pki.ParseRoots(data, l.id.Fleet); err != nil {
 		return nil, nil, err
 	}
-	is, was := pki.BundleNumber(data), pki.BundleNumber(old)
+	is := pki.BundleNumber(data)
+	was := pki.BundleNumber(old)
 	numberReused := is == was && is > 0
 	if is < was || numberReused {
 		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "bundle of roots: it has number %d, the one in %s has %d", is, c.ca, was)
@@ -152,7 +153,8 @@ func (c *Credentials) intermediateCAs() []*x509.Certificate {
 // closeUntrusted closes the connections to peers that the roots no longer cover. These peers
 // connect again with a newer certificate, if they have one.
 func (c *Credentials) closeUntrusted(roots *x509.CertPool) {
-	l, intermediates := c.current(), c.intermediateCAs()
+	l := c.current()
+	intermediates := c.intermediateCAs()
 	// A controller with a new certificate may not have reconnected yet. Our own intermediates
 	// complete its old chain.
 	intermediates = append(pki.ParseCertificates(l.pair.Certificate[1:]), intermediates...)

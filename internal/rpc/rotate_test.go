@@ -58,7 +58,8 @@ func TestWhoKnowsWhomWhileARootChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, new := f.ca.Certificate(), next.Certificate()
+	old := f.ca.Certificate()
+	new := next.Certificate()
 	issuing := recertified(t, f.issuing("c1"), next, now)
 	stages := []struct {
 		name         string
@@ -101,7 +102,8 @@ func TestWhichBundlesTakeThePlaceOfAnother(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old, new := f.ca.Certificate(), next.Certificate()
+	old := f.ca.Certificate()
+	new := next.Certificate()
 	issuing := recertified(t, f.issuing("c1"), next, now)
 	both := func(n int64) []byte { return pki.EncodeBundle(n, []*x509.Certificate{old, new}) }
 	only := func(n int64, root *x509.Certificate) []byte { return pki.EncodeBundle(n, []*x509.Certificate{root}) }
@@ -199,7 +201,8 @@ func TestAnIssuingCATakesOnlyCertificatesOfItsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca, other := f.issuing("c1"), f.issuing("c1")
+	ca := f.issuing("c1")
+	other := f.issuing("c1")
 	for name, bad := range map[string]*pki.CA{"of another key": other, "a root": next} {
 		if _, err := ca.WithCertificate(bad.Certificate()); !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("%s: %v", name, err)
@@ -252,7 +255,8 @@ func TestARootVouchesForTheNextAndTheFleetsKeyForBoth(t *testing.T) {
 		pki.Endorsed(f.ca.Certificate(), next.Certificate(), nil) {
 		t.Error("it counts for another")
 	}
-	root, key := next.Certificate(), []byte("k")
+	root := next.Certificate()
+	key := []byte("k")
 	a := pki.IssuingProof(key, root, map[string][]byte{"c1": []byte("x"), "c2": []byte("y")})
 	for name, b := range map[string][]byte{
 		"names swapped": pki.IssuingProof(key, root, map[string][]byte{"c1": []byte("y"), "c2": []byte("x")}),
@@ -274,7 +278,8 @@ func TestARootVouchesForTheNextAndTheFleetsKeyForBoth(t *testing.T) {
 // any pauses between them, before and after the end of its certificate. It is not let in
 // when it is revoked or too late; and whoever has the keys of former roots never is.
 func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
-	folder, n := t.TempDir(), 0
+	folder := t.TempDir()
+	n := 0
 	rapid.Check(t, func(t *rapid.T) {
 		dir := func() string {
 			n++
@@ -312,7 +317,8 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 			for i := range issuing {
 				issuing[i] = recertified(t, issuing[i], next, now)
 			}
-			former, root = append(former, root), next
+			former = append(former, root)
+			root = next
 			number += 2
 		}
 		now = now.Add(time.Duration(rapid.IntRange(0, 300).Draw(t, "days")) * days)
@@ -325,7 +331,8 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 			t.Fatal(err)
 		}
 		controller := member(t, dir(), pair.Cert, pair.Key, bundle)
-		controller.Now, host.Now = clock, clock
+		controller.Now = clock
+		host.Now = clock
 		controller.SetIntermediates(slices.Concat(issuing[0].Certificates(), issuing[1].Certificates()))
 		revoked := rapid.Bool().Draw(t, "revoked")
 		if revoked {

@@ -160,7 +160,8 @@ func MapServerErrors(log *slog.Logger) []grpc.ServerOption {
 		start := time.Now()
 		defer func() {
 			if p := recover(); p != nil {
-				reply, err = nil, logPanic(ctx, log, info.FullMethod, p)
+				reply = nil
+				err = logPanic(ctx, log, info.FullMethod, p)
 			}
 			logServed(ctx, log, info.FullMethod, start, err)
 			err = ToStatus(err)
@@ -168,7 +169,8 @@ func MapServerErrors(log *slog.Logger) []grpc.ServerOption {
 		return next(ctx, req)
 	}
 	stream := func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
-		start, ctx := time.Now(), ss.Context()
+		start := time.Now()
+		ctx := ss.Context()
 		defer func() {
 			if p := recover(); p != nil {
 				err = logPanic(ctx, log, info.FullMethod, p)

@@ -99,7 +99,8 @@ func TestATableWithAnUnknownMethodIsRefused(t *testing.T) {
 func TestNothingOfACallIsLoggedButItsNames(t *testing.T) {
 	const token = "K10deadbeef"
 	f := newFleet(t, "home")
-	served, called := new(buffer), new(buffer)
+	served := new(buffer)
+	called := new(buffer)
 	h := handlers{
 		unary: func(_ context.Context, method, in string) (string, error) {
 			switch method {

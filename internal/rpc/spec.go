@@ -11,7 +11,8 @@ const specKey = "homelab-spec"
 // WithSpec returns a context whose calls to a controller are about the Spec with that name. An empty name chooses none.
 func WithSpec(ctx context.Context, name string) context.Context {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	if md = md.Copy(); name == "" {
+	md = md.Copy()
+	if name == "" {
 		md.Delete(specKey)
 	} else {
 		md.Set(specKey, name)

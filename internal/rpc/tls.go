@@ -73,7 +73,8 @@ func LoadTLS(ca, cert, key string) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.seen, c.loaded = marks, l
+	c.seen = marks
+	c.loaded = l
 	return c, nil
 }
 
@@ -116,7 +117,8 @@ func (c *Credentials) read() (*loaded, error) {
 	var roots [][]byte
 	for rest := caPEM; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
@@ -155,7 +157,8 @@ func (c *Credentials) current() *loaded {
 		c.log().Warn("changed credentials not used", "error", err)
 		return c.loaded
 	}
-	c.seen, c.loaded = marks, l
+	c.seen = marks
+	c.loaded = l
 	return l
 }
 
@@ -397,7 +400,8 @@ func (s *clientCreds) ClientHandshake(
 // checkOwnCertificate returns an error if our certificate is expired or not yet valid. The peer
 // would refuse it anyway, but with a less helpful error.
 func (c *Credentials) checkOwnCertificate(l *loaded) error {
-	leaf, now := l.pair.Leaf, c.Now()
+	leaf := l.pair.Leaf
+	now := c.Now()
 	switch {
 	case now.After(leaf.NotAfter):
 		return errdefs.Errorf(errdefs.ErrDenied, "the certificate %s of %s expired on %s; %s",

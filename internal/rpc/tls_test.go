@@ -32,7 +32,8 @@ func denied(t *testing.T, err error, parts ...string) {
 }
 
 func TestWhoMayConnect(t *testing.T) {
-	f, other := newFleet(t, "home"), newFleet(t, "home")
+	f := newFleet(t, "home")
+	other := newFleet(t, "home")
 	agent := f.creds(pki.RoleAgent, "pve1")
 	addr := serve(t, agent, echoing(), quiet)
 	admin := f.creds(pki.RoleAdmin, "me")
@@ -124,7 +125,9 @@ func TestServerRefusesByItself(t *testing.T) {
 		{"TLS 1.2", &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, Certificates: []tls.Certificate{good}}, "protocol version not supported"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			c.cfg.RootCAs, c.cfg.ServerName, c.cfg.NextProtos = pool, "agent.homelab.internal", []string{"h2"}
+			c.cfg.RootCAs = pool
+			c.cfg.ServerName = "agent.homelab.internal"
+			c.cfg.NextProtos = []string{"h2"}
 			d := &tls.Dialer{Config: c.cfg}
 			conn, err := d.DialContext(t.Context(), "tcp", addr)
 			if err == nil {
@@ -168,7 +171,9 @@ func TestNewFilesAreUsedWithoutRestart(t *testing.T) {
 func TestLoadTLSNamesTheFile(t *testing.T) {
 	f := newFleet(t, "home")
 	f.creds(pki.RoleAdmin, "me")
-	ca, cert, key := f.path("ca.pem"), f.path("admin-me.pem"), f.path("admin-me-key.pem")
+	ca := f.path("ca.pem")
+	cert := f.path("admin-me.pem")
+	key := f.path("admin-me-key.pem")
 	for _, c := range []struct{ ca, cert, key, want string }{
 		{f.path("none.pem"), cert, key, "none.pem"},
 		{key, cert, key, "holds no CA certificate"},

@@ -24,7 +24,8 @@ func WithArgs(script string, args ...string) string {
 func Typed(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
-		if words[i] = a; a == "" || strings.ContainsAny(a, " \t\n'\"$&|;<>*?()`\\#~") {
+		words[i] = a
+		if a == "" || strings.ContainsAny(a, " \t\n'\"$&|;<>*?()`\\#~") {
 			words[i] = Quote(a)
 		}
 	}

@@ -59,7 +59,8 @@ func Rows(copies []*homelabv1.Snapshot, specs map[string]string) []Row {
 			rows[i].Hosts = append(rows[i].Hosts, snap.GetHost())
 			continue
 		}
-		id, label := snap.GetCluster(), "unknown"
+		id := snap.GetCluster()
+		label := "unknown"
 		if id != "" {
 			label = cmp.Or(specs[id], strings.TrimSpace(fmt.Sprintf("%s (%.6s)", lastName[id], id)))
 		}

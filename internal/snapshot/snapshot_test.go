@@ -14,7 +14,8 @@ import (
 
 func TestASnapshotIsOfAClusterOnlyWithProof(t *testing.T) {
 	noon := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
-	before, after := timestamppb.New(noon.Add(-time.Hour)), timestamppb.New(noon.Add(time.Hour))
+	before := timestamppb.New(noon.Add(-time.Hour))
+	after := timestamppb.New(noon.Add(time.Hour))
 	sp := &spec.Spec{Name: "home", Guests: map[string]*spec.Guest{"server-1": {}}}
 	record := &homelabv1.ClusterRecord{Id: "id", CaHash: "ca", Created: noon.Format(time.RFC3339)}
 	for name, tc := range map[string]struct {

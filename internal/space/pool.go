@@ -16,7 +16,8 @@ type PoolLack struct {
 
 // LackOf applies the rules of lvcreate to a pool, which may be nil.
 func LackOf(p *homelabv1.ThinPool) PoolLack {
-	data, metadata := p.GetDataPercent(), p.GetMetadataPercent()
+	data := p.GetDataPercent()
+	metadata := p.GetMetadataPercent()
 	switch {
 	case p == nil:
 	case metadata >= MetadataLimit(p) && p.GetReadOnly():

@@ -30,7 +30,8 @@ func readSubnet(r *reader, n *yaml.Node, path string) netip.Prefix {
 // checkGateway only warns of a gateway outside of the subnet, which hosting providers use.
 // cloud-init marks it as on-link for netplan and networkd.
 func checkGateway(r *reader, n *yaml.Node, path string, net *Network) {
-	a, reason := net.Gateway, unusable(net.Subnet, net.Gateway)
+	a := net.Gateway
+	reason := unusable(net.Subnet, net.Gateway)
 	linkLocalIPv6 := a.Is6() && net.Subnet.Addr().Is6() && a.IsLinkLocalUnicast()
 	switch {
 	case reason == "" || linkLocalIPv6:

@@ -63,7 +63,8 @@ func TestTheMembersOfACountAreAsIfEachWereWrittenOut(t *testing.T) {
 
 func TestAFaultOfOneMemberIsNotCopiedOrLost(t *testing.T) {
 	_, faults := completeAlike(t, func(guests map[string]GuestChoice) {
-		guests["worker-2"].IPs[0], guests["worker-4"].Slots[0] = "192.0.2.1/24", "scsi0"
+		guests["worker-2"].IPs[0] = "192.0.2.1/24"
+		guests["worker-4"].Slots[0] = "scsi0"
 	})
 	var got []string
 	for _, f := range faults {

@@ -30,13 +30,15 @@ func readBackups(r *reader, key, n *yaml.Node) *Backups {
 		s3 := r.mapping(n, m.at("s3"))
 		if v, ok := s3.text("url"); ok {
 			// The text is not quoted, because it may hold a password.
-			if b.S3URL = v; !bucketPattern.MatchString(v) {
+			b.S3URL = v
+			if !bucketPattern.MatchString(v) {
 				r.fault(s3.by["url"].value, s3.at("url"), "write it as https://HOST/BUCKET or https://HOST/BUCKET/FOLDER")
 			}
 		} else if !s3.has("url") {
 			s3.missing(m.by["s3"].key, "url", " (e.g. https://s3.example.org/bucket)")
 		}
-		if b.S3Credentials = readHostPath(s3, "credentials"); !s3.has("credentials") {
+		b.S3Credentials = readHostPath(s3, "credentials")
+		if !s3.has("credentials") {
 			s3.missing(m.by["s3"].key, "credentials", " (a file on a host, e.g. /var/lib/homelab/s3.env)")
 		}
 		s3.reportUnknownKeys()

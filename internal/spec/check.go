@@ -88,7 +88,8 @@ func claim[K comparable](r *reader, owners map[K]owner, what K, e guestEntry, at
 func checkHosts(r *reader, s *Spec) {
 	seen := map[netip.Addr]owner{}
 	for _, name := range s.HostNames() {
-		h, path := s.Hosts[name], join("hosts", name)
+		h := s.Hosts[name]
+		path := join("hosts", name)
 		for _, network := range sortedKeys(h.Bridges) {
 			if !r.defines("networks", network) {
 				at := join(path, "bridges."+network)
@@ -141,7 +142,8 @@ func (c *guestChecker) checkFree(unnamed int) {
 		}
 	}
 	for i, protected := range c.spec.Protect {
-		first, last := max(protected.First, r.First), min(protected.Last, r.Last)
+		first := max(protected.First, r.First)
+		last := min(protected.Last, r.Last)
 		for _, before := range c.spec.Protect[:i] { // Protect is sorted; count overlapping ranges once
 			first = max(first, before.Last+1)
 		}
@@ -161,7 +163,8 @@ func locateNode(root *yaml.Node, key string) (line, column int) {
 // checkTemplates checks that the templates range overlaps neither vmids nor protect. The default
 // range may overlap, because the planner skips VMIDs that are taken.
 func checkTemplates(r *reader, s *Spec) {
-	n, ids := r.nodes["templates"], s.Templates
+	n := r.nodes["templates"]
+	ids := s.Templates
 	if n == nil {
 		return
 	}
@@ -193,7 +196,8 @@ func (c *guestChecker) checkImage(e guestEntry, key, name string, want ImageType
 	if image != nil && (image.Type == "" || image.Type == want) { // the right type, or already reported
 		return
 	}
-	at, path := e.at(key), join(e.path, key)
+	at := e.at(key)
+	path := join(e.path, key)
 	switch {
 	case !c.defines("images", name) && image == nil:
 		known := c.imagesOf(want)

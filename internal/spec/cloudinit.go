@@ -29,7 +29,8 @@ type userData struct {
 
 // readCloudInit reads a guest's cloudInit key, and merges it over the one in defaults.
 func readCloudInit(m *mapping, e *guestEntry) {
-	n, at := m.value("cloudInit"), m.at("cloudInit")
+	n := m.value("cloudInit")
+	at := m.at("cloudInit")
 	if n == nil {
 		return
 	}
@@ -78,20 +79,26 @@ func reportCloudInit(r *reader, f cloudinit.Fault, n *yaml.Node, path, message s
 // fitCloudInit makes the guest's CloudInit for its login user and hostname. Guests with the same
 // cloudInit and user share the result.
 func (r *guestReader) fitCloudInit(e guestEntry) {
-	g, data := e.guest, e.cloudInit
+	g := e.guest
+	data := e.cloudInit
 	if data.config == nil {
 		return
 	}
 	data.login = g.User
 	faults := data.config.CheckHostname(g.NodeName())
 	if first := r.fitted[data]; first != nil {
-		g.CloudInit, g.CloudInitDigest, g.CloudInitNeedsNewerAgent = first.CloudInit, first.CloudInitDigest, first.CloudInitNeedsNewerAgent
+		g.CloudInit = first.CloudInit
+		g.CloudInitDigest = first.CloudInitDigest
+		g.CloudInitNeedsNewerAgent = first.CloudInitNeedsNewerAgent
 	} else {
 		c, more := data.config.For(g.User)
 		if c != nil {
-			g.CloudInit, g.CloudInitDigest, g.CloudInitNeedsNewerAgent = c.Text(), c.Digest(), len(more.Of(cloudinit.NewerAgent)) > 0
+			g.CloudInit = c.Text()
+			g.CloudInitDigest = c.Digest()
+			g.CloudInitNeedsNewerAgent = len(more.Of(cloudinit.NewerAgent)) > 0
 		}
-		r.fitted[data], faults = g, append(faults, more...)
+		r.fitted[data] = g
+		faults = append(faults, more...)
 	}
 	for _, f := range faults {
 		reportCloudInit(r.reader, f, data.node, data.path, strings.TrimPrefix(f.Path+": "+f.Message, ": "))

@@ -42,7 +42,8 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	if len(faults) > 0 || len(missing) != 1 || !strings.HasSuffix(missing[0].String(), "guests.k3s-vm-still-fawn.cloudInit: the file ~/gone.yaml does not exist") {
 		t.Fatal(missing, faults)
 	}
-	if s, faults = Parse("homelab.yaml", inlined); s == nil || s.Guests["k3s-vm-pve"].CloudInit != "packages: [\"ñ\"]\n" {
+	s, faults = Parse("homelab.yaml", inlined)
+	if s == nil || s.Guests["k3s-vm-pve"].CloudInit != "packages: [\"ñ\"]\n" {
 		t.Errorf("%v %s", faults, inlined)
 	}
 	files["common.yaml"] = "#cloud-config\n\npackages: {a: b}\nruncmds: [a]\n"

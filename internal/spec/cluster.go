@@ -32,7 +32,8 @@ func readK3s(r *reader, d *draft, key, n *yaml.Node) {
 		readEndpoint(r, n, m.at("endpoint"), c)
 	}
 	if v, ok := m.text("region"); ok {
-		if c.Region = v; !labelName.MatchString(v) {
+		c.Region = v
+		if !labelName.MatchString(v) {
 			r.fault(m.by["region"].value, m.at("region"), "%s is not a label's value (e.g. home)", show(v))
 		}
 	}
@@ -82,7 +83,8 @@ func readK3sVersion(m *mapping, d *draft, key *yaml.Node) string {
 	v, ok := m.text("version")
 	channel, open := k3s.ParseChannel(v)
 	if !m.has("version") {
-		channel, open = k3s.Stable, true
+		channel = k3s.Stable
+		open = true
 	}
 	version := "v" + strings.Replace(strings.TrimPrefix(v, "v"), "-k3s", "+k3s", 1) // the tag of its image has a hyphen
 	switch _, err := k3s.ParseVersion(version); {
@@ -205,7 +207,8 @@ func readExisting(r *reader, n *yaml.Node, path string) *Existing {
 		if err != nil {
 			var at netip.AddrPort
 			if at, err = netip.ParseAddrPort(host); err == nil {
-				addr, x.Port = at.Addr(), int(at.Port())
+				addr = at.Addr()
+				x.Port = int(at.Port())
 			}
 		}
 		switch {
@@ -216,7 +219,8 @@ func readExisting(r *reader, n *yaml.Node, path string) *Existing {
 		case strings.HasSuffix(host, ":0"):
 			r.fault(node, m.at("server"), "0 is not a port")
 		}
-		x.User, x.Address = user, addr.Unmap()
+		x.User = user
+		x.Address = addr.Unmap()
 	} else if !m.has("server") {
 		m.missing(n, "server", " (e.g. ubuntu@192.0.2.210)")
 	}
@@ -240,7 +244,8 @@ func readExisting(r *reader, n *yaml.Node, path string) *Existing {
 func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, one bool) {
 	m := r.mapping(n, path)
 	for _, key := range m.order {
-		value, at := m.by[key].value, m.at(key)
+		value := m.by[key].value
+		at := m.at(key)
 		if k3s.Redundant(key, value.Value) {
 			continue
 		}

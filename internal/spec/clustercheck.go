@@ -121,7 +121,8 @@ func (c *clusterChecker) checkPerNodeSettings() {
 
 // checkVIP refuses a virtual IP that a guest or a gateway already uses.
 func (c *clusterChecker) checkVIP() {
-	vip, n := c.spec.K3s.VIP, c.nodes["k3s.endpoint.vip"]
+	vip := c.spec.K3s.VIP
+	n := c.nodes["k3s.endpoint.vip"]
 	if !vip.IsValid() {
 		return
 	}

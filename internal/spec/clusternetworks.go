@@ -34,14 +34,16 @@ func (s *Spec) ClusterOverlap(others ...netip.Prefix) string {
 	if s.K3s == nil || s.K3s.Existing != nil {
 		return ""
 	}
-	inUse, settings := append(s.realNetworks(), others...), s.serverSettings()
+	inUse := append(s.realNetworks(), others...)
+	settings := s.serverSettings()
 	taken := slices.Concat(inUse, k3s.Networks(settings, k3s.PodsKey), k3s.Networks(settings, k3s.ServicesKey))
 	var facts, lines []string
 	for _, of := range []struct{ key, what string }{{k3s.PodsKey, "pods"}, {k3s.ServicesKey, "services"}} {
 		for _, own := range k3s.Networks(settings, of.key) {
 			if i := slices.IndexFunc(inUse, own.Overlaps); i >= 0 && own.Addr().Is4() {
 				free := freeNetwork(taken)
-				taken, lines = append(taken, free), append(lines, of.key+": "+free.String())
+				taken = append(taken, free)
+				lines = append(lines, of.key+": "+free.String())
 				facts = append(facts, fmt.Sprintf("the network of %s (%s) overlaps %s", of.what, own, inUse[i]))
 			}
 		}
@@ -68,7 +70,8 @@ func (s *Spec) realNetworks() (all []netip.Prefix) {
 func freeNetwork(taken []netip.Prefix) (free netip.Prefix) {
 	for _, first := range [][2]byte{{10, 52}, {172, 20}, {100, 80}} {
 		for i := range byte(10) {
-			if free = netip.PrefixFrom(netip.AddrFrom4([4]byte{first[0], first[1] + i}), 16); !slices.ContainsFunc(taken, free.Overlaps) {
+			free = netip.PrefixFrom(netip.AddrFrom4([4]byte{first[0], first[1] + i}), 16)
+			if !slices.ContainsFunc(taken, free.Overlaps) {
 				return free
 			}
 		}

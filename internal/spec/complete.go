@@ -105,7 +105,8 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		_, inherited = child(defaults, "networks")
 	}
 	if _, guests := child(root, "guests"); guests != nil {
-		all, last := mappingAt(guests), sharedKeys{}
+		all := mappingAt(guests)
+		last := sharedKeys{}
 		for _, e := range entries(guests) {
 			if g, ok := c.Guests[e.key.Value]; ok {
 				all.Content = append(all.Content, e.key, g.withSlots(last.of(e.value, inherited, g)))
@@ -117,7 +118,10 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		setText(inner(root, "k3s"), "version", c.K3sVersion)
 	}
 	p := newParser(s.File, root)
-	p.complete, p.open.Counts, p.spec.LeftDisks, p.spec.places = true, s.counts(), c.LeftDisks, c.Guests
+	p.complete = true
+	p.open.Counts = s.counts()
+	p.spec.LeftDisks = c.LeftDisks
+	p.spec.places = c.Guests
 	p.spec.Misread = s.Misread
 	if len(c.Guests) < len(s.Guests) {
 		for _, name := range s.GuestNames() {
@@ -141,10 +145,12 @@ func completeSection[C any](root *yaml.Node, key string, choices map[string]C, c
 	if _, n := child(root, key); n == nil && len(choices) == 0 {
 		return
 	}
-	section, stated := inner(root, key), map[string]bool{}
+	section := inner(root, key)
+	stated := map[string]bool{}
 	for i := 0; i < len(section.Content); i += 2 {
 		name := section.Content[i].Value
-		stated[name], section.Content[i+1] = true, complete(section.Content[i+1], choices[name])
+		stated[name] = true
+		section.Content[i+1] = complete(section.Content[i+1], choices[name])
 	}
 	for _, name := range sortedKeys(choices) {
 		if !stated[name] {
@@ -213,7 +219,8 @@ func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
 // nodes only for Text.
 func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 	for _, e := range guests {
-		g, c := e.guest, s.places[e.guest.Name]
+		g := e.guest
+		c := s.places[e.guest.Name]
 		g.Host = cmp.Or(c.Host, g.Host)
 		for i, ip := range c.IPs[:min(len(c.IPs), len(g.NICs))] {
 			if ip != "" {

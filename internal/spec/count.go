@@ -39,7 +39,8 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	if guests.Kind != yaml.MappingNode {
 		return guests
 	}
-	all, total := entries(guests), 0
+	all := entries(guests)
+	total := 0
 	for _, e := range all {
 		if _, n := child(e.value, "count"); n != nil {
 			x.counts[e.key.Value], _ = x.mapping(e.value, join("guests", e.key.Value)).integer("count")
@@ -54,7 +55,8 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 		x.fault(guests, "guests", "the counts add up to %d guests, more than the limit of %d", total, 2*maxCount)
 		return mappingAt(guests)
 	}
-	overrides, out := x.overrides(all), mappingAt(guests)
+	overrides := x.overrides(all)
+	out := mappingAt(guests)
 	for _, e := range all {
 		if _, counted := x.counts[e.key.Value]; counted {
 			x.addMembers(out, e, overrides)
@@ -87,7 +89,8 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 
 // addMembers appends the members of a count to a guests section.
 func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[string]entry) {
-	name, path := e.key.Value, join("guests", e.key.Value)
+	name := e.key.Value
+	path := join("guests", e.key.Value)
 	count := x.counts[name]
 	if !checkName(x.reader, e.key, path, name) {
 		return
@@ -102,12 +105,14 @@ func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[stri
 		x.renamed[was.Value] = name
 	}
 	for number := 1; number <= count; number++ {
-		key, value := scalarAt(e.key, numbered(name, number)), shared
+		key := scalarAt(e.key, numbered(name, number))
+		value := shared
 		if renamed {
 			value = with(shared, "was", scalarAt(was, numbered(was.Value, number)))
 		}
 		if o, ok := overrides[key.Value]; ok {
-			key, value = o.key, overridden(value, o.value)
+			key = o.key
+			value = overridden(value, o.value)
 		}
 		guests.Content = append(guests.Content, key, value)
 	}
@@ -115,7 +120,8 @@ func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[stri
 
 // sharable reports whether an entry has only keys that several guests can share.
 func (x countExpander) sharable(n *yaml.Node, path string) bool {
-	paths, before := []string{"vmid", "k3s.name"}, len(x.faults)
+	paths := []string{"vmid", "k3s.name"}
+	before := len(x.faults)
 	if _, nics := child(n, "networks"); nics != nil {
 		for i := range nics.Content {
 			paths = append(paths, index("networks", i)+".ip", index("networks", i)+".mac")
@@ -178,7 +184,8 @@ func onceForEachCount(faults Faults, counts map[string]int) Faults {
 			out[i] = shared
 			continue
 		}
-		first[shared], out = len(out), append(out, f)
+		first[shared] = len(out)
+		out = append(out, f)
 	}
 	return out
 }

@@ -126,10 +126,12 @@ func readTaints(m *mapping) []string {
 	var all []string
 	texts, items := m.texts("taints")
 	for i, text := range texts {
-		item, path := items[i], m.at("taints")
+		item := items[i]
+		path := m.at("taints")
 		rest, effect, _ := strings.Cut(text, ":")
 		key, value, _ := strings.Cut(rest, "=")
-		switch effect = wordOf(effect, taintEffects); {
+		effect = wordOf(effect, taintEffects)
+		switch {
 		case !isLabelKey(key) || !isLabelValue(value):
 			m.r.fault(item, path, "%s is not a taint (e.g. gpu=yes:NoSchedule)", show(text))
 		case effect == "":

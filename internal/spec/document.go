@@ -27,7 +27,8 @@ func roughEntries(data []byte) (n int) {
 	for i := 0; i < len(data); i++ {
 		switch c := data[i]; {
 		case c == '\n':
-			n, quoted = n+1, false
+			n++
+			quoted = false
 		case c == '"':
 			quoted = !quoted
 		case c == '\\' && quoted:
@@ -173,13 +174,16 @@ func (s *Spec) Line(path string) (line, column int) {
 // locate returns the position of the deepest segment that exists, and reports whether that is the
 // last segment.
 func locate(n *yaml.Node, segments []string) (line, column int, found bool) {
-	line, column = n.Line, n.Column
+	line = n.Line
+	column = n.Column
 	for _, segment := range segments {
 		key, value := child(n, segment)
 		if value == nil {
 			return line, column, false
 		}
-		n, line, column = value, key.Line, key.Column
+		n = value
+		line = key.Line
+		column = key.Column
 	}
 	return line, column, true
 }

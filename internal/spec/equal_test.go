@@ -46,10 +46,12 @@ func TestGuestsThatDifferInAnyFieldAreNotEqual(t *testing.T) {
 			other = reflect.ValueOf(1)
 		}
 		before := reflect.ValueOf(v.Interface())
-		if v.Set(other.Convert(v.Type())); g.Equal(sample()) {
+		v.Set(other.Convert(v.Type()))
+		if g.Equal(sample()) {
 			t.Errorf("Equal ignores %s", path)
 		}
-		if v.Set(before); !g.Equal(sample()) {
+		v.Set(before)
+		if !g.Equal(sample()) {
 			t.Fatalf("equal guests differ after %s was set back", path)
 		}
 	}

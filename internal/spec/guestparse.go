@@ -26,7 +26,8 @@ type guestEntry struct {
 // then reported once, at its source.
 func (e guestEntry) origin(key string) guestEntry {
 	if !e.guest.Own[key] {
-		e.path, e.node = "defaults", e.defaults
+		e.path = "defaults"
+		e.node = e.defaults
 	}
 	return e
 }
@@ -100,18 +101,28 @@ func (r *guestReader) guest(e entry, path string, base guestEntry) guestEntry {
 // inheritedBy returns a copy for the guest of another entry.
 func (e guestEntry) inheritedBy(other entry, path string) guestEntry {
 	g := *e.guest
-	g.Name, g.SSHKeys, g.KeyFiles, g.DataDisks = other.key.Value, slices.Clone(g.SSHKeys), slices.Clone(g.KeyFiles), slices.Clone(g.DataDisks)
-	g.NICs, g.Tags, g.Verify = slices.Clone(g.NICs), slices.Clone(g.Tags), slices.Clone(g.Verify)
-	e.guest, e.key, e.path, e.node = &g, other.key, path, other.value
+	g.Name = other.key.Value
+	g.SSHKeys = slices.Clone(g.SSHKeys)
+	g.KeyFiles = slices.Clone(g.KeyFiles)
+	g.DataDisks = slices.Clone(g.DataDisks)
+	g.NICs = slices.Clone(g.NICs)
+	g.Tags = slices.Clone(g.Tags)
+	g.Verify = slices.Clone(g.Verify)
+	e.guest = &g
+	e.key = other.key
+	e.path = path
+	e.node = other.value
 	return e
 }
 
 // readGuest reads one guest on top of the defaults.
 func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntry {
 	one := base.inheritedBy(e, path)
-	g, m := one.guest, r.mapping(e.value, path)
+	g := one.guest
+	m := r.mapping(e.value, path)
 	m.known = make([]string, 0, len(keysBelow["guests.*"])/2)
-	one.defaults, g.Own = base.node, make(map[string]bool, len(m.order))
+	one.defaults = base.node
+	g.Own = make(map[string]bool, len(m.order))
 	m.known = append(m.known, "count") // countExpander has read it, but it may be misspelt
 	for _, key := range m.order {
 		g.Own[key] = true
@@ -127,7 +138,8 @@ func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntr
 	}
 	r.shared(m, &one)
 	r.dataDisks(m, g, one.cloudInit.config)
-	g.PCI, g.USB = readDevices(m, pciBus), readDevices(m, usbBus)
+	g.PCI = readDevices(m, pciBus)
+	g.USB = readDevices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
 		g.K3s = readMember(r.reader, n, m.at("k3s"))
 	}
@@ -364,7 +376,8 @@ func readNICAddress(r *reader, s string, n *yaml.Node, path string, network *Net
 	var subnet netip.Prefix
 	var gateway netip.Addr
 	if network != nil {
-		subnet, gateway = network.Subnet, network.Gateway
+		subnet = network.Subnet
+		gateway = network.Gateway
 	}
 	prefix, err := netip.ParsePrefix(s)
 	if err != nil {

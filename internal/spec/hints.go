@@ -271,7 +271,8 @@ var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 // nameLike suggests a valid name for an invalid one. For a domain name it uses the first label.
 func nameLike(name string) string {
 	name, _, _ = strings.Cut(strings.ToLower(masked(name)), ".")
-	if name = strings.Trim(notInNames.ReplaceAllString(name, "-"), "-"); !IsName(name) {
+	name = strings.Trim(notInNames.ReplaceAllString(name, "-"), "-")
+	if !IsName(name) {
 		return ""
 	}
 	return name

@@ -79,7 +79,8 @@ func readK3sImages(r *reader, n *yaml.Node, at string, c *K3s) {
 	}
 	for i, item := range list {
 		if item.Value == fromRelease {
-			if c.Source.ReleaseImages = true; i > 0 {
+			c.Source.ReleaseImages = true
+			if i > 0 {
 				r.fault(item, index(at, i), "%s must be the first entry, which is k3s's own archive", fromRelease)
 			}
 			continue
@@ -108,7 +109,8 @@ func readEndpoint(r *reader, n *yaml.Node, at string, c *K3s) {
 			if err != nil || vip.Zone() != "" || !ofOneMachine {
 				r.fault(m.by["vip"].value, m.at("vip"), "%s is not an IP address", show(s))
 			}
-			c.VIP, c.Endpoint = vip, s
+			c.VIP = vip
+			c.Endpoint = s
 			r.nodes[m.at("vip")] = m.by["vip"].value
 		} else if !m.has("vip") {
 			m.missing(n, "vip", ", a free address in the network of the servers")
@@ -123,7 +125,8 @@ func readEndpoint(r *reader, n *yaml.Node, at string, c *K3s) {
 		return
 	}
 	if s, ok := r.scalar(n, at); ok {
-		if c.Endpoint = s; isAddress(s) {
+		c.Endpoint = s
+		if isAddress(s) {
 			return
 		}
 		c.Endpoint = endpointHost(s)
@@ -150,7 +153,8 @@ var interfacePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,15}$`)
 func readRegistries(r *reader, n *yaml.Node, at string, c *K3s) {
 	if n.Kind == yaml.ScalarNode {
 		if s, ok := r.text(n, at); ok {
-			if c.RegistriesFile = s; !strings.HasPrefix(s, "/") {
+			c.RegistriesFile = s
+			if !strings.HasPrefix(s, "/") {
 				r.fault(n, at, "%s is neither a mapping (mirrors, configs) nor an absolute path on the hosts", show(s))
 			}
 		}

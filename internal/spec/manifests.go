@@ -26,7 +26,8 @@ const vipManifest = "kube-vip"
 // that hlctl has not inlined yet, or a mapping from names to manifest texts.
 func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
-	total, objects := 0, map[k3s.ObjectID]firstObject{}
+	total := 0
+	objects := map[k3s.ObjectID]firstObject{}
 	for i, item := range r.list(n, at) {
 		here := index(at, i)
 		if item.Kind != yaml.MappingNode {
@@ -40,7 +41,8 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 			text, ok := r.scalar(m.by[name].value, m.at(name))
 			_, twice := c.Manifests[name]
 			manifest, err := k3s.ReadManifest(text)
-			switch total += manifest.Bytes; {
+			total += manifest.Bytes
+			switch {
 			case !ok:
 			case total > k3s.MaxManifests || errors.Is(err, k3s.ErrManifestSize):
 				r.fault(m.by[name].key, m.at(name), "%s", k3s.ErrManifestSize)
@@ -107,7 +109,8 @@ func (f manifestFile) fullName() string {
 
 // uniqueName returns a name for a file whose own name is taken, too long, or has no Latin letters.
 func (f manifestFile) uniqueName() string {
-	name, sum := f.fullName(), sha256.Sum256([]byte(f.path))
+	name := f.fullName()
+	sum := sha256.Sum256([]byte(f.path))
 	return strings.TrimLeft(fmt.Sprintf("%s-%x", name[max(0, len(name)-80):], sum[:4]), "-")
 }
 
@@ -200,7 +203,8 @@ func (in *inliner) nameManifests(all []*manifestEntry, taken map[string]bool) {
 				name = f.uniqueName()
 			}
 			if !named[path.Clean(f.path)] {
-				named[path.Clean(f.path)], taken[name] = true, true
+				named[path.Clean(f.path)] = true
+				taken[name] = true
 				texts = append(texts, strconv.Quote(name)+": "+strconv.QuoteToGraphic(f.text))
 			}
 		}
@@ -225,7 +229,8 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		inner, err := in.list(name)
 		switch {
 		case strings.HasPrefix(path.Base(name), "."):
-			e.leftOut, err = append(e.leftOut, name), nil
+			e.leftOut = append(e.leftOut, name)
+			err = nil
 		case err == nil && len(folders) == deepestFolder:
 			err = fmt.Errorf("%s: there are more than %d folders in each other; is one a link to another?", name, deepestFolder)
 		case err == nil:
@@ -234,7 +239,8 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(path.Ext(name))):
 			err = in.readManifest(e, name, folders)
 		default:
-			e.leftOut, err = append(e.leftOut, name), nil
+			e.leftOut = append(e.leftOut, name)
+			err = nil
 		}
 		if err != nil {
 			return err
@@ -262,7 +268,10 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case len(m.Objects) == 0 && (name != e.node.Value || m.Incomplete == nil || kustomize), kustomize && isKustomize(m):
-		e.leftOut, e.kustomize = append(e.leftOut, name), e.kustomize || kustomize
+		e.leftOut = append(e.leftOut, name)
+		if kustomize {
+			e.kustomize = true
+		}
 	case m.Incomplete != nil:
 		return fmt.Errorf("%s: %w", name, m.Incomplete)
 	default:

@@ -89,7 +89,8 @@ func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
 		{"values.yaml", "values.yaml", "", "values.yaml: line 1: the object has no apiVersion"},
 	} {
 		names, said := inline(tc.entries, strings.Fields(tc.files)...)
-		if names = regexp.MustCompile(`[0-9a-f]{8}`).ReplaceAllString(names, "HASH"); names != tc.names || !strings.Contains(said, tc.said) || tc.said == "" && said != "" {
+		names = regexp.MustCompile(`[0-9a-f]{8}`).ReplaceAllString(names, "HASH")
+		if names != tc.names || !strings.Contains(said, tc.said) || tc.said == "" && said != "" {
 			t.Errorf("%s: manifests %q, and it says: %s", tc.files, names, said)
 		}
 	}

@@ -121,7 +121,8 @@ func (r *guestReader) noteOpenGuest(e guestEntry) {
 	r.open.Guests[g.Name] = open
 	if named, ok := catalogue.Find(g.Image); ok && !r.defines("images", g.Image) {
 		r.mayLeaveOpen()
-		r.open.Images[g.Image], r.spec.Images[g.Image] = true, ImageFor(named)
+		r.open.Images[g.Image] = true
+		r.spec.Images[g.Image] = ImageFor(named)
 		if open.User {
 			g.User = named.User
 		}

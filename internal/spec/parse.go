@@ -125,7 +125,8 @@ func (p *parser) top(root *yaml.Node) {
 	}
 	if n := m.value("templates"); n != nil {
 		if r, ok := readVMIDRange(p.reader, n, "templates"); ok {
-			p.spec.Templates, p.nodes["templates"] = r, n
+			p.spec.Templates = r
+			p.nodes["templates"] = n
 		}
 	}
 	if v, ok := word[Heal](m, "heal"); ok {
@@ -134,7 +135,8 @@ func (p *parser) top(root *yaml.Node) {
 	p.each(m, "networks", p.network)
 	p.each(m, "hosts", func(e entry, path string) { p.spec.Hosts[e.key.Value] = readHost(p.reader, e, path) })
 	p.each(m, "images", func(e entry, path string) { p.spec.Images[e.key.Value] = readImage(p.reader, e, path) })
-	p.open.AllHosts, p.open.VMIDs = !p.complete && !p.stated("hosts"), !p.stated("vmids")
+	p.open.AllHosts = !p.complete && !p.stated("hosts")
+	p.open.VMIDs = !p.stated("vmids")
 	p.readGuests(m)
 	if n := m.value("k3s"); n != nil {
 		readK3s(p.reader, p.draft, m.by["k3s"].key, n)
@@ -161,11 +163,13 @@ func (p *parser) readGuests(top *mapping) {
 	p.countGuests(top)
 	if guests := top.by["guests"].value; guests != nil {
 		n := len(guests.Content) / 2
-		p.guests, p.spec.Guests = make([]guestEntry, 0, n), make(map[string]*Guest, n)
+		p.guests = make([]guestEntry, 0, n)
+		p.spec.Guests = make(map[string]*Guest, n)
 	}
 	p.each(top, "guests", func(e entry, path string) {
 		one := r.guest(e, path, base)
-		p.spec.Guests[e.key.Value], p.guests = one.guest, append(p.guests, one)
+		p.spec.Guests[e.key.Value] = one.guest
+		p.guests = append(p.guests, one)
 	})
 }
 
@@ -189,7 +193,8 @@ func (p *parser) countGuests(top *mapping) {
 	p.mayLeaveOpen()
 	p.spec.root = with(p.spec.root, "guests", guests)
 	if r := (resolver{size: map[*yaml.Node]int{}}); int64(r.resolve(p.spec.root))+r.inherited(p.spec.root) > MaxBytes {
-		p.faults, guests = append(p.faults, tooLarge(p.file, " once each member of a count has its copy of the entry")...), mappingAt(guests)
+		p.faults = append(p.faults, tooLarge(p.file, " once each member of a count has its copy of the entry")...)
+		guests = mappingAt(guests)
 	}
 	top.by["guests"] = entry{written.key, guests}
 }
@@ -208,7 +213,8 @@ func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 	}
 	items := p.mapping(n, section)
 	for _, name := range items.order {
-		e, path := items.by[name], join(section, name)
+		e := items.by[name]
+		path := join(section, name)
 		p.nodes[path] = e.key
 		if !(section == "images" && IsImageName(name)) && !checkName(p.reader, e.key, path, name) {
 			if meant := join(section, nameLike(name)); p.nodes[meant] == nil {

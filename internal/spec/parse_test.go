@@ -38,7 +38,8 @@ func TestTheExampleIsReadWhole(t *testing.T) {
 		t.Errorf("hosts %v", got)
 	}
 	timeouts := Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute, UnwellAfter: time.Minute, Soak: 30 * time.Second, Drain: time.Minute, Verify: 2 * time.Minute}
-	order, up := 3, 60
+	order := 3
+	up := 60
 	want := &Guest{
 		Name: "k3s-vm-still-fawn", Host: "still-fawn", VMID: 108, Image: "noble", Clone: CloneAuto, User: "ubuntu",
 		KeyFiles: []string{"~/.ssh/id_ed25519.pub"},
@@ -142,7 +143,9 @@ func TestOddNamesAreNamesAndMergeKeysAreTheGuestsOwn(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	y, yes, zero := s.Guests["y"], s.Guests["true"], s.Guests["0"]
+	y := s.Guests["y"]
+	yes := s.Guests["true"]
+	zero := s.Guests["0"]
 	if y.CPUs != 3 || y.Memory.Percent != 25 || !y.Own["onUnhealthy"] || y.OnUnhealthy != PolicyRestart || !y.OnBoot {
 		t.Errorf("%+v", y)
 	}

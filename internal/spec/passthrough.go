@@ -81,7 +81,8 @@ func readMachine(m *mapping, g *Guest) {
 	if !ok {
 		return
 	}
-	switch g.Machine = machineFormat.canonical(strings.ToLower(v)); {
+	g.Machine = machineFormat.canonical(strings.ToLower(v))
+	switch {
 	case g.Machine == "":
 		m.r.fault(m.by["machine"].value, m.at("machine"), "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", show(v))
 	case strings.Contains(g.Machine, "viommu=intel") && !q35(g.Machine):

@@ -41,7 +41,8 @@ var numberedOption = regexp.MustCompile(`^(numa|parallel|serial|virtiofs)\d+$`)
 
 // qmValue returns an option's value as qm takes it. It warns of a name or a word that qm lacks.
 func qmValue(r *reader, set optionSet, key, n *yaml.Node, at string) string {
-	name, value := key.Value, proxmoxValue(n, n.Value)
+	name := key.Value
+	value := proxmoxValue(n, n.Value)
 	if on, isBool := parseBool(value); isBool && name == "discard" && set.words[name] != nil {
 		return map[bool]string{true: "on", false: "ignore"}[on]
 	}

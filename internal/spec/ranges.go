@@ -27,7 +27,8 @@ func (s *Spec) RangeOf(network string) AddressRange {
 func (r AddressRange) String() string {
 	texts := make([]string, len(r))
 	for i, s := range r {
-		if texts[i] = s.First.String(); s.Last != s.First {
+		texts[i] = s.First.String()
+		if s.Last != s.First {
 			texts[i] += "-" + s.Last.String()
 		}
 	}
@@ -70,7 +71,8 @@ func parseSpan(text string) (s Span, fault string) {
 	s.First, _ = netip.ParseAddr(text)
 	s.Last = s.First
 	if block, err := netip.ParsePrefix(text); err == nil && block.Addr().Is4() {
-		if s = (Span{block.Masked().Addr(), broadcast(block)}); s.First != block.Addr() {
+		s = (Span{block.Masked().Addr(), broadcast(block)})
+		if s.First != block.Addr() {
 			return s, "does not begin its block: write " + block.Masked().String() + ", or the first and the last address"
 		}
 	} else if found := spanForm.FindStringSubmatch(text); found != nil {
@@ -119,7 +121,8 @@ func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
 		p.fault(n, path, "%s is not within the subnet %s", r, net.Subnet)
 	default:
 		p.mayLeaveOpen()
-		p.open.Ranges[net.Name], p.nodes[path] = r, n
+		p.open.Ranges[net.Name] = r
+		p.nodes[path] = n
 	}
 }
 
@@ -145,7 +148,8 @@ func checkRanges(r *reader, d *draft, guests []guestEntry) {
 		for a := addresses.First(); has < need[name] && a.IsValid(); a = addresses.After(a) {
 			has++
 		}
-		if path := "networks." + name + ".range"; has < need[name] {
+		if has < need[name] {
+			path := "networks." + name + ".range"
 			r.warn(r.nodes[path], path, "has %d addresses, but %d guests need one", has, need[name])
 		}
 	}

@@ -86,7 +86,8 @@ func (r *reader) mapping(n *yaml.Node, path string) *mapping {
 		return m
 	}
 	m.by = make(map[string]entry, len(n.Content)/2)
-	m.order, m.known = make([]string, 0, len(n.Content)/2), make([]string, 0, 5)
+	m.order = make([]string, 0, len(n.Content)/2)
+	m.known = make([]string, 0, 5)
 	merges := false
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
@@ -103,7 +104,8 @@ func (r *reader) mapping(n *yaml.Node, path string) *mapping {
 			r.fault(key, join(path, key.Value), "is there twice (first in line %d): remove or rename one", before.Line)
 			continue
 		}
-		m.by[key.Value], m.order = entry{key, value}, append(m.order, key.Value)
+		m.by[key.Value] = entry{key, value}
+		m.order = append(m.order, key.Value)
 	}
 	if !merges {
 		return m
@@ -248,7 +250,9 @@ func (m *mapping) integer(key string) (int, bool) {
 	if n == nil {
 		return 0, false
 	}
-	r, path, form := m.r, m.at(key), m.form(key)
+	r := m.r
+	path := m.at(key)
+	form := m.form(key)
 	s, ok := r.scalar(n, path)
 	if !ok {
 		return 0, false
@@ -399,7 +403,8 @@ func (m *mapping) texts(key string) ([]string, []*yaml.Node) {
 	var nodes []*yaml.Node
 	for i, item := range m.r.list(n, m.at(key)) {
 		if s, ok := m.r.text(item, index(m.at(key), i)); ok {
-			all, nodes = append(all, s), append(nodes, item)
+			all = append(all, s)
+			nodes = append(nodes, item)
 		}
 	}
 	return all, nodes

@@ -17,7 +17,8 @@ type schema = map[string]any
 // items, such as two guests with one VMID.
 func JSONSchema() []byte {
 	s := objectSchema("", false)
-	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", "Spec of a homelab"
+	s["$schema"] = "http://json-schema.org/draft-07/schema#"
+	s["title"] = "Spec of a homelab"
 	s["patternProperties"].(schema)["^x-"] = schema{"description": "free for your own use, such as YAML anchors"}
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -42,7 +43,8 @@ func objectSchema(above string, defaults bool) schema {
 		key := k.Path
 		if above != "" {
 			var below bool
-			if key, below = strings.CutPrefix(k.Path, above+"."); !below {
+			key, below = strings.CutPrefix(k.Path, above+".")
+			if !below {
 				continue
 			}
 		}
@@ -77,7 +79,8 @@ func (k Key) schema(defaults bool) schema {
 	s := k.Form.schema()
 	below := k.Path + k.Form.Each
 	if k.Path == "defaults" {
-		below, defaults = "guests.*", true
+		below = "guests.*"
+		defaults = true
 	}
 	if object := objectSchema(below, defaults); object != nil && s == nil {
 		s = object
@@ -99,7 +102,8 @@ func (k Key) schema(defaults bool) schema {
 			}
 		}
 		if strings.HasSuffix(k.Path, ".labels") {
-			all["type"], all["items"] = []string{"object", "array"}, schema{"type": "string", "pattern": "="}
+			all["type"] = []string{"object", "array"}
+			all["items"] = schema{"type": "string", "pattern": "="}
 		}
 		s = all
 	}
@@ -132,14 +136,16 @@ func (f Form) schema() schema {
 		s["pattern"] = f.Pattern
 	}
 	if f.Most > 0 {
-		s["minimum"], s["maximum"] = f.Least, f.Most
+		s["minimum"] = f.Least
+		s["maximum"] = f.Most
 	}
 	return s
 }
 
 // enumSchema returns a schema that proposes the words, and accepts their other spellings too.
 func enumSchema(words []string) schema {
-	all, types := slices.Clone(words), []string{"string"}
+	all := slices.Clone(words)
+	types := []string{"string"}
 	for _, w := range words {
 		all = append(all, otherValues[w]...)
 	}

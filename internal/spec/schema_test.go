@@ -66,7 +66,8 @@ func plain(n *yaml.Node) any {
 
 // Every file of all test data that is a valid Spec is one to the schema too.
 func TestTheSchemaAcceptsEveryValidSpec(t *testing.T) {
-	s, valid := compiledSchema(t), 0
+	s := compiledSchema(t)
+	valid := 0
 	check := func(name string, data []byte) {
 		if !bytes.Contains(data, []byte("apiVersion: "+APIVersion)) {
 			return

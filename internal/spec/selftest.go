@@ -9,7 +9,8 @@ const SelftestName = "selftest.tmp"
 func (s *Spec) Written(keys ...string) *yaml.Node {
 	n := s.root
 	for _, key := range keys {
-		if _, n = child(n, key); n == nil {
+		_, n = child(n, key)
+		if n == nil {
 			return nil
 		}
 	}

@@ -26,7 +26,8 @@ func TestEachSlipGetsItsAnswer(t *testing.T) {
 		if _, faults := Parse("homelab.yaml", []byte(strings.Replace(valid, right, wrong, 1))); len(faults) > 0 {
 			got = strings.TrimSpace(faults.String()) + "\n"
 		}
-		if archive.Files[i].Data = []byte(got); got != string(slip.Data) && !*update {
+		archive.Files[i].Data = []byte(got)
+		if got != string(slip.Data) && !*update {
 			t.Errorf("%s:\n%swant:\n%s", slip.Name, got, slip.Data)
 		}
 	}

@@ -46,7 +46,8 @@ func (r *guestReader) sshKeys(m *mapping, g *Guest) {
 	if n == nil {
 		return
 	}
-	g.SSHKeys, g.KeyFiles = nil, nil
+	g.SSHKeys = nil
+	g.KeyFiles = nil
 	items := r.list(n, m.at("sshKeys"))
 	if n.Kind == yaml.SequenceNode && len(items) == 0 {
 		r.fault(n, m.at("sshKeys"), "is empty: nobody could log in")
@@ -134,7 +135,10 @@ func (in *inliner) file(path string) (text string, err error) {
 	if text, ok := in.texts[path]; ok {
 		return text, in.errs[path]
 	}
-	defer func() { in.texts[path], in.errs[path] = text, err }()
+	defer func() {
+		in.texts[path] = text
+		in.errs[path] = err
+	}()
 	data, err := in.read(path)
 	if err != nil {
 		return "", err

@@ -209,7 +209,8 @@ func show(s string) string {
 
 // nearest returns the known word that is closest to a misspelt word, or "" if none is close.
 func nearest(word string, known []string) string {
-	best, bestDistance := "", 3
+	best := ""
+	bestDistance := 3
 	if len([]rune(word)) <= 3 {
 		bestDistance = 2
 	}
@@ -218,7 +219,8 @@ func nearest(word string, known []string) string {
 			return k
 		}
 		if d := distance(strings.ToLower(word), strings.ToLower(k), bestDistance); d < bestDistance {
-			best, bestDistance = k, d
+			best = k
+			bestDistance = d
 		}
 	}
 	return best
@@ -231,13 +233,16 @@ func distance(a, b string, limit int) int {
 	if len(x)-len(y) >= limit || len(y)-len(x) >= limit {
 		return limit
 	}
-	before, row := make([]int, len(y)+1), make([]int, len(y)+1)
+	before := make([]int, len(y)+1)
+	row := make([]int, len(y)+1)
 	for j := range row {
 		row[j] = j
 	}
 	var older []int // the row two steps back; not read in the first iteration
 	for i := 1; i <= len(x); i++ {
-		older, before, row = before, row, make([]int, len(y)+1)
+		older = before
+		before = row
+		row = make([]int, len(y)+1)
 		row[0] = i
 		for j := 1; j <= len(y); j++ {
 			cost := 1

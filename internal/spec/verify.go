@@ -40,7 +40,8 @@ func ignoresAFailure(script string) bool {
 	lines := strings.Split(strings.TrimSpace(script), "\n")
 	errexit := false
 	for _, line := range lines[:len(lines)-1] {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case shellCompound.MatchString(line):
 			return false
 		case shellErrexit.MatchString(line):

@@ -12,7 +12,8 @@ import (
 
 func TestAHungFolderCostsOneWaitAndOneThread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		back, began := make(chan struct{}), time.Now()
+		back := make(chan struct{})
+		began := time.Now()
 		var started atomic.Int32
 		access := func() error { started.Add(1); <-back; return nil }
 		for range 100 {

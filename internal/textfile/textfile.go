@@ -69,7 +69,8 @@ func fromUTF16(data []byte) []byte {
 // removeFence blanks the ``` lines around text that was copied from Markdown.
 func removeFence(lines [][]byte) {
 	filled := func(i int) bool { return len(bytes.TrimSpace(lines[i])) > 0 }
-	first, last := 0, len(lines)-1
+	first := 0
+	last := len(lines) - 1
 	for first < last && !filled(first) {
 		first++
 	}
@@ -113,7 +114,9 @@ func decodeLine(line []byte) (text []byte, unknown int) {
 		case stdunicode.Is(stdunicode.Zs, r):
 			r = ' '
 		}
-		text, line, before = utf8.AppendRune(text, r), line[size:], r
+		text = utf8.AppendRune(text, r)
+		line = line[size:]
+		before = r
 	}
 	return text, unknown
 }

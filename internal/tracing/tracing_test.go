@@ -22,7 +22,8 @@ var quiet = slog.New(slog.DiscardHandler)
 // The other side of a call gets the span of the caller, and all spans arrive at the collector.
 func TestATraceGoesThroughTwoProcesses(t *testing.T) {
 	type span struct{ Parent, Error string }
-	got, ids := make(map[string]span), map[string]string{"": ""}
+	got := make(map[string]span)
+	ids := map[string]string{"": ""}
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		req := new(collector.ExportTraceServiceRequest)

@@ -120,12 +120,14 @@ func (w Way) FirstCommand() Way {
 
 // String words all steps. A command always ends its line, so that people can copy it.
 func (w Way) String() string {
-	text, separator := w.Purpose, ", "
+	text := w.Purpose
+	separator := ", "
 	if w.Host != "" {
 		text += ", on " + w.Host
 	}
 	if line := w.Line(); line != "" {
-		text, separator = text+": "+line, "\n"
+		text = text + ": " + line
+		separator = "\n"
 	}
 	if w.Next != nil {
 		text += separator + w.Next.String()
@@ -136,7 +138,8 @@ func (w Way) String() string {
 // Explained returns the way with its obstacle in its purpose, for a screen that does not show the obstacle itself.
 func (w Way) Explained() Way {
 	if w.Because != "" {
-		w.Purpose, w.Because = w.Because+"; "+w.Purpose, ""
+		w.Purpose = w.Because + "; " + w.Purpose
+		w.Because = ""
 	}
 	return w
 }

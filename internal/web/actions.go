@@ -112,7 +112,8 @@ func (s *site) startRun(req *controllerv1.ApplyRequest, spec string) (run int64,
 			}
 			return 0, part.GetChangedPlan(), err
 		}
-		switch run = part.GetEvent().GetRun(); {
+		run = part.GetEvent().GetRun()
+		switch {
 		case run == 0:
 		case req.GetGoalId() != "":
 			stop() // a goal does not need the stream
@@ -146,7 +147,8 @@ func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
 	}
 	var run int64
 	_, err := fmt.Sscan(r.PathValue("run"), &run)
-	if goal := r.PostForm.Get("goal"); err == nil && goal != "" {
+	goal := r.PostForm.Get("goal")
+	if err == nil && goal != "" {
 		err = s.stopGoal(r.Context(), goal, run)
 	} else if err != nil || !s.started.stop(run) {
 		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run"))

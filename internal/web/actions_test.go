@@ -96,7 +96,8 @@ func (f *fakeController) Exec(_ context.Context, req *controllerv1.ExecRequest, 
 
 func TestOnlyAdminsReadLogsAndOnlyWhenTheyAsk(t *testing.T) {
 	f := &fakeController{status: fleetOf(3, 3)}
-	admin, viewer := pagesOf(t, f, true), pagesOf(t, f, false)
+	admin := pagesOf(t, f, true)
+	viewer := pagesOf(t, f, false)
 	says(t, get(t, admin, "/guests/k3s-1", http.StatusOK), "/guests/k3s-1/logs")
 	omits(t, get(t, viewer, "/guests/k3s-1", http.StatusOK), "/logs")
 	get(t, viewer, "/guests/k3s-1/logs", http.StatusForbidden)

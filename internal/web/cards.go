@@ -47,7 +47,8 @@ func (r *report) loadOf(h *homelabv1.HostStatus) (l load) {
 		return l
 	}
 	if o.GetMemoryBytes() > 0 {
-		l.Memory, l.MemoryPercent = used(o.GetMemoryUsedBytes(), o.GetMemoryBytes()), int(100*o.GetMemoryUsedBytes()/o.GetMemoryBytes())
+		l.Memory = used(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
+		l.MemoryPercent = int(100 * o.GetMemoryUsedBytes() / o.GetMemoryBytes())
 	}
 	if o.GetCpuLoad() >= 0 {
 		l.CPU = fmt.Sprintf("%.0f %%", o.GetCpuLoad()*100)
@@ -82,11 +83,18 @@ func (f filter) matches(r *report, g *controllerv1.GuestStatus) bool {
 // hostCards groups the guests by host, and counts them in the filter. During a search, it omits hosts without a
 // match.
 func hostCards(r *report, run *runLog, f *filter) []hostCard {
-	searching, guests, working := f.searching(), r.allGuests(), workingOn(run)
+	searching := f.searching()
+	guests := r.allGuests()
+	working := workingOn(run)
 	f.All = len(guests)
-	on, quiet, states, worst := map[string][]guestRow{}, map[string]int{}, map[string]int{}, map[string]problem.Severity{}
+	on := map[string][]guestRow{}
+	quiet := map[string]int{}
+	states := map[string]int{}
+	worst := map[string]problem.Severity{}
 	for _, g := range guests {
-		host, problems, step := g.GetHost(), r.ofGuest[g.GetName()], working[g.GetName()]
+		host := g.GetHost()
+		problems := r.ofGuest[g.GetName()]
+		step := working[g.GetName()]
 		states[r.health(g)]++
 		if len(problems) > 0 {
 			states["problems"]++
@@ -128,7 +136,8 @@ func newGuestRow(r *report, g *controllerv1.GuestStatus, step *runStep) guestRow
 	}
 	switch {
 	case step != nil:
-		row.State, row.Note = state{cmp.Or(step.phase, step.name), busy}, step.text
+		row.State = state{cmp.Or(step.phase, step.name), busy}
+		row.Note = step.text
 	case g.GetDropped():
 		row.Note = "no longer in the Spec"
 	case g.GetOutdated():

@@ -47,7 +47,8 @@ func newCertificateRows(fleet *report, list []*controllerv1.CertificateStatus, n
 		case !ends.After(now):
 			row.State = state{"ended", fleet.stateOf(problems, "", false).Class}
 		default:
-			row.State, row.Left = fleet.stateOf(problems, "valid", true), ago(now, ends)
+			row.State = fleet.stateOf(problems, "valid", true)
+			row.Left = ago(now, ends)
 		}
 		rows = append(rows, row)
 	}

@@ -34,7 +34,8 @@ type memberRow struct {
 func (s *site) cluster(r *http.Request, fleet *report) (any, error) {
 	chosen := fleet.ofSpec(r.URL.Query().Get("spec"))
 	v := newClusterView(chosen, s.Admin, s.Now())
-	if v.Spec = chosen.specName(); v.Spec != "" {
+	v.Spec = chosen.specName()
+	if v.Spec != "" {
 		for _, one := range fleet.specs() {
 			v.Specs = append(v.Specs, one.GetSpec())
 		}
@@ -54,7 +55,8 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 	if space := c.GetEtcdSpace(); space.GetQuotaBytes() > 0 {
 		v.Etcd = used(space.GetBytes(), space.GetQuotaBytes())
 	}
-	nodes, members := map[string]*homelabv1.Node{}, map[string]*controllerv1.MemberStatus{}
+	nodes := map[string]*homelabv1.Node{}
+	members := map[string]*controllerv1.MemberStatus{}
 	for _, n := range c.GetNodes() {
 		nodes[n.GetName()] = n
 	}
@@ -62,7 +64,8 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 		members[cmp.Or(m.GetGuest(), m.GetNode(), m.GetMember().GetName())] = m
 	}
 	add := func(guest, node, role string) {
-		n, m := nodes[node], members[cmp.Or(guest, node)]
+		n := nodes[node]
+		m := members[cmp.Or(guest, node)]
 		delete(nodes, node)
 		delete(members, cmp.Or(guest, node))
 		row := newMemberRow(r, guest, node, n, m.GetMember())
@@ -90,7 +93,8 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 
 // newMemberRow returns the row of a guest, or of a Node or an etcd member without one. n and m can be nil.
 func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1.EtcdMember) memberRow {
-	row, problems := memberRow{Guest: guest, Node: node, Version: n.GetVersion()}, r.ofGuest[guest]
+	row := memberRow{Guest: guest, Node: node, Version: n.GetVersion()}
+	problems := r.ofGuest[guest]
 	if guest != "" {
 		row.Href = guestPage(guest)
 	} else {

@@ -94,7 +94,9 @@ func (s *site) guest(r *http.Request, fleet *report) (any, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	v.Health, v.History, v.Differs = newHealthPlot(why.GetEntries(), s.Now()), historyRows(why.GetEntries(), s.Now()), differences(offer.plan, name)
+	v.Health = newHealthPlot(why.GetEntries(), s.Now())
+	v.History = historyRows(why.GetEntries(), s.Now())
+	v.Differs = differences(offer.plan, name)
 	if notCompared != nil {
 		v.Compared = errorText(notCompared)
 	}
@@ -111,7 +113,8 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 	if g == nil {
 		return v
 	}
-	v.State, v.Facts = r.guestState(g), guestFacts(g)
+	v.State = r.guestState(g)
+	v.Facts = guestFacts(g)
 	if g.GetVmid() != 0 && g.GetPower() != homelabv1.Power_POWER_ABSENT {
 		v.Proxmox = proxmoxPage(r.hosts[g.GetHost()], fmt.Sprint("qemu/", g.GetVmid()))
 	}
@@ -137,7 +140,8 @@ func historyRows(entries []*controllerv1.WhyEntry, now time.Time) []historyRow {
 			row.Text = "by " + row.Text
 		}
 		if d := dayOf(at, now); d != day {
-			row.Day, day = d, d
+			row.Day = d
+			day = d
 		}
 		rows = append(rows, row)
 	}

@@ -57,7 +57,8 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 	var well, off time.Duration
 	incidents := 0
 	for i, e := range seen {
-		from, to := timeOf(e.GetTime()), now
+		from := timeOf(e.GetTime())
+		to := now
 		if i+1 < len(seen) {
 			to = timeOf(seen[i+1].GetTime())
 		}

@@ -30,7 +30,9 @@ func TestAPlannedStopIsNoIncident(t *testing.T) {
 func TestAGuestStoppedOnPurposeIsNotCountedAsUnhealthy(t *testing.T) {
 	status := fleetOf(3, 3)
 	g := status.GetGuests()[0]
-	g.Health, g.Signal, g.StoppedOnPurpose = controllerv1.Health_HEALTH_UNWELL, "stopped", true
+	g.Health = controllerv1.Health_HEALTH_UNWELL
+	g.Signal = "stopped"
+	g.StoppedOnPurpose = true
 	if got := strings.Join(facts(&report{StatusResponse: status}), ", "); !strings.Contains(got, "2 of 2 guests healthy, 1 off on purpose") {
 		t.Error(got)
 	}

@@ -61,10 +61,12 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 		run = nil
 	}
 	v.Hosts = hostCards(r, run, &f)
-	if v.Filter = f; r.old {
+	v.Filter = f
+	if r.old {
 		return v
 	}
-	v.Headline, v.Facts = newSummary(r, now).Headline, facts(r)
+	v.Headline = newSummary(r, now).Headline
+	v.Facts = facts(r)
 	if f.searching() {
 		return v // problems would push the search results off the screen
 	}

@@ -65,7 +65,8 @@ func (s *site) host(r *http.Request, fleet *report) (any, error) {
 }
 
 func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) *hostView {
-	name, o := h.GetName(), h.GetObservation()
+	name := h.GetName()
+	o := h.GetObservation()
 	v := &hostView{
 		Name: name, State: r.hostState(h), Load: r.loadOf(h), Facts: hostFacts(h), Proxmox: proxmoxPage(h, "node/"+cmp.Or(o.GetNodeName(), name)),
 		Kept: keptRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
@@ -135,8 +136,12 @@ func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) sto
 	if s.GetShared() {
 		row.Type += ", shared"
 	}
-	if total, free := s.GetTotalBytes(), s.GetFreeBytes(); fact.IsYes(s.GetSpaceKnown()) && total > 0 {
-		row.Used, row.Free, row.Percent = used(total-free, total), human.Size(free), int(100*(total-free)/total)
+	total := s.GetTotalBytes()
+	free := s.GetFreeBytes()
+	if fact.IsYes(s.GetSpaceKnown()) && total > 0 {
+		row.Used = used(total-free, total)
+		row.Free = human.Size(free)
+		row.Percent = int(100 * (total - free) / total)
 		if days, grows := problem.DaysLeft(h, s); grows {
 			row.Left = "full in about " + count(int(days), "day")
 			if days == 0 {
@@ -165,7 +170,8 @@ func newBridgeRow(r *report, h *homelabv1.HostStatus, b *homelabv1.Bridge) bridg
 
 // otherVMs returns the VMs and containers of a host that are not ours, by VMID.
 func otherVMs(r *report, h *homelabv1.HostStatus) []otherVM {
-	o, guests := h.GetObservation(), r.allGuests()
+	o := h.GetObservation()
+	guests := r.allGuests()
 	var others []otherVM
 	for _, vm := range o.GetVms() {
 		isGuest := slices.ContainsFunc(guests, func(g *controllerv1.GuestStatus) bool {

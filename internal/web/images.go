@@ -51,7 +51,8 @@ func newImageViews(files []*controllerv1.ImageStatus) []*imageView {
 		}
 		c := imageCopy{Host: f.GetHost(), Storage: f.GetStorage(), State: state{"complete", good}}
 		if f.GetBytes() > 0 && f.GetDoneBytes() < f.GetBytes() {
-			c.State, c.Percent = state{"partial", info}, int(100*f.GetDoneBytes()/f.GetBytes())
+			c.State = state{"partial", info}
+			c.Percent = int(100 * f.GetDoneBytes() / f.GetBytes())
 			c.Note = used(f.GetDoneBytes(), f.GetBytes())
 			if f.GetActive() {
 				c.State = state{"fetching", busy}

@@ -108,7 +108,9 @@ func (s *site) contentOf(r *http.Request, p page) func(now snapshot, at time.Tim
 			return nil, nil
 		}
 		f, _ := s.frameOf(r, p, fleet)
-		if known, failed = state, f.Error != ""; failed && fleet.old && shown != nil {
+		known = state
+		failed = f.Error != ""
+		if failed && fleet.old && shown != nil {
 			return nil, nil // the banner says why, and the last content is worth more than the error
 		}
 		content, err := s.pages.main(f)

@@ -87,7 +87,8 @@ func parseSelection(values url.Values) (selection, error) {
 	if !ok {
 		return a, errdefs.Errorf(errdefs.ErrInvalid, "this page cannot %q", a.Do)
 	}
-	if a.operation = op; op.target == ofFleet {
+	a.operation = op
+	if op.target == ofFleet {
 		return a, nil
 	}
 	a.Names = values[string(op.target)]
@@ -123,7 +124,9 @@ func (a selection) request() *controllerv1.Operation {
 	case a.target == ofGuests:
 		op.Guest = a.Names[0]
 	case a.target == ofHost:
-		op.Host, op.Migrate, op.WithoutQuorum = a.Names[0], a.Migrate, a.WithoutQuorum
+		op.Host = a.Names[0]
+		op.Migrate = a.Migrate
+		op.WithoutQuorum = a.WithoutQuorum
 	case a.target == ofSnapshot:
 		op.Snapshot = a.Names[0]
 	}
@@ -169,7 +172,8 @@ func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
 			return proposal{}, err
 		}
 		if a.SpecName != "" && !mayBeNamed(req.GetSpec(), a.SpecName) {
-			req.SpecName, req.Spec = "", nil
+			req.SpecName = ""
+			req.Spec = nil
 		}
 	}
 	ctx = rpc.WithSpec(ctx, a.SpecName)

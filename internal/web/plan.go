@@ -75,22 +75,28 @@ func newPlanView(a selection, offer proposal) *planView {
 		v.Name += " (" + p.GetSpec() + ")"
 	}
 	later := p.GetNext().GetPreview()
-	v.Groups, v.Later = planGroups(p), planGroups(later)
+	v.Groups = planGroups(p)
+	v.Later = planGroups(later)
 	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
-		if v.Steps++; destroys(step) {
+		v.Steps++
+		if destroys(step) {
 			v.Destroys++
 		}
 	}
 	switch {
 	case p.GetForgetsCluster():
-		v.First, v.Next = "Part 1 of 2: stop the cluster, and remove k3s from its members", "Part 2 of 2: install k3s again, with the data of snapshot "+a.Target()
+		v.First = "Part 1 of 2: stop the cluster, and remove k3s from its members"
+		v.Next = "Part 2 of 2: install k3s again, with the data of snapshot " + a.Target()
 	case len(v.Later) == 0:
 	case len(p.GetNext().GetSpecs()) > 0:
-		v.First, v.Next = "Spec "+p.GetSpec(), "Then Spec "+human.Enumerate(p.GetNext().GetSpecs())
+		v.First = "Spec " + p.GetSpec()
+		v.Next = "Then Spec " + human.Enumerate(p.GetNext().GetSpecs())
 	case len(p.GetNext().GetRepairs()) > 0:
-		v.First, v.Next = "First", "As the last resort, if that does not help"
+		v.First = "First"
+		v.Next = "As the last resort, if that does not help"
 	default:
-		v.First, v.Next = "Part 1 of 2: the rename", "Part 2 of 2: the rest of the Spec"
+		v.First = "Part 1 of 2: the rename"
+		v.Next = "Part 2 of 2: the rest of the Spec"
 	}
 	if c := p.GetSpecChange(); c != nil {
 		v.Spec = cmp.Or(strings.Join(planwords.SpecChange(c), "; "), "This Spec differs from the one that was applied last.")
@@ -132,7 +138,8 @@ func newPlanView(a selection, offer proposal) *planView {
 	case left > 0:
 		v.Nothing = "There is nothing to do right now."
 	case a.Do == "undrain":
-		v.Confirm, v.Nothing = true, "No guest needs to be started."
+		v.Confirm = true
+		v.Nothing = "No guest needs to be started."
 	case v.Confirm:
 		v.Nothing = "No guest needs to be changed."
 	case a.request() == nil && v.Unchanged > 0:
@@ -213,7 +220,8 @@ func planGroups(p *homelabv1.Plan) []planGroup {
 	effects := planwords.Of(p)
 	for i, g := range groups {
 		if e := cmp.Or(effects[g.Name], planwords.OfSteps(steps[g.Name])); e != nil {
-			groups[i].Word, groups[i].Class = e.Word, cmp.Or(map[string]string{"+": good, "!": bad}[e.Mark], warn)
+			groups[i].Word = e.Word
+			groups[i].Class = cmp.Or(map[string]string{"+": good, "!": bad}[e.Mark], warn)
 		}
 	}
 	return groups

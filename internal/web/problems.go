@@ -98,7 +98,8 @@ func pageOf(s problem.Subject, spec string) string {
 
 // buttonFor returns the button that carries out the first step of a way, or nil if that can only be typed.
 func buttonFor(w wayout.Way) *link {
-	do, names := operationOf(w.Command), w.Names()
+	do := operationOf(w.Command)
+	names := w.Names()
 	switch {
 	case w.Command == wayout.Resume && len(names) > 0 && strings.Contains(names[0], "/"): // one click must not give up a workload
 		return nil

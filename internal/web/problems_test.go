@@ -52,16 +52,23 @@ func omits(t *testing.T, page string, texts ...string) {
 }
 
 func stop(g *controllerv1.GuestStatus) {
-	g.Health, g.Power, g.Signal, g.Reason = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED, "stopped", "stopped: crashed"
+	g.Health = controllerv1.Health_HEALTH_UNWELL
+	g.Power = homelabv1.Power_POWER_STOPPED
+	g.Signal = "stopped"
+	g.Reason = "stopped: crashed"
 }
 
 func TestALostQuorumIsOneRedHeadline(t *testing.T) {
 	resp := fleetOf(3, 3)
 	stop(resp.Guests[0])
 	stop(resp.Guests[1])
-	resp.Guests[2].Health, resp.Guests[2].Reason = controllerv1.Health_HEALTH_UNKNOWN, "nodes: was cut off"
+	resp.Guests[2].Health = controllerv1.Health_HEALTH_UNKNOWN
+	resp.Guests[2].Reason = "nodes: was cut off"
 	c := resp.GetCluster()
-	c.Api, c.Etcd, c.Voters, c.HealthyVoters = fact.No("was cut off"), fact.No("was cut off"), 0, 0
+	c.Api = fact.No("was cut off")
+	c.Etcd = fact.No("was cut off")
+	c.Voters = 0
+	c.HealthyVoters = 0
 	advise(resp, "cluster-down", wayout.Start.To("to start its servers", "k3s-1", "k3s-2"))
 	server := pagesOf(t, &fakeController{status: resp}, true)
 
@@ -96,10 +103,12 @@ func TestAHostShowsItsStoragesAndTheVMsOfOthers(t *testing.T) {
 	resp := fleetOf(3, 3)
 	resp.Guests[0].Uuid = "u1"
 	const mac = ":0123456789abcdef0123456789abcdef"
-	h, yes := resp.Hosts[0], fact.Yes("")
+	h := resp.Hosts[0]
+	yes := fact.Yes("")
 	h.StorageGrowth = map[string]int64{"tank": 10 << 30}
 	o := h.GetObservation()
-	o.NodeName, o.Bridges = "pve1", []*homelabv1.Bridge{{Name: "vmbr0", Up: yes, Mtu: 9000}}
+	o.NodeName = "pve1"
+	o.Bridges = []*homelabv1.Bridge{{Name: "vmbr0", Up: yes, Mtu: 9000}}
 	o.Storages = []*homelabv1.Storage{{Name: "tank", Active: yes, SpaceKnown: yes, TotalBytes: 100 << 30, FreeBytes: 50 << 30}}
 	o.ClusterVmids = []*homelabv1.ClusterVmid{{Vmid: 105, Type: "lxc", Node: "pve1", Name: "pihole"}, {Vmid: 106, Type: "lxc", Node: "pve2", Name: "elsewhere"}}
 	o.Vms = []*homelabv1.VirtualMachine{

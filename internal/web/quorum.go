@@ -24,7 +24,8 @@ type quorum struct {
 
 // newQuorum returns nil without a current answer of etcd.
 func newQuorum(r *report) *quorum {
-	c, problems := r.GetCluster(), r.problems.OfCluster()
+	c := r.GetCluster()
+	problems := r.problems.OfCluster()
 	if r.old || c.GetVoters() == 0 || countsAsVoter(r, isOff) { // a VM can go off after etcd was asked
 		return nil
 	}
@@ -39,7 +40,8 @@ func newQuorum(r *report) *quorum {
 	case c.GetMayFail() > 0:
 		q.Spare = fmt.Sprintf("%s can fail without any effect.", count(int(c.GetMayFail()), "server"))
 	default:
-		q.State.Word, q.Spare = "one server", "If it fails, running pods continue, but nothing can be changed."
+		q.State.Word = "one server"
+		q.Spare = "If it fails, running pods continue, but nothing can be changed."
 	}
 	return q
 }

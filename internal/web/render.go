@@ -120,8 +120,10 @@ func (s *site) newFrame(fleet *report, name, title string) frame {
 
 // frameOf builds the content of a page, and returns the HTTP status. An error replaces the content.
 func (s *site) frameOf(r *http.Request, p page, fleet *report) (frame, int) {
-	f, limit := s.newFrame(fleet, p.name, p.title), viewLimit
-	if f.Live = p.depends != nil; fleet.old {
+	f := s.newFrame(fleet, p.name, p.title)
+	limit := viewLimit
+	f.Live = p.depends != nil
+	if fleet.old {
 		limit = oldViewLimit
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), limit)

@@ -44,7 +44,8 @@ func (r *report) specs() []*report {
 	var all []*report
 	for _, s := range problem.Specs(r.StatusResponse) {
 		one := *r
-		one.StatusResponse, one.problems = problem.WithSpec(r.StatusResponse, s), r.problems.OfSpec(s)
+		one.StatusResponse = problem.WithSpec(r.StatusResponse, s)
+		one.problems = r.problems.OfSpec(s)
 		all = append(all, &one)
 	}
 	return all

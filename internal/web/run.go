@@ -102,7 +102,8 @@ func (s *site) run(r *http.Request, _ *report) (any, error) {
 		return nil, err
 	}
 	v := newRunView(log, r.URL.Query().Get("step"), s.Now())
-	v.Goal, v.NextPart = log.record.GetGoalId(), log.record.GetNextRun()
+	v.Goal = log.record.GetGoalId()
+	v.NextPart = log.record.GetNextRun()
 	v.Stop = v.Running && s.Admin && (v.Goal != "" || s.started.has(n))
 	return v, nil
 }
@@ -154,7 +155,8 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 
 // timeRange returns the time that the bars cover.
 func timeRange(log *runLog, now time.Time) (begin, end time.Time) {
-	begin, end = timeOf(log.record.GetStarted()), timeOf(log.record.GetEnded())
+	begin = timeOf(log.record.GetStarted())
+	end = timeOf(log.record.GetEnded())
 	if len(log.steps) > 0 && !log.steps[0].start.IsZero() {
 		begin = log.steps[0].start
 	}
@@ -197,7 +199,8 @@ func newStepRow(s runStep, begin, end, now time.Time, run int64, open string) st
 	page := fmt.Sprint("/runs/", run)
 	row.Href = page + "?step=" + url.QueryEscape(s.id) + "#calls"
 	if open == s.id {
-		row.Shown, row.Href = slices.Clip(s.calls), page
+		row.Shown = slices.Clip(s.calls)
+		row.Href = page
 	}
 	return row
 }

@@ -63,7 +63,9 @@ func newRunLog() *runLog { return &runLog{index: map[string]int{}, record: &cont
 // clone returns a copy that later events do not change.
 func (l *runLog) clone() *runLog {
 	now := *l
-	now.steps, now.notes, now.index = slices.Clone(l.steps), slices.Clone(l.notes), nil
+	now.steps = slices.Clone(l.steps)
+	now.notes = slices.Clone(l.notes)
+	now.index = nil
 	return &now
 }
 
@@ -77,7 +79,8 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 	l.events++
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
-		l.waits, l.total = "", plannedSteps(e.GetText())
+		l.waits = ""
+		l.total = plannedSteps(e.GetText())
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
 		l.waits = firstLine(e.GetText())
 	case homelabv1.EventKind_EVENT_KIND_NOTE:
@@ -86,10 +89,14 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		s := l.step(e)
-		s.state, s.start, s.title, s.end = stateRunning, timeOf(e.GetTime()), firstLine(e.GetText()), time.Time{}
+		s.state = stateRunning
+		s.start = timeOf(e.GetTime())
+		s.title = firstLine(e.GetText())
+		s.end = time.Time{}
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
 		s := l.step(e)
-		s.phase, s.text = e.GetPhase(), firstLine(e.GetText())
+		s.phase = e.GetPhase()
+		s.text = firstLine(e.GetText())
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		l.ended(e, stateDone)
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
@@ -101,7 +108,8 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 			l.ended(e, stateSkipped)
 		}
 	case homelabv1.EventKind_EVENT_KIND_CALL:
-		s, c := l.step(e), e.GetCall()
+		s := l.step(e)
+		c := e.GetCall()
 		s.calls = append(s.calls, runCall{sh.Typed(append([]string{c.GetProgram()}, c.GetArgs()...)), took(c.GetTook().AsDuration()), c.GetExit(), c.GetError()})
 	default:
 	}
@@ -109,7 +117,10 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 
 func (l *runLog) ended(e *homelabv1.Event, state string) {
 	s := l.step(e)
-	s.state, s.end, s.text, s.phase = state, timeOf(e.GetTime()), e.GetText(), ""
+	s.state = state
+	s.end = timeOf(e.GetTime())
+	s.text = e.GetText()
+	s.phase = ""
 	if s.start.IsZero() {
 		s.start = s.end
 	}

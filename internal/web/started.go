@@ -24,7 +24,8 @@ func (t *startedRuns) set(run int64, stop context.CancelFunc) {
 	if t.runs == nil {
 		t.runs = map[int64]context.CancelFunc{}
 	}
-	if t.runs[run] = stop; stop == nil {
+	t.runs[run] = stop
+	if stop == nil {
 		delete(t.runs, run)
 	}
 }

@@ -26,7 +26,9 @@ func newSummary(r *report, now time.Time) summary {
 	s := summary{Headline: state{h.Text, severityClasses[h.Severity]}, Icon: icons[h.Severity], Loud: h.Severity > problem.Info}
 	if r.old {
 		row := newProblemRow(r.problems[0], false, now)
-		s.Old, s.Since, s.Icon = &row, moment(r.problems[0].Since, now), "icon-old.svg"
+		s.Old = &row
+		s.Since = moment(r.problems[0].Since, now)
+		s.Icon = "icon-old.svg"
 	}
 	return s
 }

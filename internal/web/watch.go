@@ -138,7 +138,9 @@ func (w *watcher) set(change func(now *snapshot)) {
 // recent returns the fleet for a new page. It asks the controller, unless that has just happened.
 func (w *watcher) recent(ctx context.Context) *report {
 	w.mu.Lock()
-	now, cached, busy := w.now, w.clock().Sub(w.ended) < statusMaxAge, w.asking != nil
+	now := w.now
+	cached := w.clock().Sub(w.ended) < statusMaxAge
+	busy := w.asking != nil
 	w.mu.Unlock()
 	// A call that hangs must not delay a page that has something true to show.
 	if !cached && !(busy && (now.err != nil || !now.report(w.clock()).old)) {
@@ -181,14 +183,18 @@ func (w *watcher) observe() {
 	fleet := newReport(resp, problem.Of(resp, at))
 	w.set(func(now *snapshot) {
 		close(w.asking)
-		w.asking, w.ended, now.err = nil, at, err
+		w.asking = nil
+		w.ended = at
+		now.err = err
 		if err != nil {
 			return
 		}
-		now.fleet, now.answered = fleet, at
+		now.fleet = fleet
+		now.answered = at
 		recheck := mayHaveEnded(fleet.problems) && at.Sub(w.checked) >= recheckEvery
 		if !w.checking && (needsCheck(fleet) || recheck) {
-			w.checking, w.checked = true, at
+			w.checking = true
+			w.checked = at
 			go w.check()
 		}
 	})
@@ -204,7 +210,8 @@ func (w *watcher) check() {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.checking, w.ended = false, time.Time{}
+	w.checking = false
+	w.ended = time.Time{}
 }
 
 // needsCheck reports whether guests and the cluster should be checked from inside now. Otherwise the controller's own
@@ -228,7 +235,8 @@ func mayHaveEnded(problems problem.List) bool {
 func (w *watcher) join() (leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.viewers++; w.viewers == 1 {
+	w.viewers++
+	if w.viewers == 1 {
 		ctx, stop := context.WithCancel(w.life)
 		w.stop = stop
 		go w.watchStatus(ctx)
@@ -237,7 +245,8 @@ func (w *watcher) join() (leave func()) {
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.viewers--; w.viewers == 0 {
+		w.viewers--
+		if w.viewers == 0 {
 			w.stop()
 		}
 	}

@@ -51,11 +51,14 @@ func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
 func sickFleet() *controllerv1.StatusResponse {
 	resp := fleetOf(3, 3)
 	resp.Hosts[2].State, resp.Hosts[2].Since, resp.Hosts[2].Reason = homelabv1.HostState_HOST_STATE_SILENT, at(4*time.Minute), "no answer"
-	resp.Guests[2].Health, resp.Guests[2].Power = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_UNSPECIFIED
+	resp.Guests[2].Health = controllerv1.Health_HEALTH_UNKNOWN
+	resp.Guests[2].Power = homelabv1.Power_POWER_UNSPECIFIED
 	g := resp.GetGuests()[1]
 	g.Health, g.Power, g.Since, g.Signal = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED, at(3*time.Minute), "stopped"
 	g.Reason = "VM 202 was stopped (qm stop by root@pam)"
-	resp.Cluster.HealthyVoters, resp.Cluster.MayFail, resp.Cluster.VoterCount = 1, -1, &controllerv1.VoterCount{All: 3, Off: 1, Unseen: 1}
+	resp.Cluster.HealthyVoters = 1
+	resp.Cluster.MayFail = -1
+	resp.Cluster.VoterCount = &controllerv1.VoterCount{All: 3, Off: 1, Unseen: 1}
 	advise(resp, "cluster-down", wayout.Start.To("to start its servers", "k3s-2"))
 	return resp
 }
@@ -236,7 +239,8 @@ func TestAHealthyFleetSaysSoAndNothingElse(t *testing.T) {
 // Its guests are unknown, and nobody has to do anything about them.
 func TestADisabledHostIsNoTrouble(t *testing.T) {
 	f := &fakeController{status: fleetOf(4, 4)}
-	f.status.Hosts[3].State, f.status.Guests[3].Health = homelabv1.HostState_HOST_STATE_DISABLED, controllerv1.Health_HEALTH_UNKNOWN
+	f.status.Hosts[3].State = homelabv1.HostState_HOST_STATE_DISABLED
+	f.status.Guests[3].Health = controllerv1.Health_HEALTH_UNKNOWN
 	page := get(t, pagesOf(t, f, true), "/", http.StatusOK)
 	if !strings.Contains(page, "Everything is healthy") || !strings.Contains(page, "3 of 3 hosts online") || !strings.Contains(page, "3 of 3 guests healthy") {
 		t.Error(page)
@@ -245,7 +249,8 @@ func TestADisabledHostIsNoTrouble(t *testing.T) {
 
 func TestAThousandGuestsStayReadable(t *testing.T) {
 	f := &fakeController{status: fleetOf(50, 1000)}
-	f.status.Guests[500].Health, f.status.Guests[500].Reason = controllerv1.Health_HEALTH_UNWELL, "disk full"
+	f.status.Guests[500].Health = controllerv1.Health_HEALTH_UNWELL
+	f.status.Guests[500].Reason = "disk full"
 	server := pagesOf(t, f, false)
 	page := get(t, server, "/", http.StatusOK)
 	if n := strings.Count(page, `id="guest-`); n != 1 || !strings.Contains(page, ">20 guests<") || !strings.Contains(page, "disk full") {
@@ -298,7 +303,8 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 	if needsCheck(newReport(resp, nil)) {
 		t.Error("a healthy fleet is checked all the time")
 	}
-	resp.Guests[1].Health, resp.Guests[1].Power = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED
+	resp.Guests[1].Health = controllerv1.Health_HEALTH_UNWELL
+	resp.Guests[1].Power = homelabv1.Power_POWER_STOPPED
 	if !needsCheck(newReport(resp, nil)) {
 		t.Error("a stopped server counts as a healthy voter")
 	}

@@ -50,7 +50,8 @@ func (w *Window) readDays(text string) error {
 		if !isRange {
 			to = from
 		}
-		first, last := dayOf(from), dayOf(to)
+		first := dayOf(from)
+		last := dayOf(to)
 		if first < 0 || last < 0 {
 			return fmt.Errorf("%q is not daily, and none of sun, mon, tue, wed, thu, fri, sat", strings.TrimSpace(item))
 		}

@@ -48,7 +48,8 @@ func (w *Window) Next(now time.Time) (opens, closes time.Time) {
 		return time.Date(year, month, day, clock.Hour(), clock.Minute(), 0, 0, w.zone)
 	}
 	for day := today - 1; ; day++ {
-		opens, closes = on(day, w.from), on(day, w.to)
+		opens = on(day, w.from)
+		closes = on(day, w.to)
 		if !w.to.After(w.from) {
 			closes = on(day+1, w.to)
 		}

@@ -29,7 +29,8 @@ func WaitingFor(states []*homelabv1.WorkloadState) string {
 func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	var returned, waiting []string
 	for _, s := range states {
-		if path := IDOf(s.GetWorkload()).Path(); s.GetRecovery() == Back {
+		path := IDOf(s.GetWorkload()).Path()
+		if s.GetRecovery() == Back {
 			returned = append(returned, path)
 		} else {
 			waiting = append(waiting, path)

@@ -74,7 +74,9 @@ func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
 			f.Message = "this line has two colons: write the value in quotes, or begin a new line"
 		}
 		if i, mistake := mistakeAbove(lines, n-1, f.Message, isTop); mistake != "" {
-			f.Line, f.Column, f.Message = i+1, indentOf(lines[i])+1, mistake
+			f.Line = i + 1
+			f.Column = indentOf(lines[i]) + 1
+			f.Message = mistake
 		}
 	}
 	return []Mistake{f}
@@ -136,7 +138,8 @@ func locateSyntax(lines [][]byte, err error) (line int, said string) {
 			return i + 1, said
 		}
 	}
-	if line, _ = strconv.Atoi(m[1]); line > 0 && parserError.MatchString(said) {
+	line, _ = strconv.Atoi(m[1])
+	if line > 0 && parserError.MatchString(said) {
 		line++ // the parser counts from 0 for these errors
 	}
 	return line, said

@@ -247,16 +247,19 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 // find returns the node at a validation error's location, the node's path, and its key if it is in
 // a mapping.
 func (r *report) find(location []string) (node *yaml.Node, path string, key *yaml.Node) {
-	node, key = r.root, r.root
+	node = r.root
+	key = r.root
 	for _, part := range location {
 		if i, err := strconv.Atoi(part); err == nil && i >= 0 && i < len(yamlnode.Items(node)) {
-			node, path = yamlnode.Items(node)[i], yamlnode.Index(path, i)
+			node = yamlnode.Items(node)[i]
+			path = yamlnode.Index(path, i)
 			key = node
 			continue
 		}
 		for k, v := range yamlnode.Pairs(node) {
 			if k.Value == part {
-				node, key = v, k
+				node = v
+				key = k
 				break
 			}
 		}

@@ -144,7 +144,10 @@ func Rewritten(n *yaml.Node) bool {
 }
 
 // Quote makes a scalar the text that was written.
-func Quote(n *yaml.Node) { n.Tag, n.Style = "!!str", yaml.SingleQuotedStyle }
+func Quote(n *yaml.Node) {
+	n.Tag = "!!str"
+	n.Style = yaml.SingleQuotedStyle
+}
 
 // NewText returns a string without a position.
 func NewText(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }

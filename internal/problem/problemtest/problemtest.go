@@ -39,7 +39,8 @@ func Healthy(now time.Time) *Fleet {
 		Advice:  map[string]*controllerv1.Advice{},
 	}
 	for n := 1; n <= size; n++ {
-		host, name := fmt.Sprint("pve", n), fmt.Sprint("k3s-", n)
+		host := fmt.Sprint("pve", n)
+		name := fmt.Sprint("k3s-", n)
 		s.Hosts = append(s.Hosts, &homelabv1.HostStatus{
 			Name: host, State: homelabv1.HostState_HOST_STATE_ONLINE, Address: fmt.Sprintf("192.0.2.1%d:8400", n), Version: s.GetVersion(),
 			Observation: &homelabv1.Observation{
@@ -56,14 +57,20 @@ func Healthy(now time.Time) *Fleet {
 			Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: "local"}, Nics: []*homelabv1.Nic{{Bridge: "vmbr0"}}},
 		}
 		if n <= servers {
-			g.Role, g.Voter = homelabv1.Role_ROLE_SERVER, true
+			g.Role = homelabv1.Role_ROLE_SERVER
+			g.Voter = true
 			g.Look = &homelabv1.GuestLook{K3S: &homelabv1.K3SLook{Nodes: &homelabv1.NodesView{Known: fact.Yes("")}}}
 		}
 		s.Guests = append(s.Guests, g)
 		s.Cluster.Nodes = append(s.Cluster.Nodes, &homelabv1.Node{Name: name, Ready: fact.Yes(""), Server: n <= servers})
 	}
 	c := s.GetCluster()
-	c.Api, c.Etcd, c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = fact.Yes(""), fact.Yes(""), servers, servers, 2, 1
+	c.Api = fact.Yes("")
+	c.Etcd = fact.Yes("")
+	c.Voters = servers
+	c.HealthyVoters = servers
+	c.Quorum = 2
+	c.MayFail = 1
 	return &Fleet{Status: s, Began: now.Add(-time.Hour)}
 }
 
@@ -95,7 +102,10 @@ func (f *Fleet) Seen() {
 // Signal makes a guest unhealthy.
 func (f *Fleet) Signal(n int, signal, reason string) {
 	g := f.Guest(n)
-	g.Health, g.Signal, g.Reason, g.Since = controllerv1.Health_HEALTH_UNWELL, signal, reason, timestamppb.New(f.Began)
+	g.Health = controllerv1.Health_HEALTH_UNWELL
+	g.Signal = signal
+	g.Reason = reason
+	g.Since = timestamppb.New(f.Began)
 	for _, kind := range []problem.Kind{problem.GuestHangs, problem.K3sDown} {
 		f.Advise(string(kind)+":"+g.GetName(), wayout.Apply.To("to repair it"), wayout.Restart.To("to stop and start it", g.GetName()))
 	}
@@ -128,16 +138,23 @@ func (f *Fleet) Crash(guests ...int) {
 func (f *Fleet) Stop(guests ...int) {
 	f.Crash(guests...)
 	for _, n := range guests {
-		f.Guest(n).StoppedOnPurpose, f.Guest(n).Reason = true, "stopped on purpose"
+		f.Guest(n).StoppedOnPurpose = true
+		f.Guest(n).Reason = "stopped on purpose"
 	}
 }
 
 // HostOff cuts the power of hosts.
 func (f *Fleet) HostOff(hosts ...int) {
 	for _, n := range hosts {
-		h, g := f.Host(n), f.Guest(n)
-		h.State, h.Since, h.Reason = homelabv1.HostState_HOST_STATE_SILENT, timestamppb.New(f.Began), "nothing answers at "+h.GetAddress()
-		g.Health, g.Power, g.Reason, g.Hardware = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_UNSPECIFIED, "host silent", nil
+		h := f.Host(n)
+		g := f.Guest(n)
+		h.State = homelabv1.HostState_HOST_STATE_SILENT
+		h.Since = timestamppb.New(f.Began)
+		h.Reason = "nothing answers at " + h.GetAddress()
+		g.Health = controllerv1.Health_HEALTH_UNKNOWN
+		g.Power = homelabv1.Power_POWER_UNSPECIFIED
+		g.Reason = "host silent"
+		g.Hardware = nil
 		if n <= servers {
 			f.Status.Cluster.VoterCount.Unseen++
 		}
@@ -147,9 +164,12 @@ func (f *Fleet) HostOff(hosts ...int) {
 
 // Drain is hlctl hosts drain.
 func (f *Fleet) Drain(n int) {
-	h, g := f.Host(n), f.Guest(n)
+	h := f.Host(n)
+	g := f.Guest(n)
 	h.Drained = &homelabv1.HostDrain{Host: h.GetName(), Since: timestamppb.New(f.Began), Guests: []string{g.GetName()}}
-	g.Health, g.Power, g.Reason = controllerv1.Health_HEALTH_STANDBY, homelabv1.Power_POWER_STOPPED, "host "+h.GetName()+" is drained"
+	g.Health = controllerv1.Health_HEALTH_STANDBY
+	g.Power = homelabv1.Power_POWER_STOPPED
+	g.Reason = "host " + h.GetName() + " is drained"
 	f.Status.GetCluster().GetNodes()[n-1].Cordoned = true
 	f.Advise("host-drained:"+h.GetName(), wayout.Undrain.To("to start its guests", h.GetName()))
 	if n <= servers {
@@ -169,8 +189,13 @@ func (f *Fleet) Run(guests ...int) {
 // Destroy is the end of hlctl destroy.
 func (f *Fleet) Destroy() {
 	for _, g := range f.Status.GetGuests() {
-		g.Health, g.Power, g.Reason = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_ABSENT, "absent"
-		g.Hardware, g.Look, g.Voter, g.Deleted = nil, nil, false, true
+		g.Health = controllerv1.Health_HEALTH_UNKNOWN
+		g.Power = homelabv1.Power_POWER_ABSENT
+		g.Reason = "absent"
+		g.Hardware = nil
+		g.Look = nil
+		g.Voter = false
+		g.Deleted = true
 		f.Advise("guest-absent:"+g.GetName(), wayout.Apply.To("to create what is missing"))
 	}
 	f.Status.Cluster = &controllerv1.ClusterStatus{Api: fact.Unknownf("no server runs"), Etcd: fact.Unknownf("no server runs")}
@@ -180,8 +205,13 @@ func (f *Fleet) Destroy() {
 func (f *Fleet) Silence() {
 	const reason = "k3s-3: nodes: no answer in time"
 	c := f.Status.GetCluster()
-	c.Api, c.Etcd, c.Nodes = fact.Unknownf(reason), fact.Unknownf(reason), nil
-	c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = 0, 0, 0, 0
+	c.Api = fact.Unknownf(reason)
+	c.Etcd = fact.Unknownf(reason)
+	c.Nodes = nil
+	c.Voters = 0
+	c.HealthyVoters = 0
+	c.Quorum = 0
+	c.MayFail = 0
 	c.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer: " + reason}}
 	f.membersUnknown("the k3s API does not answer: " + reason)
 }
@@ -189,7 +219,8 @@ func (f *Fleet) Silence() {
 // FillEtcd raises the alarm NOSPACE.
 func (f *Fleet) FillEtcd() {
 	c := f.Status.GetCluster()
-	c.EtcdAlarms, c.EtcdSpace = []string{"NOSPACE"}, &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
+	c.EtcdAlarms = []string{"NOSPACE"}
+	c.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
 	f.Advise("etcd-full", wayout.Defrag.To("to free space"))
 	f.membersUnknown("its Node cannot report while etcd is full")
 }
@@ -202,18 +233,21 @@ func (f *Fleet) SlowEtcd(n int) {
 func (f *Fleet) membersUnknown(reason string) {
 	for _, g := range f.Status.GetGuests() {
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
-			g.Health, g.Reason = controllerv1.Health_HEALTH_UNKNOWN, reason
+			g.Health = controllerv1.Health_HEALTH_UNKNOWN
+			g.Reason = reason
 		}
 	}
 }
 
 func (f *Fleet) loseVote(n int) {
 	c := f.Status.GetCluster()
-	if f.Guest(n).Look = nil; n > servers || c.GetVoters() == 0 {
+	f.Guest(n).Look = nil
+	if n > servers || c.GetVoters() == 0 {
 		return
 	}
 	c.HealthyVoters--
-	if c.MayFail--; c.GetMayFail() < 0 {
+	c.MayFail--
+	if c.GetMayFail() < 0 {
 		f.Silence()
 	}
 }

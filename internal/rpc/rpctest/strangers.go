@@ -206,9 +206,13 @@ func (s Server) CheckServesNoOtherMethods(t *testing.T) {
 // new certificate. The server must deny each call.
 func (s Server) NotRenewed(t *testing.T, method string) {
 	t.Helper()
-	agent, now := s.person(pki.RoleAgent), time.Now()
+	agent := s.person(pki.RoleAgent)
+	now := time.Now()
 	ended := func(at time.Time) func(*x509.Certificate) {
-		return func(c *x509.Certificate) { c.NotBefore, c.NotAfter = at.Add(-time.Hour), at }
+		return func(c *x509.Certificate) {
+			c.NotBefore = at.Add(-time.Hour)
+			c.NotAfter = at
+		}
 	}
 	back := s.certificate(t, s.CA, agent)
 	ended1 := s.certificate(t, s.CA, agent, ended(now.Add(-time.Hour)))
@@ -216,21 +220,24 @@ func (s Server) NotRenewed(t *testing.T, method string) {
 		s.Revoke(pki.Serial(c.Leaf))
 	}
 	strangers := map[string][]tls.Certificate{
-		"without a certificate":        nil,
-		"of another CA":                {s.certificate(t, authority(t, "another CA"), agent)},
-		"signed by an agent":           {s.certificate(t, s.certificate(t, s.CA, agent), agent)},
-		"ended more than a year ago":   {s.certificate(t, s.CA, agent, ended(now.Add(-366*24*time.Hour)))},
-		"not valid yet":                {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.NotBefore = now.Add(time.Minute) })},
-		"taken back":                   {back},
-		"ended and taken back":         {ended1},
-		"of another fleet":             {s.certificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAgent, Name: "x"})},
-		"of an unknown role":           {s.certificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})},
-		"of two":                       {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = append(c.URIs, s.person(pki.RoleController).URI()) })},
-		"of nobody":                    {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = nil })},
-		"for a server":                 {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })},
-		"of a CA that poses as a host": {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true })},
-		"an admin":                     {s.certificate(t, s.CA, s.person(pki.RoleAdmin))},
-		"a viewer":                     {s.certificate(t, s.CA, s.person(pki.RoleViewer))},
+		"without a certificate":      nil,
+		"of another CA":              {s.certificate(t, authority(t, "another CA"), agent)},
+		"signed by an agent":         {s.certificate(t, s.certificate(t, s.CA, agent), agent)},
+		"ended more than a year ago": {s.certificate(t, s.CA, agent, ended(now.Add(-366*24*time.Hour)))},
+		"not valid yet":              {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.NotBefore = now.Add(time.Minute) })},
+		"taken back":                 {back},
+		"ended and taken back":       {ended1},
+		"of another fleet":           {s.certificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAgent, Name: "x"})},
+		"of an unknown role":         {s.certificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})},
+		"of two":                     {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = append(c.URIs, s.person(pki.RoleController).URI()) })},
+		"of nobody":                  {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = nil })},
+		"for a server":               {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })},
+		"of a CA that poses as a host": {s.certificate(t, s.CA, agent, func(c *x509.Certificate) {
+			c.IsCA = true
+			c.BasicConstraintsValid = true
+		})},
+		"an admin": {s.certificate(t, s.CA, s.person(pki.RoleAdmin))},
+		"a viewer": {s.certificate(t, s.CA, s.person(pki.RoleViewer))},
 	}
 	for who, certs := range strangers {
 		creds := credentials.NewTLS(&tls.Config{
@@ -316,10 +323,13 @@ func sign(t *testing.T, template *x509.Certificate, issuer *tls.Certificate) tls
 		t.Fatal(err)
 	}
 	template.SerialNumber = serial
-	parent, signer := template, any(key)
+	parent := template
+	signer := any(key)
 	chain := [][]byte{}
 	if issuer != nil {
-		parent, signer, chain = issuer.Leaf, issuer.PrivateKey, issuer.Certificate
+		parent = issuer.Leaf
+		signer = issuer.PrivateKey
+		chain = issuer.Certificate
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {

@@ -244,7 +244,8 @@ func (s *Server) session(nc ssh.NewChannel) {
 		}
 		_ = r.Reply(true, nil)
 		s.Lock()
-		run, signal := s.Run, s.Signal
+		run := s.Run
+		signal := s.Signal
 		s.Unlock()
 		if signal != "" {
 			_, _ = ch.SendRequest("exit-signal", false, ssh.Marshal(ended{Signal: signal}))
