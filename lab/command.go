@@ -205,7 +205,8 @@ func furnishCommand() *cobra.Command {
 	f.DurationVar(&o.LearnerTick, "learner-tick", 0, "how often etcd learners are promoted")
 	f.StringVar(&o.QMCost, "qm-cost", "", "real or none")
 	cmd.RunE = func(*cobra.Command, []string) error {
-		o.Dir, o.SSHPort = *dir, 22
+		o.Dir = *dir
+		o.SSHPort = 22
 		l, err := prepare(o)
 		if err != nil {
 			return err

@@ -162,7 +162,8 @@ func (d *demo) call(ctx context.Context, program string, args ...string) (called
 	c := called{argv: append([]string{program}, args...), stdout: stdout.String(), stderr: stderr.String()}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
-		c.exit, err = exit.ExitCode(), nil
+		c.exit = exit.ExitCode()
+		err = nil
 	}
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", strings.Join(c.argv, " "), err)
@@ -216,7 +217,8 @@ type memberLine struct {
 func (d *demo) settle(ctx context.Context, n int) error {
 	last := errors.New("nothing was seen")
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(300 * time.Millisecond) {
-		if last = d.whole(ctx, n); last == nil || ctx.Err() != nil {
+		last = d.whole(ctx, n)
+		if last == nil || ctx.Err() != nil {
 			break
 		}
 	}

@@ -157,7 +157,8 @@ func (c *cluster) watch(ctx context.Context, broken string) (stop func() error) 
 // sample counts the voters that answer among the others. Whether etcd can be read is
 // told apart: during an election it cannot, and has its quorum.
 func sample(ctx context.Context, others []*clientv3.Client) (read bool, err error) {
-	answered, voters := 0, 0
+	answered := 0
+	voters := 0
 	for _, o := range others {
 		octx, cancel := context.WithTimeout(ctx, sampleLimit)
 		if _, err := o.Status(octx, o.Endpoints()[0]); err == nil {

@@ -125,7 +125,8 @@ func (d *demo) portrait(ctx context.Context, c *cluster, guest string) (portrait
 	if err != nil {
 		return p, err
 	}
-	if p.node = nodes[guest].Meta.UID; p.node == "" {
+	p.node = nodes[guest].Meta.UID
+	if p.node == "" {
 		return p, fmt.Errorf("there is no Node %s", guest)
 	}
 	members, err := c.members(ctx)

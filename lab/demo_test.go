@@ -11,7 +11,9 @@ import (
 func TestAGuestThatWasMadeAnewKeepsItsIdentityAndNothingElse(t *testing.T) {
 	was := portrait{host: "pve2", vmid: 202, mac: "BC:24:11:00:00:02", uuid: "u", size: "8G", address: "127.9.9.102", mark: "hl1:f:k3s-2:1:a", node: "n1", member: 1, members: 3}
 	now := was
-	now.mark, now.node, now.member = "hl1:f:k3s-2:2:b", "n2", 2
+	now.mark = "hl1:f:k3s-2:2:b"
+	now.node = "n2"
+	now.member = 2
 	if err := was.compareRecreated(now); err != nil {
 		t.Error(err)
 	}

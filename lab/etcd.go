@@ -26,15 +26,20 @@ func (l *Lab) EtcdEndpoint() string { return net.JoinHostPort(l.etcdAddress(), f
 // Clients need a certificate.
 func (l *Lab) RunEtcd(ctx context.Context) error {
 	cfg := embed.NewConfig()
-	cfg.Name, cfg.Dir = "lab", l.path("etcd")
+	cfg.Name = "lab"
+	cfg.Dir = l.path("etcd")
 	client := url.URL{Scheme: "https", Host: l.EtcdEndpoint()}
 	peer := url.URL{Scheme: "http", Host: net.JoinHostPort(l.etcdAddress(), fmt.Sprint(etcdPeerPort))}
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
+	cfg.ListenClientUrls = []url.URL{client}
+	cfg.AdvertiseClientUrls = []url.URL{client}
+	cfg.ListenPeerUrls = []url.URL{peer}
+	cfg.AdvertisePeerUrls = []url.URL{peer}
 	cfg.InitialCluster = cfg.InitialClusterFromName(cfg.Name)
 	cfg.LogLevel = "warn"
-	cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = l.path("pki", "etcd-server.pem"), l.path("pki", "etcd-server.key")
-	cfg.ClientTLSInfo.TrustedCAFile, cfg.ClientTLSInfo.ClientCertAuth = l.path("pki", "etcd-ca.pem"), true
+	cfg.ClientTLSInfo.CertFile = l.path("pki", "etcd-server.pem")
+	cfg.ClientTLSInfo.KeyFile = l.path("pki", "etcd-server.key")
+	cfg.ClientTLSInfo.TrustedCAFile = l.path("pki", "etcd-ca.pem")
+	cfg.ClientTLSInfo.ClientCertAuth = true
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return fmt.Errorf("start the controllers' etcd: %w", err)

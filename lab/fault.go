@@ -229,7 +229,8 @@ func (l *Lab) findGuest(name string) (host string, vmid int, err error) {
 			if host != "" {
 				return "", 0, fmt.Errorf("there are two VMs named %s, on %s and %s", name, host, h)
 			}
-			host, vmid = h, g.vmid
+			host = h
+			vmid = g.vmid
 		}
 	}
 	if host == "" {

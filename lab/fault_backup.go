@@ -49,7 +49,8 @@ func (l *Lab) faultQMRestore(target string, values []string) error {
 	if len(found) == 0 {
 		return fmt.Errorf("there is no backup of it; hl-lab fault --dir %s vzdump %s", l.Dir, target)
 	}
-	host, vmid := filepath.Base(filepath.Dir(found[0])), filepath.Base(found[0])
+	host := filepath.Base(filepath.Dir(found[0]))
+	vmid := filepath.Base(found[0])
 	if i := slices.IndexFunc(l.HostNames(), func(h string) bool {
 		_, err := os.Stat(filepath.Join(l.confDir(h), vmid+".conf"))
 		return err == nil

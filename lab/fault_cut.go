@@ -56,7 +56,8 @@ func (l *Lab) faultPathMTU(target string, values []string) error {
 	if _, err := l.hostIndex(target); err != nil {
 		return err
 	}
-	file, value := system.PathMTUFile(l.Dir, target), strings.Join(values, " ")
+	file := system.PathMTUFile(l.Dir, target)
+	value := strings.Join(values, " ")
 	if value == "off" {
 		return os.RemoveAll(file)
 	}

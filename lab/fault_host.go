@@ -38,7 +38,8 @@ func (l *Lab) faultBridgeDown(target string, values []string) error {
 	err = h.Update(func(c *node.Config) {
 		for i := range c.Bridges {
 			if c.Bridges[i].Name == bridge {
-				c.Bridges[i].Down, found = !off, true
+				c.Bridges[i].Down = !off
+				found = true
 			}
 		}
 	})
@@ -95,14 +96,16 @@ func (l *Lab) faultQMFail(target string, values []string) error {
 func (l *Lab) faultQMKill(target string, values []string) error {
 	point := "renamed"
 	if len(values) == 1 && slices.Contains([]string{"begun", "renamed", "removed"}, values[0]) {
-		point, values = values[0], nil
+		point = values[0]
+		values = nil
 	}
 	h, off, err := l.onHost(target, values)
 	if err != nil {
 		return err
 	}
 	return h.Update(func(c *node.Config) {
-		if c.Trouble.Die = "reassign " + point; off {
+		c.Trouble.Die = "reassign " + point
+		if off {
 			c.Trouble.Die = ""
 		}
 	})

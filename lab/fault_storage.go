@@ -48,7 +48,8 @@ func (l *Lab) faultStorageFull(target string, values []string) error {
 		return err
 	}
 	marker := filepath.Join(all.Folder(s), disk.NoSpace)
-	if err = os.RemoveAll(marker); writing {
+	err = os.RemoveAll(marker)
+	if writing {
 		err = os.MkdirAll(marker, 0o755)
 	}
 	return errors.Join(err, all.NoteChange(s), h.WriteStat(h.Now()))

@@ -38,7 +38,10 @@ func (l *Lab) faultUpdates(target string, values []string) error {
 		return err
 	}
 	return l.changeMirror(target, func(m *apt.Mirror) {
-		m.Kinds, m.Download, m.Install, m.InstallFails = offer.Kinds, offer.Download, offer.Install, offer.InstallFails
+		m.Kinds = offer.Kinds
+		m.Download = offer.Download
+		m.Install = offer.Install
+		m.InstallFails = offer.InstallFails
 		if len(m.Kinds) > 0 {
 			m.Round++
 		}

@@ -186,14 +186,18 @@ func (l *Lab) faultAPICert(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	file, name, address, notAfter := filepath.Join(l.hostDir(target), customCertificate), target, l.hostAddress(i), time.Now().AddDate(1, 0, 0)
+	file := filepath.Join(l.hostDir(target), customCertificate)
+	name := target
+	address := l.hostAddress(i)
+	notAfter := time.Now().AddDate(1, 0, 0)
 	switch strings.Join(values, " ") {
 	case "off":
 		return os.RemoveAll(file)
 	case "expired", "":
 		notAfter = time.Now().AddDate(0, 0, -1)
 	case "other-name":
-		name, address = "old-name", l.address(253)
+		name = "old-name"
+		address = l.address(253)
 	case "replaced":
 	default:
 		return fmt.Errorf("takes expired, replaced, other-name or off, got %q", values)

@@ -120,9 +120,14 @@ func (h hostShell) quorumtool(_ context.Context, c *shell.Call) int {
 			members = append(members, fmt.Sprintf("%10d %10d %s\n", i+1, 1, n.Name))
 		}
 	}
-	needed, blocked, flags, code := len(cluster.Nodes)/2+1, "", "Quorate", 0
+	needed := len(cluster.Nodes)/2 + 1
+	blocked := ""
+	flags := "Quorate"
+	code := 0
 	if len(members) < needed {
-		blocked, flags, code = "Activity blocked", "", 2
+		blocked = "Activity blocked"
+		flags = ""
+		code = 2
 	}
 	c.Printf("Votequorum information\n----------------------\nExpected votes:   %[1]d\nHighest expected: %[1]d\nTotal votes:      %d\nQuorum:           %d %s\nFlags:            %s\n\n",
 		len(cluster.Nodes), len(members), needed, blocked, flags)
@@ -158,7 +163,8 @@ func (h hostShell) systemdRun(_ context.Context, c *shell.Call) int {
 			return fmt.Errorf("unit %s was already loaded or has a fragment file", name)
 		}
 		cmd := exec.Command(h.path, "-c", sh.Line(command))
-		cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{lock}, &syscall.SysProcAttr{Setsid: true}
+		cmd.ExtraFiles = []*os.File{lock}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		return cmd.Start()
 	})
 	if err != nil {
@@ -168,19 +174,23 @@ func (h hostShell) systemdRun(_ context.Context, c *shell.Call) int {
 }
 
 func (h hostShell) systemctl(_ context.Context, c *shell.Call) int {
-	state, code := "running", 0
+	state := "running"
+	code := 0
 	var err error
 	switch unit, asksForUnit := strings.CutPrefix(arguments(c), "is-active "); {
 	case asksForUnit:
 		err = h.withUnit(unit+".service", func(lock *os.File) error {
-			if state = "active"; lock != nil {
-				state, code = "inactive", 3
+			state = "active"
+			if lock != nil {
+				state = "inactive"
+				code = 3
 			}
 			return nil
 		})
 	case arguments(c) == "is-system-running":
 		if _, err := os.Stat(h.node.Path(shutdownFile)); err == nil {
-			state, code = "stopping", 1
+			state = "stopping"
+			code = 1
 		}
 	case arguments(c) == "reboot":
 		if err := os.WriteFile(h.node.Path(shutdownFile), nil, 0o644); err != nil {

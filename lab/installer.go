@@ -29,7 +29,8 @@ func (l *Lab) layoutOf(i int) Layout {
 
 // storages returns the storages of a layout. The last one holds disks.
 func (layout Layout) storages() []node.StorageConfig {
-	files, disks := []string{"iso", "vztmpl", "backup", "import"}, []string{"rootdir", "images"}
+	files := []string{"iso", "vztmpl", "backup", "import"}
+	disks := []string{"rootdir", "images"}
 	local := node.StorageConfig{Name: "local", Type: "dir", Path: "/var/lib/vz", Content: files, TotalBytes: localBytes, ForeignBytes: foreignBytes}
 	pool := node.StorageConfig{Name: "local-" + string(layout), TotalBytes: poolBytes, ForeignBytes: foreignBytes}
 	switch layout {
@@ -37,12 +38,17 @@ func (layout Layout) storages() []node.StorageConfig {
 		local.Content = slices.Concat(files, disks)
 		return []node.StorageConfig{local}
 	case LayoutZFS:
-		pool.Type, pool.Pool = "zfspool", "rpool/data"
+		pool.Type = "zfspool"
+		pool.Pool = "rpool/data"
 	case LayoutLVM:
-		pool.Type, pool.VG, pool.ThinPool = "lvmthin", "pve", "data"
+		pool.Type = "lvmthin"
+		pool.VG = "pve"
+		pool.ThinPool = "data"
 	case LayoutBtrfs:
 		local.Disabled = true
-		pool.Type, pool.Path, pool.Content = "btrfs", "/var/lib/pve/local-btrfs", slices.Concat(files, disks)
+		pool.Type = "btrfs"
+		pool.Path = "/var/lib/pve/local-btrfs"
+		pool.Content = slices.Concat(files, disks)
 	}
 	return []node.StorageConfig{local, pool}
 }

@@ -124,7 +124,10 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := h.Update(func(c *node.Config) { c.QMCost, c.Binary = l.QMCost, l.bin+"/hl-lab" }); err != nil {
+	if err := h.Update(func(c *node.Config) {
+		c.QMCost = l.QMCost
+		c.Binary = l.bin + "/hl-lab"
+	}); err != nil {
 		return err
 	}
 	if err := l.copyTrust(filepath.Dir(l.controllerConfig(l.controllerNames()[0])), filepath.Dir(l.agentConfig(name))); err != nil {

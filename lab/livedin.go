@@ -22,7 +22,8 @@ const (
 // runs containers, and its backups go to a NAS.
 func (l *Lab) liveIn(i int, cfg *node.Config) {
 	cfg.MemoryBytes = []int64{16 << 30, 32 << 30, 8 << 30}[(i-1)%3]
-	cfg.Bridges[0].VLANAware, cfg.Bridges[0].VLAN = true, livedInVLAN
+	cfg.Bridges[0].VLANAware = true
+	cfg.Bridges[0].VLAN = livedInVLAN
 	cfg.Storages = append(cfg.Storages, node.StorageConfig{
 		Name: "nas", Type: "nfs", Path: "/mnt/pve/nas", Server: l.address(nasAddress), Content: []string{"backup", "iso"}, TotalBytes: 4 << 40, ForeignBytes: 1 << 40,
 	})

@@ -85,7 +85,8 @@ func copyNew(from, to string) error {
 }
 
 func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
-	cert, key := l.path("pki", "ca.pem"), l.path("pki", "ca.key")
+	cert := l.path("pki", "ca.pem")
+	key := l.path("pki", "ca.key")
 	if _, err := os.Stat(cert); err == nil {
 		return pki.LoadCA(cert, key, nil)
 	}

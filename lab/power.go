@@ -148,7 +148,8 @@ func (l *Lab) refreshMembers() error {
 	if err != nil {
 		return err
 	}
-	online, up := map[string]bool{}, 0
+	online := map[string]bool{}
+	up := 0
 	for _, name := range l.HostNames() {
 		h, err := pve.Open(l.hostDir(name))
 		if err != nil {

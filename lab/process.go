@@ -80,7 +80,8 @@ func (l *Lab) daemonWith(with inherited, name, program string, args ...string) e
 	defer log.Close()
 	cmd := exec.Command(filepath.Join(l.bin, program), args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = l.Dir, log, log
-	cmd.Env, cmd.ExtraFiles = append(cmd.Environ(), with.env...), with.files
+	cmd.Env = append(cmd.Environ(), with.env...)
+	cmd.ExtraFiles = with.files
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w (build it with: make build)", program, err)

@@ -119,7 +119,8 @@ func fillQueue(address netip.AddrPort) error {
 		if err != nil {
 			return err
 		}
-		if opened += n; n == 0 {
+		opened += n
+		if n == 0 {
 			return nil
 		}
 	}

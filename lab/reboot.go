@@ -108,7 +108,11 @@ func (l *Lab) newBoot(h *pve.Host, uptime time.Duration) error {
 	files, _ := os.ReadDir(h.Path("boot")) // without it, the kernel stays
 	kernel := apt.Proxmox.NextKernel(h.Kernel(), files)
 	return errors.Join(
-		h.Update(func(c *node.Config) { c.Boot, c.Boots, c.Kernel = time.Now().Add(-uptime), c.Boots+1, kernel }),
+		h.Update(func(c *node.Config) {
+			c.Boot = time.Now().Add(-uptime)
+			c.Boots++
+			c.Kernel = kernel
+		}),
 		system.LogBoot(l.Dir, h.Config().Name),
 	)
 }

@@ -69,7 +69,8 @@ func prepare(o Options) (*Lab, error) {
 		return nil, fmt.Errorf("the lab in %s has %d controllers, which cannot be changed", o.Dir, l.Controllers)
 	}
 	if isNew := l.Hosts == 0; isNew {
-		l.Layout, l.LivedIn = o.Layout, o.LivedIn
+		l.Layout = o.Layout
+		l.LivedIn = o.LivedIn
 	}
 	otherLayout := o.Layout != "" && o.Layout != l.Layout
 	newlyLivedIn := o.LivedIn && !l.LivedIn
@@ -208,7 +209,8 @@ func (l *Lab) awaitReady(ctx context.Context) error {
 		name := l.controllerNames()[i]
 		var last error
 		for {
-			if last = l.askReady(ctx, l.controllerEndpoints()[i]); last == nil {
+			last = l.askReady(ctx, l.controllerEndpoints()[i])
+			if last == nil {
 				break
 			}
 			select {

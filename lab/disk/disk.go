@@ -26,7 +26,8 @@ const NoSpace = ".no-space"
 // and the marker, so that checks which look for a bootable disk are content too.
 func GuestHead() []byte {
 	head := make([]byte, MarkerOffset+len(Marker))
-	head[510], head[511] = 0x55, 0xAA
+	head[510] = 0x55
+	head[511] = 0xAA
 	copy(head[MarkerOffset:], Marker)
 	return head
 }

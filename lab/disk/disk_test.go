@@ -30,7 +30,8 @@ func mustHaveGuest(t *testing.T, path string) {
 func TestTheMarkerSurvivesEveryFormat(t *testing.T) {
 	image := guestImage(t, 64<<20)
 	dir := t.TempDir()
-	q, back := filepath.Join(dir, "v.qcow2"), filepath.Join(dir, "v.raw")
+	q := filepath.Join(dir, "v.qcow2")
+	back := filepath.Join(dir, "v.raw")
 	for _, step := range []struct{ to, from, format string }{{q, image, "qcow2"}, {back, q, "raw"}} {
 		if err := Create(step.to, step.format, 64<<20, ""); err != nil {
 			t.Fatal(err)
@@ -62,7 +63,8 @@ func TestTheMarkerSurvivesEveryFormat(t *testing.T) {
 
 func TestFillStopsAtItsBudget(t *testing.T) {
 	dir := t.TempDir()
-	src, dst := filepath.Join(dir, "src"), filepath.Join(dir, "dst")
+	src := filepath.Join(dir, "src")
+	dst := filepath.Join(dir, "dst")
 	if err := os.WriteFile(src, []byte(strings.Repeat("x", 3<<20)), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +164,8 @@ func TestALinkedVolumeShowsWhatItStandsOn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	base, linked := filepath.Join(dir, "9000/base.raw"), filepath.Join(dir, "201/vm.qcow2")
+	base := filepath.Join(dir, "9000/base.raw")
+	linked := filepath.Join(dir, "201/vm.qcow2")
 	if err := MakeGuestImage(base, 4<<20); err != nil {
 		t.Fatal(err)
 	}

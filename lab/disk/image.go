@@ -67,7 +67,8 @@ func Backing(path string) string {
 	if n, _ := io.ReadFull(f, head); n < headerSize || !bytes.HasPrefix(head, qcow2Magic) {
 		return ""
 	}
-	off, size := binary.BigEndian.Uint64(head[8:]), binary.BigEndian.Uint32(head[16:])
+	off := binary.BigEndian.Uint64(head[8:])
+	size := binary.BigEndian.Uint32(head[16:])
 	if off == 0 || off+uint64(size) > headerSize {
 		return ""
 	}
@@ -180,7 +181,8 @@ func fill(ctx context.Context, dst, src *os.File, format string, budget int64, p
 	if err != nil {
 		return err
 	}
-	buf, written := make([]byte, 1<<20), int64(0)
+	buf := make([]byte, 1<<20)
+	written := int64(0)
 	for off := int64(0); off < st.Size(); {
 		data, err := src.Seek(off, seekData)
 		if errors.Is(err, syscall.ENXIO) {
@@ -201,7 +203,8 @@ func fill(ctx context.Context, dst, src *os.File, format string, budget int64, p
 			if n == 0 {
 				return err
 			}
-			if written += int64(n); written > budget {
+			written += int64(n)
+			if written > budget {
 				return &Full{At: off + int64(n) - (written - budget)}
 			}
 			if err := put(dst, buf[:n], off, format); err != nil {
@@ -227,7 +230,8 @@ func put(dst *os.File, p []byte, off int64, format string) error {
 					return err
 				}
 			}
-			p, off = p[len(head):], off+int64(len(head))
+			p = p[len(head):]
+			off += int64(len(head))
 		}
 	}
 	if len(p) == 0 {

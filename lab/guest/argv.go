@@ -69,7 +69,8 @@ func parse(argv []string) (*command, error) {
 	}
 	var devices []device
 	chardevs := map[string]string{}
-	monitor, agent := "", ""
+	monitor := ""
+	agent := ""
 	for i := 1; i < len(argv); i++ {
 		a := argv[i]
 		if !strings.HasPrefix(a, "-") || i+1 == len(argv) {
@@ -114,7 +115,8 @@ func parse(argv []string) (*command, error) {
 			c.cpus = n
 		case "-drive":
 			if p["id"] != "" {
-				files[p["id"]], cdrom[p["id"]] = p["file"], p["media"] == "cdrom"
+				files[p["id"]] = p["file"]
+				cdrom[p["id"]] = p["media"] == "cdrom"
 			}
 		case "-blockdev":
 			id, file, err := blockdev(v)
@@ -161,7 +163,8 @@ func parse(argv []string) (*command, error) {
 			c.drives = append(c.drives, drive{id: strings.TrimPrefix(id, "drive-"), file: file, cdrom: cdrom[id], boot: math.MaxInt})
 		}
 	}
-	c.qmp, c.qga = chardevs[monitor], chardevs[agent]
+	c.qmp = chardevs[monitor]
+	c.qga = chardevs[agent]
 	if c.vmid == 0 || c.pidFile == "" {
 		return nil, errors.New("-id and -pidfile are needed")
 	}
@@ -181,7 +184,8 @@ func blockdev(text string) (id, file string, err error) {
 	}
 	raw := json.RawMessage(text)
 	for depth := 0; len(raw) > 0 && depth < 8; depth++ {
-		node.File, node.Filename = nil, ""
+		node.File = nil
+		node.Filename = ""
 		if err := json.Unmarshal(raw, &node); err != nil {
 			return "", "", err
 		}

@@ -48,7 +48,8 @@ func TestCloudInitMakesTheGuestOnce(t *testing.T) {
 	// Another instance-id: everything again, with the new host keys.
 	g.kill()
 	ud, host := l.userData("web-2")
-	g.machine.CloudInit.UserData, g.hostKey = ud, host
+	g.machine.CloudInit.UserData = ud
+	g.hostKey = host
 	g.machine.CloudInit.InstanceID = "another"
 	g.start().booted()
 	if got := g.must("hostname; ls /etc/ssh | grep -c host_ed"); got != "web-2\n2\n" {

@@ -70,8 +70,15 @@ func newLab(t *testing.T) *testLab {
 	l.pub = strings.TrimSpace(string(ssh.MarshalAuthorizedKey(l.key.PublicKey())))
 	l.set = system.Defaults()
 	l.set.Subnet = l.prefix + ".0/24"
-	l.set.BootMs, l.set.CloudInitMs, l.set.ShutdownMs, l.set.K3sStartMs = 5, 5, 5, 5
-	l.set.LearnerTickMs, l.set.HeartbeatMs, l.set.NodeGraceMs, l.set.RestartMs, l.set.RetryMs = 200, 150, 2000, 100, 100
+	l.set.BootMs = 5
+	l.set.CloudInitMs = 5
+	l.set.ShutdownMs = 5
+	l.set.K3sStartMs = 5
+	l.set.LearnerTickMs = 200
+	l.set.HeartbeatMs = 150
+	l.set.NodeGraceMs = 2000
+	l.set.RestartMs = 100
+	l.set.RetryMs = 100
 	l.set.ElectionMs = 1000
 	return l
 }
@@ -141,7 +148,8 @@ func (l *testLab) guest(n int, name string) *testGuest {
 func (g *testGuest) start() *testGuest {
 	g.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	g.cancel, g.done = cancel, make(chan struct{})
+	g.cancel = cancel
+	g.done = make(chan struct{})
 	mine, theirs := net.Pipe()
 	g.agent = mine
 	up := make(chan *system.OS, 1)

@@ -164,11 +164,16 @@ func alike(t *testing.T, list []byte) []k3s.Node {
 		n.EtcdName = regexp.MustCompile(`[0-9a-f]{8}$`).ReplaceAllString(n.EtcdName, "RANDOM")
 		n.EtcdAddress = strings.ReplaceAll(n.EtcdAddress, n.InternalIP, "ITS OWN")
 		n.Labels = slices.DeleteFunc(n.Labels, func(l string) bool { return l == "rack=a" || strings.Contains(l, "/arch=") })
-		n.UID, n.Version, n.InternalIP, n.Created = "", "", "", time.Time{}
+		n.UID = ""
+		n.Version = ""
+		n.InternalIP = ""
+		n.Created = time.Time{}
 		if n.Heartbeat.IsZero() || n.BootID == "" || n.MachineID == "" {
 			t.Errorf("%s: heartbeat %v, boot id %q, machine id %q", n.Name, n.Heartbeat, n.BootID, n.MachineID)
 		}
-		n.Heartbeat, n.BootID, n.MachineID = time.Time{}, "", ""
+		n.Heartbeat = time.Time{}
+		n.BootID = ""
+		n.MachineID = ""
 	}
 	return nodes
 }
@@ -176,7 +181,10 @@ func alike(t *testing.T, list []byte) []k3s.Node {
 func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1, s2, s3, a1 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2"), l.guest(3, "k3s-3"), l.guest(4, "k3s-4")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
+	s3 := l.guest(3, "k3s-3")
+	a1 := l.guest(4, "k3s-4")
 	boot(s1, s2, s3, a1)
 	s1.installed("server", "cluster-init: true\ntoken: sesame\nwrite-kubeconfig-mode: \"0644\"\n")
 	token := s1.token()
@@ -318,7 +326,8 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.set.HeartbeatMs = 1000
-	s1, s2 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
 	boot(s1, s2)
 	s1.installed("server", "cluster-init: true\n")
 	s2.installed("server", serverConfig(s1, s1.token()))
@@ -343,7 +352,8 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 func TestARunningServerThatIsRemovedRejoins(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1, s2 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
 	boot(s1, s2)
 	s1.installed("server", "cluster-init: true\n")
 	s2.installed("server", serverConfig(s1, s1.token()))
@@ -393,7 +403,8 @@ func TestAStalledLearnerIsRemoved(t *testing.T) {
 func TestAServerWithOtherCriticalSettingsIsRefused(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1, s2 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
 	boot(s1, s2)
 	s1.installed("server", "cluster-init: true\n")
 	_, code := s2.install("server", serverConfig(s1, s1.token())+"flannel-backend: host-gw\n")

@@ -46,7 +46,8 @@ func (g *testGuest) kubectl(args, stdin string, exit int, words ...string) strin
 func TestDrainsMoveADeploymentWithinItsBudget(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1, s2 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
 	boot(s1, s2)
 	s1.installed("server", "cluster-init: true\n")
 	s2.joined(serverConfig(s1, s1.token()))

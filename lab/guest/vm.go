@@ -249,7 +249,8 @@ func (v *vm) powerOn() error {
 		return err
 	}
 	v.mu.Lock()
-	v.child, v.channel = ch, channel
+	v.child = ch
+	v.channel = channel
 	v.mu.Unlock()
 	go v.fromAgent(channel)
 	_, err = control.Write(append(text, '\n'))
@@ -313,7 +314,8 @@ func (v *vm) forget(ch *child) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.child == ch {
-		v.child, v.channel = nil, nil
+		v.child = nil
+		v.channel = nil
 	}
 }
 

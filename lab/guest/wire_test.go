@@ -146,7 +146,9 @@ func (g *testGuest) agentSays(cmd string) string {
 func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1, s2, s3 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2"), l.guest(3, "k3s-3")
+	s1 := l.guest(1, "k3s-1")
+	s2 := l.guest(2, "k3s-2")
+	s3 := l.guest(3, "k3s-3")
 	boot(s1, s2, s3)
 	s1.installed("server", "cluster-init: true\ntls-san: [10.9.8.7, k3s.lan]\n")
 	s2.installed("server", serverConfig(s1, s1.token()))

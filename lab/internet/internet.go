@@ -75,7 +75,8 @@ func releaseFile(version, name string) []byte {
 	}
 	var list []byte
 	for _, arch := range []k3s.Arch{k3s.AMD64, k3s.ARM64} {
-		binary, images := labk3s.StandInBinary(version), []byte("the images of k3s "+version+"\n")
+		binary := labk3s.StandInBinary(version)
+		images := []byte("the images of k3s " + version + "\n")
 		switch name {
 		case arch.Binary():
 			return binary
@@ -97,7 +98,8 @@ func image(named catalogue.Image) []byte {
 
 // checksums returns an image's list in the format of its distribution.
 func checksums(named catalogue.Image) []byte {
-	content, name := image(named), path.Base(named.URL)
+	content := image(named)
+	name := path.Base(named.URL)
 	switch distribution, _, _ := strings.Cut(named.Name, "-"); distribution {
 	case "ubuntu":
 		return fmt.Appendf(nil, "%x *%s\n%x *%s\n", sha256.Sum256(nil), strings.Replace(name, ".img", ".manifest", 1), sha256.Sum256(content), name)

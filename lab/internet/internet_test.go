@@ -67,7 +67,8 @@ func (v visitor) get(address string) string {
 func TestEveryNamedImageIsInItsList(t *testing.T) {
 	v := visit(t)
 	for _, named := range catalogue.Images {
-		content, list := []byte(v.get(named.URL)), v.get(named.Checksums)
+		content := []byte(v.get(named.URL))
+		list := v.get(named.Checksums)
 		listed := strings.Contains(list, fmt.Sprintf("%x", sha256.Sum256(content))) || strings.Contains(list, fmt.Sprintf("%x", sha512.Sum512(content)))
 		if !listed || !strings.Contains(list, path.Base(named.URL)) {
 			t.Errorf("%s, %d bytes, is not in:\n%s", named.Name, len(content), list)

@@ -116,7 +116,8 @@ func (t tunnels) connect(conn net.Conn) bool {
 		return false
 	}
 	_ = conn.SetReadDeadline(time.Time{})
-	status, open := "200 OK", false
+	status := "200 OK"
+	open := false
 	switch _, err := os.Stat(t.downFile); {
 	case err == nil:
 		status = "502 network is unreachable"

@@ -126,7 +126,8 @@ func resolve(program, usage string, args []string) (name string, rest []string, 
 		case !slices.Contains(words, arg):
 			return "", nil, incomplete(said, usage)
 		}
-		if name += arg; slices.Contains(all, name) {
+		name += arg
+		if slices.Contains(all, name) {
 			return name, args[i+1:], nil
 		}
 		name += " "
@@ -149,7 +150,8 @@ func incomplete(said, usage string) error {
 // synopsis is the line of a program's usage about one command.
 func synopsis(usage, command string) string {
 	for line := range strings.Lines(usage) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line+" ", command+" ") {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line+" ", command+" ") {
 			return line
 		}
 	}
@@ -168,7 +170,8 @@ func (r *program) askFor(p schema.Params) error {
 		if err != nil {
 			return fail.With(2, "can't open '%s' - %s", file, fail.Errno(err))
 		}
-		if p[key] = string(data); key == "sshkeys" {
+		p[key] = string(data)
+		if key == "sshkeys" {
 			p[key] = strings.ReplaceAll(url.QueryEscape(string(data)), "+", "%20")
 		}
 	}

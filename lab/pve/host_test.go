@@ -193,7 +193,8 @@ func TestAFullStorageFailsACreateThatCleansUp(t *testing.T) {
 func TestVMIDsAreUniqueOverTheClusterAndContainers(t *testing.T) {
 	w := newWorld(t, func(c *node.Config) { c.Cluster = "lab" })
 	other := w.Config()
-	other.Name, other.NodeName = "pve2", ""
+	other.Name = "pve2"
+	other.NodeName = ""
 	if err := NewHost(other); err != nil {
 		t.Fatal(err)
 	}
@@ -248,11 +249,13 @@ func TestRRDLines(t *testing.T) {
 		}
 		w.must("qm", "destroy", "101")
 		_ = w.WriteStat(time.Unix(1795374101, 0))
-		if data, _ = os.ReadFile(w.Path("etc/pve/.rrd")); !strings.Contains(string(data), "/101:0:a:") {
+		data, _ = os.ReadFile(w.Path("etc/pve/.rrd"))
+		if !strings.Contains(string(data), "/101:0:a:") {
 			t.Errorf("the line of the destroyed VM did not stay for a while")
 		}
 		_ = w.WriteStat(time.Unix(1795375000, 0))
-		if data, _ = os.ReadFile(w.Path("etc/pve/.rrd")); strings.Contains(string(data), "/101:0:a:") {
+		data, _ = os.ReadFile(w.Path("etc/pve/.rrd"))
+		if strings.Contains(string(data), "/101:0:a:") {
 			t.Errorf("the line of the destroyed VM stayed for good")
 		}
 	}
@@ -314,7 +317,8 @@ func TestTwoCreatesOfOneVMID(t *testing.T) {
 		wg.Go(func() { results[i] = w.try("qm", "create", "130", "--scsi0", "local:1") })
 	}
 	wg.Wait()
-	ok, exists := 0, 0
+	ok := 0
+	exists := 0
 	for _, r := range results {
 		switch {
 		case r.code == 0:

@@ -219,9 +219,11 @@ func (k *fakeKVM) exec(c net.Conn, q request) {
 		refuse(c, "GenericError", "Guest agent command failed, error was 'Failed to execute child process “/bin/none” (No such file or directory)'")
 		return
 	case path == "/bin/echo":
-		status["out-data"], status["out-truncated"] = "aGVsbG8K", false
+		status["out-data"] = "aGVsbG8K"
+		status["out-truncated"] = false
 	case path == "/bin/cat":
-		status["out-data"], status["out-truncated"] = q.Arguments["input-data"], false
+		status["out-data"] = q.Arguments["input-data"]
+		status["out-truncated"] = false
 	case path == "/bin/sh" && strings.HasPrefix(fmt.Sprint(args[1]), "yes x"):
 		status["out-data"] = base64.StdEncoding.EncodeToString([]byte(strings.Repeat("x\n", 50000)))
 		status["out-truncated"] = false
@@ -229,8 +231,10 @@ func (k *fakeKVM) exec(c net.Conn, q request) {
 		status = map[string]any{"exited": false}
 	case path == "/bin/sh" && len(args) == 2 && strings.Contains(args[1].(string), "exit 3"):
 		status["exitcode"] = 3
-		status["out-data"], status["out-truncated"] = "b3V0Cg==", false
-		status["err-data"], status["err-truncated"] = "ZXJyCg==", false
+		status["out-data"] = "b3V0Cg=="
+		status["out-truncated"] = false
+		status["err-data"] = "ZXJyCg=="
+		status["err-truncated"] = false
 	}
 	pid := 150 + len(k.pids)
 	k.pids[pid] = status

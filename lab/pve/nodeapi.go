@@ -101,9 +101,15 @@ func (r *program) apiNodes(schema.Params) (any, error) {
 		}
 		if n.Name == r.Config().NodeName {
 			root := r.RootUsage()
-			m["status"], m["level"], m["cpu"], m["maxcpu"] = "online", "", 0.02, r.Config().CPUs
-			m["mem"], m["maxmem"] = r.UsedMemory(), r.Config().MemoryBytes
-			m["disk"], m["maxdisk"], m["uptime"] = root.Used, root.Total, r.Uptime(r.Now())
+			m["status"] = "online"
+			m["level"] = ""
+			m["cpu"] = 0.02
+			m["maxcpu"] = r.Config().CPUs
+			m["mem"] = r.UsedMemory()
+			m["maxmem"] = r.Config().MemoryBytes
+			m["disk"] = root.Used
+			m["maxdisk"] = root.Total
+			m["uptime"] = r.Uptime(r.Now())
 		}
 		out = append(out, m)
 	}
@@ -111,7 +117,8 @@ func (r *program) apiNodes(schema.Params) (any, error) {
 }
 
 func (r *program) apiNodeStatus(schema.Params) (any, error) {
-	root, used := r.RootUsage(), r.UsedMemory()
+	root := r.RootUsage()
+	used := r.UsedMemory()
 	total := r.Config().MemoryBytes
 	return map[string]any{
 		"cpu": 0, "wait": 0, "idle": 0, "uptime": r.Uptime(r.Now()), "loadavg": []any{"0.12", "0.10", "0.08"},
@@ -132,7 +139,8 @@ func (r *program) iface(b node.BridgeConfig) map[string]any {
 	m := map[string]any{"iface": b.Name, "type": "bridge", "autostart": 1, "bridge_fd": "0", "bridge_stp": "off",
 		"bridge_ports": strings.Join(b.Ports, " "), "families": []any{"inet"}, "method": "manual", "method6": "manual", "priority": 4}
 	if !b.Down {
-		m["active"], m["exists"] = 1, nil
+		m["active"] = 1
+		m["exists"] = nil
 		delete(m, "exists")
 	}
 	if b.OVS {
@@ -143,7 +151,11 @@ func (r *program) iface(b node.BridgeConfig) map[string]any {
 	}
 	if b.CIDR != "" && b.VLAN == 0 {
 		address, bits, _ := strings.Cut(b.CIDR, "/")
-		m["method"], m["cidr"], m["address"], m["netmask"], m["gateway"] = "static", b.CIDR, address, bits, b.Gateway
+		m["method"] = "static"
+		m["cidr"] = b.CIDR
+		m["address"] = address
+		m["netmask"] = bits
+		m["gateway"] = b.Gateway
 	}
 	if b.VLANAware {
 		m["bridge_vlan_aware"] = 1

@@ -42,9 +42,11 @@ func TestParametersAreCheckedAsByProxmox(t *testing.T) {
 // checkOnly reads a command line and does nothing.
 func (w *world) checkOnly(argv []string) (code int, said string) {
 	r := w.program(w.DaemonCall())
-	commands, usage := r.Commands(), qmUsage
+	commands := r.Commands()
+	usage := qmUsage
 	if argv[0] == "pvesm" {
-		commands, usage = r.PvesmCommands(), pvesmUsage
+		commands = r.PvesmCommands()
+		usage = pvesmUsage
 	}
 	for name := range commands {
 		commands[name] = func(schema.Params) error { return nil }

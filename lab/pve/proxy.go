@@ -61,9 +61,11 @@ func ServeAPI(hostDir string, conn net.Conn) {
 			return
 		}
 		got := h.answer(req)
-		head, body := fmt.Sprintf("HTTP/1.1 %d %s\r\nServer: pve-api-daemon/3.0\r\n", got.code, got.reason), ""
+		head := fmt.Sprintf("HTTP/1.1 %d %s\r\nServer: pve-api-daemon/3.0\r\n", got.code, got.reason)
+		body := ""
 		if got.body != nil {
-			head, body = head+"Content-Type: application/json;charset=UTF-8\r\n", node.CompactJSON(got.body)
+			head += "Content-Type: application/json;charset=UTF-8\r\n"
+			body = node.CompactJSON(got.body)
 		} else if h.Config().QMCost == "real" {
 			time.Sleep(refusalDelay)
 		}
@@ -125,7 +127,8 @@ func (r *program) get(req *http.Request, path string, rights *cluster.Rights) ap
 	}
 	query := schema.Params{}
 	for key := range req.URL.Query() {
-		query[key], p[key] = req.URL.Query().Get(key), req.URL.Query().Get(key)
+		query[key] = req.URL.Query().Get(key)
+		p[key] = req.URL.Query().Get(key)
 	}
 	var data any
 	if err = schema.CheckParams(e.Options, query); err == nil {

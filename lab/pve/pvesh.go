@@ -74,7 +74,9 @@ func (r *program) pvesh(args []string) error {
 // call runs an endpoint and prints what it gives. A task that fails is only a
 // line on stderr: the UPID is printed all the same, and the exit code is 0.
 func (r *program) call(e schema.Endpoint, p schema.Params) error {
-	formatOf, quiet, bare := p["output-format"], p.On("quiet"), p.On("noborder")
+	formatOf := p["output-format"]
+	quiet := p.On("quiet")
+	bare := p.On("noborder")
 	for k := range outputOptions {
 		delete(p, k)
 	}
@@ -121,7 +123,8 @@ func (r *program) printTable(v any, bare bool) error {
 }
 
 func boxTable(m map[string]any) string {
-	keyWidth, valueWidth := len("key"), len("value")
+	keyWidth := len("key")
+	valueWidth := len("value")
 	rows := map[string][]string{}
 	for k, v := range m {
 		rows[k] = strings.Split(strings.TrimSuffix(fmt.Sprint(v), "\n"), "\n")

@@ -234,7 +234,8 @@ func vm100(w *replayer, _ record) {
 func mount(on bool) setup {
 	return func(w *replayer, _ record) {
 		w.config(func(c *node.Config) {
-			if c.Mounts = nil; on {
+			c.Mounts = nil
+			if on {
 				c.Mounts = []string{"/mnt/offline"}
 			}
 		})

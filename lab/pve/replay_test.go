@@ -227,7 +227,8 @@ func (w *replayer) perform(r record) result {
 		return result{0, string(data), ""}
 	case r.number() == 585:
 		data, _ := os.ReadFile(w.Path("/root/src/k.pub"))
-		stdin, argv = string(data), strings.Fields("qm set 143 --sshkeys /dev/stdin")
+		stdin = string(data)
+		argv = strings.Fields("qm set 143 --sshkeys /dev/stdin")
 	}
 	for i, a := range argv {
 		if strings.Contains(a, "/tasks/UPID:pve1") {
@@ -263,9 +264,11 @@ func (w *replayer) compare(r record, got result) {
 	if r.Exit == nil || *r.Exit != got.code {
 		w.Errorf("exit code: real %v, simulated %d", *r.Exit, got.code)
 	}
-	want, have := r.Stdout, got.out
+	want := r.Stdout
+	have := got.out
 	if strings.HasSuffix(strings.Join(r.Argv, " "), "--output-format json") {
-		want, have = normJSON(w.T, want, r), normJSON(w.T, have, r)
+		want = normJSON(w.T, want, r)
+		have = normJSON(w.T, have, r)
 	}
 	if diff := cmp.Diff(norm(want), norm(have)); diff != "" {
 		w.Errorf("stdout (-real +simulated):\n%s", diff)
@@ -413,7 +416,8 @@ func normJSON(t *testing.T, s string, r record) string {
 		switch v := v.(type) {
 		case map[string]any:
 			for k := range v {
-				if v[k] = walk(v[k]); slices.Contains(volatile, k) {
+				v[k] = walk(v[k])
+				if slices.Contains(volatile, k) {
 					v[k] = "*"
 				}
 				if k == "content" {

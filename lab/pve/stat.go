@@ -99,7 +99,8 @@ func (h *Host) rrdKey(what, id string) string {
 func (h *Host) oldRRD() bool { return strings.HasPrefix(h.Config().PVEVersion, "8.") }
 
 func (h *Host) rrdLines(now time.Time) ([]string, error) {
-	cfg, stamp := h.Config(), now.Unix()
+	cfg := h.Config()
+	stamp := now.Unix()
 	r := h.program(h.DaemonCall())
 	list, err := r.StorageList()
 	if err != nil {
@@ -138,10 +139,14 @@ func (h *Host) rrdLines(now time.Time) ([]string, error) {
 
 // rrdVM is the line of a VM, from its status.
 func (h *Host) rrdVM(s map[string]any, stamp int64) string {
-	cpu, mem, io := "U", "U", "U:U:U:U"
+	cpu := "U"
+	mem := "U"
+	io := "U:U:U:U"
 	running := s["status"] == "running"
 	if running {
-		cpu, mem, io = "0.01", fmt.Sprint(s["maxmem"]), "0:0:0:0"
+		cpu = "0.01"
+		mem = fmt.Sprint(s["maxmem"])
+		io = "0:0:0:0"
 	}
 	template := 0
 	if s["template"] != nil {

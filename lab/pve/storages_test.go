@@ -75,7 +75,8 @@ func (w *world) check(err error) {
 func (w *world) use(storage string, total, used int64) {
 	w.check(w.Update(func(c *node.Config) {
 		s := &c.Storages[slices.IndexFunc(c.Storages, func(s node.StorageConfig) bool { return s.Name == storage })]
-		s.TotalBytes, s.ForeignBytes = total, used
+		s.TotalBytes = total
+		s.ForeignBytes = used
 	}))
 }
 

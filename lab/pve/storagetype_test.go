@@ -61,7 +61,9 @@ func TestStoragesThatTheHostHasNotGot(t *testing.T) {
 
 func TestSpaceThatIsReservedIsNotAvailable(t *testing.T) {
 	w := newWorld(t, func(c *node.Config) {
-		c.Storages[0].TotalBytes, c.Storages[0].ForeignBytes, c.Storages[0].ReservedBytes = 1000<<10, 300<<10, 50<<10
+		c.Storages[0].TotalBytes = 1000 << 10
+		c.Storages[0].ForeignBytes = 300 << 10
+		c.Storages[0].ReservedBytes = 50 << 10
 	})
 	line := strings.Fields(strings.Split(w.must("pvesm", "status"), "\n")[1])
 	if line[3] != "1000" || line[5] == "700" || line[4] != "300" || line[5] != "650" {

@@ -39,7 +39,8 @@ func (r *program) apiTasks(p schema.Params) (any, error) {
 		}
 		t := taskFields(f[0])
 		end, _ := strconv.ParseInt(f[1], 16, 64)
-		t["endtime"], t["status"] = end, f[2]
+		t["endtime"] = end
+		t["status"] = f[2]
 		list = append(list, t)
 		if int64(len(list)) == schema.IntOr(p["limit"], 50) {
 			break
@@ -81,9 +82,11 @@ func (r *program) apiTaskStatus(p schema.Params) (any, error) {
 	last, ended := strings.CutPrefix(lines[len(lines)-1], "TASK ")
 	switch {
 	case ended:
-		t["status"], t["exitstatus"] = "stopped", strings.TrimPrefix(last, "ERROR: ")
+		t["status"] = "stopped"
+		t["exitstatus"] = strings.TrimPrefix(last, "ERROR: ")
 	case !node.TaskRuns(upid):
-		t["status"], t["exitstatus"] = "stopped", "unexpected status"
+		t["status"] = "stopped"
+		t["exitstatus"] = "unexpected status"
 	}
 	return t, nil
 }

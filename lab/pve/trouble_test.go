@@ -97,7 +97,8 @@ func TestAStorageThatIsAwayComesBackWhole(t *testing.T) {
 		t.Run(id, func(t *testing.T) {
 			w := newWorld(t, threeStorages)
 			w.must("qm", "create", "201", "--scsi0", "local:1", "--scsi1", id+":1")
-			before, conf := w.must("pvesm", "list", id), w.conf("201")
+			before := w.must("pvesm", "list", id)
+			conf := w.conf("201")
 			if err := w.WriteStat(w.Now()); err != nil {
 				t.Fatal(err)
 			}

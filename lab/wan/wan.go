@@ -76,7 +76,8 @@ func (s *Server) Change(change func(*Server)) {
 // Replace puts another file in the place of the one that is served; it is to be
 // called in Change.
 func (s *Server) Replace(content []byte) {
-	s.content, s.size = strings.NewReader(string(content)), int64(len(content))
+	s.content = strings.NewReader(string(content))
+	s.size = int64(len(content))
 }
 
 // Count is how many bytes of bodies were sent, of web pages and errors too.
@@ -104,12 +105,24 @@ type answer struct {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	a := &answer{n: len(s.requests)}
-	a.ETag, a.NoRange, a.NoLength, a.DropEvery, a.EndsAt, a.GoesOn = s.ETag, s.NoRange, s.NoLength, s.DropEvery, s.EndsAt, s.GoesOn
-	a.HTML, a.Status, a.Redirect, a.User, a.Password, a.Gate = s.HTML, s.Status, s.Redirect, s.User, s.Password, s.Gate
-	a.content, a.size = s.content, s.size
+	a.ETag = s.ETag
+	a.NoRange = s.NoRange
+	a.NoLength = s.NoLength
+	a.DropEvery = s.DropEvery
+	a.EndsAt = s.EndsAt
+	a.GoesOn = s.GoesOn
+	a.HTML = s.HTML
+	a.Status = s.Status
+	a.Redirect = s.Redirect
+	a.User = s.User
+	a.Password = s.Password
+	a.Gate = s.Gate
+	a.content = s.content
+	a.size = s.size
 	s.requests = append(s.requests, Request{Method: r.Method, Path: r.URL.Path, Range: r.Header.Get("Range"), IfRange: r.Header.Get("If-Range")})
 	if s.Status != 0 && s.Times > 0 {
-		if s.Times--; s.Times == 0 {
+		s.Times--
+		if s.Times == 0 {
 			s.Status = 0
 		}
 	}
@@ -148,7 +161,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, a *answer) {
 			w.WriteHeader(http.StatusRequestedRangeNotSatisfiable)
 			return
 		}
-		a.from, code = from, http.StatusPartialContent
+		a.from = from
+		code = http.StatusPartialContent
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, a.size-1, a.size))
 	}
 	h := w.Header()

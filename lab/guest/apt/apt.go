@@ -49,9 +49,11 @@ func (s System) Update(_ context.Context, c *shell.Call) int {
 		return 0
 	}
 	c.Printf("Reading package lists...\n")
-	level, code := "W", 0
+	level := "W"
+	code := 0
 	if m.Unauthorized || (m.Down && slices.Contains(c.Argv, "--error-on=any")) {
-		level, code = "E", aptFails
+		level = "E"
+		code = aptFails
 	}
 	for _, repository := range s.failing(m) {
 		fmt.Fprintf(c.Stderr, "%s: Failed to fetch %s/InRelease  %s\n", level, repository[0], repository[1])
@@ -127,7 +129,8 @@ func (s System) download(ctx context.Context, c *shell.Call, m Mirror, changes [
 		fmt.Fprintf(c.Stderr, "E: Failed to fetch %s/%s.deb  %s\n", failing[0][0], changes[0].name, failing[0][1])
 		return aptFails
 	}
-	if s.Wait(ctx, "download", m.Download); ctx.Err() != nil {
+	s.Wait(ctx, "download", m.Download)
+	if ctx.Err() != nil {
 		return shell.Signal(ctx)
 	}
 	for i, ch := range changes {
@@ -142,7 +145,8 @@ func (s System) download(ctx context.Context, c *shell.Call, m Mirror, changes [
 // install unpacks at once, and then takes its time. So an interruption leaves packages that are not set up.
 func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status, changes []change) int {
 	for _, ch := range changes {
-		if st[ch.name] = (record{unpacked, ch.to}); ch.to == "" {
+		st[ch.name] = (record{unpacked, ch.to})
+		if ch.to == "" {
 			st[ch.name] = record{state: removed}
 		}
 		if ch.kernel == "" {
@@ -156,7 +160,8 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 		if err := errors.Join(s.write(st), s.FS.Put(journalFile, nil, 0o644)); err != nil {
 			return c.Fail("%v", err)
 		}
-		if s.Wait(ctx, "install", m.Install); ctx.Err() != nil {
+		s.Wait(ctx, "install", m.Install)
+		if ctx.Err() != nil {
 			return shell.Signal(ctx)
 		}
 	}

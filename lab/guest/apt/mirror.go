@@ -100,7 +100,8 @@ func (d Distribution) NextKernel(running string, boot []fs.DirEntry) string {
 	for _, file := range boot {
 		var n int
 		if _, err := fmt.Sscanf(file.Name(), "initrd.img-"+d.Kernel, &n); err == nil && n > highest {
-			highest, running = n, fmt.Sprintf(d.Kernel, n)
+			highest = n
+			running = fmt.Sprintf(d.Kernel, n)
 		}
 	}
 	return running

@@ -102,9 +102,11 @@ func Parse(userData string) (Config, error) {
 	users := false
 	var usersNode *yaml.Node
 	for i := 0; i+1 < len(top.Content); i += 2 {
-		key, val := top.Content[i].Value, top.Content[i+1]
+		key := top.Content[i].Value
+		val := top.Content[i+1]
 		if key == "users" {
-			users, usersNode = true, val
+			users = true
+			usersNode = val
 			continue
 		}
 		known, err := c.key(key, val)

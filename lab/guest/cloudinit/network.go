@@ -118,13 +118,15 @@ func version1(items []item) ([]Interface, error) {
 			} else if err := i.Address.Decode(&list); err != nil {
 				errs = append(errs, err)
 			}
-			dns, search = append(dns, list...), append(search, i.Search...)
+			dns = append(dns, list...)
+			search = append(search, i.Search...)
 		default:
 			errs = append(errs, fmt.Errorf("network-config: type %q is not simulated by hl-lab", i.Type))
 		}
 	}
 	for i := range out {
-		out[i].DNS, out[i].Search = dns, search
+		out[i].DNS = dns
+		out[i].Search = search
 	}
 	return out, errors.Join(errs...)
 }

@@ -232,7 +232,8 @@ func (s *server) caCert(w http.ResponseWriter, r *http.Request) {
 
 // kubeletCert gives a node its identity, once it has shown its password.
 func (s *server) kubeletCert(w http.ResponseWriter, r *http.Request) {
-	name, pass := r.Header.Get("K3s-Node-Name"), r.Header.Get("K3s-Node-Password")
+	name := r.Header.Get("K3s-Node-Name")
+	pass := r.Header.Get("K3s-Node-Password")
 	if name == "" || pass == "" {
 		http.Error(w, "node name and password must be set", http.StatusBadRequest)
 		return

@@ -197,7 +197,10 @@ func (s *server) patchNode(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	n, err := s.store().changeNode(r.Context(), name, func(n *node) error {
-		rev, uid, created, deleted := n.Meta.Version, n.Meta.UID, n.Meta.Created, n.Meta.Deleted
+		rev := n.Meta.Version
+		uid := n.Meta.UID
+		created := n.Meta.Created
+		deleted := n.Meta.Deleted
 		b, err := json.Marshal(n)
 		if err != nil {
 			return err
@@ -216,7 +219,11 @@ func (s *server) patchNode(w http.ResponseWriter, r *http.Request) {
 		}
 		out.manageCordon(n.Spec.Unschedulable, cmp.Or(r.URL.Query().Get("fieldManager"), "kubectl"))
 		*n = out
-		n.Meta.Name, n.Meta.Version, n.Meta.UID, n.Meta.Created, n.Meta.Deleted = name, rev, uid, created, deleted
+		n.Meta.Name = name
+		n.Meta.Version = rev
+		n.Meta.UID = uid
+		n.Meta.Created = created
+		n.Meta.Deleted = deleted
 		return nil
 	})
 	if err != nil {
@@ -254,8 +261,10 @@ func (s *server) deleteNode(w http.ResponseWriter, r *http.Request) {
 	}
 	n, err := s.store().changeNode(r.Context(), name, func(n *node) error {
 		if n.Meta.Deleted == nil {
-			now, zero := time.Now().UTC().Truncate(time.Second), 0
-			n.Meta.Deleted, n.Meta.Grace = &now, &zero
+			now := time.Now().UTC().Truncate(time.Second)
+			zero := 0
+			n.Meta.Deleted = &now
+			n.Meta.Grace = &zero
 		}
 		return nil
 	})

@@ -69,7 +69,8 @@ func (b *budget) covers(p *pod) bool {
 }
 
 func (w *workloads) addBudget(b *budget, now time.Time) {
-	b.APIVersion, b.Kind = "policy/v1", "PodDisruptionBudget"
+	b.APIVersion = "policy/v1"
+	b.Kind = "PodDisruptionBudget"
 	b.Meta.stamp(now)
 	b.OwnPods = b.Spec.Selector == nil
 	if b.OwnPods {

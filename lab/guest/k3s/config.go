@@ -66,7 +66,8 @@ func (c config) list(name string) []string {
 	var out []string
 	for _, v := range c[name] {
 		for p := range strings.SplitSeq(v, ",") {
-			if p = strings.TrimSpace(p); p != "" {
+			p = strings.TrimSpace(p)
+			if p != "" {
 				out = append(out, p)
 			}
 		}
@@ -94,7 +95,8 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, err
 		}
 		switch {
 		case takes && !eq:
-			if i++; i >= len(args) {
+			i++
+			if i >= len(args) {
 				return nil, fmt.Errorf("flag needs an argument: -%s", name)
 			}
 			val = args[i]

@@ -43,7 +43,9 @@ func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusBadRequest, "BadRequest", "a ConfigMap has a name")
 		return
 	}
-	sent.Meta.Namespace, sent.Meta.UID, sent.Meta.Created = r.PathValue("ns"), uuid.NewString(), time.Now().UTC().Truncate(time.Second)
+	sent.Meta.Namespace = r.PathValue("ns")
+	sent.Meta.UID = uuid.NewString()
+	sent.Meta.Created = time.Now().UTC().Truncate(time.Second)
 	_, err := s.store().changeDeployed(r.Context(), deployedKey("configmaps", sent.Meta.Namespace, sent.Meta.Name), func(o *namespaceObject) error {
 		if o.Meta.UID != "" {
 			return errExists

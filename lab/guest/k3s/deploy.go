@@ -77,13 +77,16 @@ func (c config) families() error {
 		}
 		return v4, v6
 	}
-	pods, services, node := c.list("cluster-cidr"), c.list("service-cidr"), c.list("node-ip")
+	pods := c.list("cluster-cidr")
+	services := c.list("service-cidr")
+	node := c.list("node-ip")
 	pods4, pods6 := has(pods)
 	if s4, s6 := has(services); len(pods) > 0 && len(services) > 0 && (s4 != pods4 || s6 != pods6) {
 		return fmt.Errorf("cluster-cidr: %v and service-cidr: %v, must share the same IP version (IPv4, IPv6 or dual-stack)", pods, services)
 	}
 	n4, n6 := has(node)
-	lacks4, lacks6 := pods4 && !n4, pods6 && !n6
+	lacks4 := pods4 && !n4
+	lacks6 := pods6 && !n6
 	if len(pods) > 0 && len(node) > 0 && (lacks4 || lacks6) {
 		return fmt.Errorf("cluster-cidr: %v and node-ip: %v, must share the same IP version (IPv4, IPv6 or dual-stack)", pods, node)
 	}
@@ -98,7 +101,8 @@ func (p *process) kernelFlags() error {
 	var wrong []string
 	for _, f := range [][2]string{{"vm/overcommit_memory", "1"}, {"vm/panic_on_oom", "0"}, {"kernel/panic", "10"}, {"kernel/panic_on_oops", "1"}} {
 		b, err := p.v.ReadFile("/proc/sys/" + f[0])
-		if got := strings.TrimSpace(string(b)); err != nil || got != f[1] {
+		got := strings.TrimSpace(string(b))
+		if err != nil || got != f[1] {
 			wrong = append(wrong, fmt.Sprintf("invalid kernel flag: %s, expected value: %s, actual value: %s", f[0], f[1], got))
 		}
 	}

@@ -69,7 +69,8 @@ func (s *store) changeDeployed(ctx context.Context, key string, change func(*nam
 		}
 		rev := int64(0)
 		for _, kv := range r.Kvs {
-			if rev = kv.ModRevision; json.Unmarshal(kv.Value, &o) != nil {
+			rev = kv.ModRevision
+			if json.Unmarshal(kv.Value, &o) != nil {
 				return o, fmt.Errorf("%s is damaged", key)
 			}
 		}
@@ -104,8 +105,12 @@ func (s *store) deploy(ctx context.Context, addon string, objects []object) erro
 		wanted = append(wanted, key)
 		_, err := s.changeDeployed(ctx, key, func(d *namespaceObject) error {
 			if d.Meta.UID == "" {
-				d.APIVersion, d.Kind, d.Meta.Name, d.Meta.Namespace = "v1", o.Kind, o.Meta.Name, o.Meta.Namespace
-				d.Meta.UID, d.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
+				d.APIVersion = "v1"
+				d.Kind = o.Kind
+				d.Meta.Name = o.Meta.Name
+				d.Meta.Namespace = o.Meta.Namespace
+				d.Meta.UID = uuid.NewString()
+				d.Meta.Created = time.Now().UTC().Truncate(time.Second)
 			}
 			for label := range strings.FieldsSeq(d.Meta.Annotations[annoApplied]) {
 				delete(d.Meta.Labels, label)
@@ -198,7 +203,8 @@ func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource 
 			return errMissing
 		}
 		for key, value := range patch.Meta.Labels {
-			if delete(o.Meta.Labels, key); value != nil {
+			delete(o.Meta.Labels, key)
+			if value != nil {
 				o.Meta.Labels[key] = *value
 			}
 		}

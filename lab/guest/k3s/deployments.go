@@ -79,7 +79,8 @@ func (w *workloads) replicaSets() []*deployment {
 }
 
 func (w *workloads) addDeployment(d *deployment, now time.Time) {
-	d.APIVersion, d.Kind = "apps/v1", "Deployment"
+	d.APIVersion = "apps/v1"
+	d.Kind = "Deployment"
 	d.Meta.stamp(now)
 	d.Spec.Replicas = cmp.Or(d.Spec.Replicas, new(uint16(1)))
 	w.Deployments = append(w.Deployments, d)

@@ -137,9 +137,12 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	}
 	file := func(s string) string { return filepath.Join(tlsHost, s) }
 	cfg := embed.NewConfig()
-	cfg.Name, cfg.Dir = name, dir
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(peerURL(p.addr)), urls(peerURL(p.addr))
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = innerURL(p.addr), urls(clientURL(p.addr))
+	cfg.Name = name
+	cfg.Dir = dir
+	cfg.ListenPeerUrls = urls(peerURL(p.addr))
+	cfg.AdvertisePeerUrls = urls(peerURL(p.addr))
+	cfg.ListenClientUrls = innerURL(p.addr)
+	cfg.AdvertiseClientUrls = urls(clientURL(p.addr))
 	cfg.ClientTLSInfo = transport.TLSInfo{
 		CertFile: file("server-client.crt"), KeyFile: file("server-client.key"), TrustedCAFile: file("server-ca.crt"), ClientCertAuth: true,
 	}
@@ -149,9 +152,11 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 		CertFile: file("peer-server-client.crt"), KeyFile: file("peer-server-client.key"), TrustedCAFile: file("peer-ca.crt"),
 		ClientCertAuth: true, SkipClientSANVerify: true,
 	}
-	cfg.InitialCluster, cfg.ClusterState = name+"="+peerURL(p.addr), embed.ClusterStateFlagNew
+	cfg.InitialCluster = name + "=" + peerURL(p.addr)
+	cfg.ClusterState = embed.ClusterStateFlagNew
 	if initial != "" {
-		cfg.InitialCluster, cfg.ClusterState = initial, embed.ClusterStateFlagExisting
+		cfg.InitialCluster = initial
+		cfg.ClusterState = embed.ClusterStateFlagExisting
 	}
 	// Long enough that a loaded test machine holds no elections.
 	cfg.ElectionMs = uint(max(p.o.Settings().ElectionMs, 500))
@@ -240,7 +245,8 @@ func (p *process) join(ctx context.Context, endpoints []string, name string) (st
 		return "", err
 	}
 	defer c.Close()
-	start, waited := time.Now(), false
+	start := time.Now()
+	waited := false
 	for {
 		initial, err := p.addMember(ctx, c, name)
 		switch {
@@ -314,7 +320,8 @@ type progress struct {
 // and removes those that stand still for too long.
 func (p *process) manageLearners(ctx context.Context, e *embed.Etcd, c *clientv3.Client) {
 	seen := map[uint64]progress{}
-	tick, stall := ms(p.o.Settings().LearnerTickMs), ms(p.o.Settings().LearnerStallMs)
+	tick := ms(p.o.Settings().LearnerTickMs)
+	stall := ms(p.o.Settings().LearnerStallMs)
 	for sleep.For(ctx, tick) {
 		if !leads(e) {
 			clear(seen)

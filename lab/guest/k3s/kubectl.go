@@ -82,7 +82,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 		name, v, eq := strings.Cut(a, "=")
 		val := func() string {
 			if !eq {
-				if i++; i < len(args) {
+				i++
+				if i < len(args) {
 					v = args[i]
 				}
 			}
@@ -91,7 +92,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 		var err error
 		switch {
 		case a == "--":
-			words, i = append(words, args[i+1:]...), len(args)
+			words = append(words, args[i+1:]...)
+			i = len(args)
 		case name == "--kubeconfig":
 			config = val()
 		case name == "-n" || name == "--namespace":
@@ -217,7 +219,8 @@ func (k *kube) open(file string) error {
 	if err := yaml.Unmarshal(b, &doc); err != nil || len(doc.Clusters) == 0 || len(doc.Users) == 0 {
 		return fmt.Errorf("error: error loading config file %q", file)
 	}
-	cluster, who := doc.Clusters[0].Cluster, doc.Users[0].User
+	cluster := doc.Clusters[0].Cluster
+	who := doc.Users[0].User
 	ca, err1 := k.inline(cluster.CA, cluster.CAFile)
 	cert, err2 := k.inline(who.Cert, who.CertFile)
 	key, err3 := k.inline(who.Key, who.KeyFile)

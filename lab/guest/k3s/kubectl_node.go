@@ -60,7 +60,8 @@ func (k *kube) taint(ctx context.Context, w []string) error {
 		case !removed && there && !k.overwrite:
 			return fmt.Errorf("node %s already has %s taint(s) with same effect(s) and --overwrite is false", rest[0], key)
 		case !removed:
-			added, did = append(added, taint{Key: key, Value: value, Effect: effect}), "tainted"
+			added = append(added, taint{Key: key, Value: value, Effect: effect})
+			did = "tainted"
 		}
 		n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, same)
 	}
@@ -86,7 +87,8 @@ func (k *kube) cordon(ctx context.Context, verb string, names []string) error {
 		if err != nil {
 			return err
 		}
-		wanted, did := verb != "uncordon", "cordoned"
+		wanted := verb != "uncordon"
+		did := "cordoned"
 		if !wanted {
 			did = "uncordoned"
 		}

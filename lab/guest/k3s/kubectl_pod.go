@@ -78,7 +78,9 @@ func (k *kube) exec(ctx context.Context, w []string) error {
 	if err != nil {
 		return err
 	}
-	switch command, last := strings.Join(w[1:len(w)-1], " "), w[len(w)-1]; command {
+	command := strings.Join(w[1:len(w)-1], " ")
+	last := w[len(w)-1]
+	switch command {
 	case "cat /sys/class/net/eth0/mtu":
 		if last != "/etc/resolv.conf" {
 			return errUnsupported

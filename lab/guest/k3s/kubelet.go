@@ -366,7 +366,8 @@ func (k *kubelet) object() node {
 		"k3s.io/hostname": k.o.Hostname(), "k3s.io/internal-ip": k.addr, "alpha.kubernetes.io/provided-node-ip": k.addr,
 	}
 	if len(m.NICs) > 0 {
-		n.Meta.Annotations[annoHost], n.Meta.Annotations[annoMTU] = m.Host, fmt.Sprint(m.NICs[0].MTU)
+		n.Meta.Annotations[annoHost] = m.Host
+		n.Meta.Annotations[annoMTU] = fmt.Sprint(m.NICs[0].MTU)
 	}
 	n.Meta.Finalizers = []string{finalNode}
 	for _, l := range k.cfg.list("node-label") {
@@ -383,7 +384,8 @@ func (k *kubelet) object() node {
 	}
 	if k.member != "" {
 		n.Meta.Labels[labelEtcd] = "true"
-		n.Meta.Annotations[annoEtcdName], n.Meta.Annotations[annoEtcdAddress] = k.member, k.addr
+		n.Meta.Annotations[annoEtcdName] = k.member
+		n.Meta.Annotations[annoEtcdAddress] = k.addr
 		n.Meta.Finalizers = append(n.Meta.Finalizers, finalMember)
 	}
 	n.Spec.ProviderID = "k3s://" + k.name

@@ -84,7 +84,8 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 
 // run is the life of the pod. One that is killed leaves the address on the interface.
 func (k kubeVIP) run(ctx context.Context, p *process) {
-	lasts, endpoints := ms(p.o.Settings().NodeGraceMs), []string{clientURL(p.addr)}
+	lasts := ms(p.o.Settings().NodeGraceMs)
+	endpoints := []string{clientURL(p.addr)}
 	var client *clientv3.Client
 	var renewed time.Time
 	for sleep.For(ctx, controllerTick) {

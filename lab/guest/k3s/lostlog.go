@@ -30,8 +30,11 @@ func (l lostLog) OnWrite(entry *zapcore.CheckedEntry, _ []zapcore.Field) {
 
 // watchLog makes etcd log its errors to a file, and report the panic.
 func watchLog(cfg *embed.Config, file string) (lostLog, error) {
-	lost, c := make(lostLog, 1), logutil.DefaultZapLoggerConfig
-	c.Level, c.OutputPaths, c.ErrorOutputPaths = zap.NewAtomicLevelAt(zap.ErrorLevel), []string{file}, []string{file}
+	lost := make(lostLog, 1)
+	c := logutil.DefaultZapLoggerConfig
+	c.Level = zap.NewAtomicLevelAt(zap.ErrorLevel)
+	c.OutputPaths = []string{file}
+	c.ErrorOutputPaths = []string{file}
 	log, err := c.Build(zap.WithPanicHook(lost))
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
 	return lost, err

@@ -16,9 +16,14 @@ import (
 func TestAnEtcdThatHasStoppedRefusesCallsAndDoesNotPanic(t *testing.T) {
 	cfg := embed.NewConfig()
 	anyPort := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
-	cfg.ListenPeerUrls, cfg.ListenClientUrls = anyPort, anyPort
-	cfg.Dir, cfg.UnsafeNoFsync, cfg.EnableGRPCGateway, cfg.LogLevel = t.TempDir(), true, false, "fatal"
-	cfg.TickMs, cfg.ElectionMs = 10, 100
+	cfg.ListenPeerUrls = anyPort
+	cfg.ListenClientUrls = anyPort
+	cfg.Dir = t.TempDir()
+	cfg.UnsafeNoFsync = true
+	cfg.EnableGRPCGateway = false
+	cfg.LogLevel = "fatal"
+	cfg.TickMs = 10
+	cfg.ElectionMs = 100
 	etcd, err := startGated(cfg)
 	if err != nil {
 		t.Fatal(err)

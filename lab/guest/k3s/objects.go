@@ -154,12 +154,16 @@ func (l *lease) valid(now time.Time, grace time.Duration) bool {
 // withReady gives the node with the conditions that follow from its heartbeat, and from whether the cluster has a CNI.
 func withReady(n node, l *lease, now time.Time, grace time.Duration, cni bool) node {
 	c := condition{Type: "Ready", Status: "Unknown", Reason: "NodeStatusUnknown", Message: "Kubelet stopped posting node status."}
-	c.Transition, c.Heartbeat = n.Meta.Created, n.Meta.Created
+	c.Transition = n.Meta.Created
+	c.Heartbeat = n.Meta.Created
 	if l != nil {
 		c.Heartbeat = l.Renew
 		c.Transition = l.Renew.Add(grace)
 		if l.valid(now, grace) {
-			c.Status, c.Reason, c.Message, c.Transition = "True", "KubeletReady", "kubelet is posting ready status", l.Since
+			c.Status = "True"
+			c.Reason = "KubeletReady"
+			c.Message = "kubelet is posting ready status"
+			c.Transition = l.Since
 		}
 	}
 	var taints []taint
@@ -178,12 +182,15 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration, cni bool) n
 		x := c
 		x.Type = t
 		if c.Status == "True" {
-			x.Status, x.Reason, x.Message = "False", "KubeletHasSufficient"+strings.TrimSuffix(t, "Pressure"), "kubelet has sufficient resources available"
+			x.Status = "False"
+			x.Reason = "KubeletHasSufficient" + strings.TrimSuffix(t, "Pressure")
+			x.Message = "kubelet has sufficient resources available"
 		}
 		n.Status.Conditions = append(n.Status.Conditions, x)
 	}
 	if c.Status == "True" && !cni {
-		c.Status, c.Reason = "False", "KubeletNotReady"
+		c.Status = "False"
+		c.Reason = "KubeletNotReady"
 		c.Message = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized"
 		n.Spec.Taints = append(n.Spec.Taints, taint{Key: taintNotReady, Effect: "NoSchedule"})
 	}

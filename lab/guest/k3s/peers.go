@@ -20,7 +20,8 @@ func (p *process) followCut(ctx context.Context, e *embed.Etcd) {
 			if err != nil || p.o.Parted(peer.Hostname()) == parted[m.ID] {
 				continue
 			}
-			if parted[m.ID] = !parted[m.ID]; parted[m.ID] {
+			parted[m.ID] = !parted[m.ID]
+			if parted[m.ID] {
 				e.Server.CutPeer(m.ID)
 			} else {
 				e.Server.MendPeer(m.ID)

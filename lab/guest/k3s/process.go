@@ -59,7 +59,8 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 	if p.name == "" {
 		p.name = strings.ToLower(o.Hostname())
 	}
-	if p.addr = o.Address(); p.addr == "" {
+	p.addr = o.Address()
+	if p.addr == "" {
 		return p, errors.New("no default routes found in \"/proc/net/route\" or \"/proc/net/ipv6_route\"")
 	}
 	if name := cfg.get("flannel-iface"); name != "" && !p.o.HasInterface(name) {

@@ -21,13 +21,16 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		verb, args = args[0], args[1:]
 	}
-	name, dir, output := "on-demand", snapshotDir, ""
+	name := "on-demand"
+	dir := snapshotDir
+	output := ""
 	var names []string
 	for i := 0; i < len(args); i++ {
 		k, v, eq := strings.Cut(args[i], "=")
 		val := func() string {
 			if !eq {
-				if i++; i < len(args) {
+				i++
+				if i < len(args) {
 					v = args[i]
 				}
 			}

@@ -76,7 +76,8 @@ func (s *store) putNode(ctx context.Context, n node) (node, error) {
 			return n, err
 		}
 	} else {
-		n.Meta.UID, n.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
+		n.Meta.UID = uuid.NewString()
+		n.Meta.Created = time.Now().UTC().Truncate(time.Second)
 	}
 	n.Meta.Version = ""
 	b, err := json.Marshal(n)
@@ -232,7 +233,8 @@ func (s *store) holds(ctx context.Context, key, name string, lasts time.Duration
 	if err != nil {
 		return false, err
 	}
-	now, rev := time.Now(), int64(0)
+	now := time.Now()
+	rev := int64(0)
 	if len(r.Kvs) > 0 {
 		old, err := decode[holder](r.Kvs[0].Value)
 		if err != nil {
@@ -241,7 +243,8 @@ func (s *store) holds(ctx context.Context, key, name string, lasts time.Duration
 		if old.Name != name && now.Sub(old.Renew) < lasts {
 			return false, nil
 		}
-		if rev = r.Kvs[0].ModRevision; old.Name == name && now.Sub(old.Renew) < lasts/4 {
+		rev = r.Kvs[0].ModRevision
+		if old.Name == name && now.Sub(old.Renew) < lasts/4 {
 			return true, nil
 		}
 	}

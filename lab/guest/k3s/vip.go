@@ -46,7 +46,9 @@ func (s *sharedAddress) serveAt(ctx context.Context, a netip.Addr) {
 	if err != nil {
 		return // the next tick tries again
 	}
-	s.at, s.listener, s.stale = at, l, stale
+	s.at = at
+	s.listener = l
+	s.stale = stale
 	go func() { _ = s.api.ServeTLS(l, "", "") }()
 }
 

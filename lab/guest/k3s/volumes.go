@@ -128,9 +128,12 @@ func (s *server) createVolume(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusBadRequest, "BadRequest", "a PersistentVolume has a name")
 		return
 	}
-	v.APIVersion, v.Kind = "v1", "PersistentVolume"
-	v.Meta.UID, v.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
-	if v.Status.Phase = "Available"; v.Spec["claimRef"] != nil {
+	v.APIVersion = "v1"
+	v.Kind = "PersistentVolume"
+	v.Meta.UID = uuid.NewString()
+	v.Meta.Created = time.Now().UTC().Truncate(time.Second)
+	v.Status.Phase = "Available"
+	if v.Spec["claimRef"] != nil {
 		v.Status.Phase = "Bound"
 	}
 	b, err := json.Marshal(v)

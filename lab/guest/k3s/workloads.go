@@ -96,9 +96,11 @@ func (w *workloads) podsOf(creator meta) []*pod {
 
 // addPod adds a pod with Kubernetes' defaults. No pod finishes here, so a pod may be created as finished.
 func (w *workloads) addPod(p *pod, now time.Time) {
-	p.APIVersion, p.Kind = "v1", "Pod"
+	p.APIVersion = "v1"
+	p.Kind = "Pod"
 	p.Meta.stamp(now)
-	p.Meta.Deleted, p.Meta.Grace = nil, nil
+	p.Meta.Deleted = nil
+	p.Meta.Grace = nil
 	p.Spec.RestartPolicy = cmp.Or(p.Spec.RestartPolicy, "Always")
 	p.Spec.GraceSeconds = cmp.Or(p.Spec.GraceSeconds, new(defaultGraceSeconds))
 	if len(p.Spec.Containers) == 0 {

@@ -57,7 +57,8 @@ func (l *limited) Write(p []byte) (int, error) {
 	defer l.mu.Unlock()
 	n := len(p)
 	if room := l.limit - l.b.Len(); n > room {
-		p, l.cut = p[:max(room, 0)], true
+		p = p[:max(room, 0)]
+		l.cut = true
 	}
 	l.b.Write(p)
 	return n, nil
@@ -83,12 +84,17 @@ func generic(format string, a ...any) *Error {
 func (a *Agent) Serve(ctx context.Context, rw io.ReadWriter) error {
 	buf := make([]byte, 64<<10)
 	var msg []byte
-	depth, str, esc := 0, false, false
+	depth := 0
+	str := false
+	esc := false
 	for {
 		n, err := rw.Read(buf)
 		for _, ch := range buf[:n] {
 			if ch == 0xFF || !a.o.AgentUp() {
-				msg, depth, str, esc = nil, 0, false, false
+				msg = nil
+				depth = 0
+				str = false
+				esc = false
 				continue
 			}
 			if depth == 0 && ch != '{' {
@@ -326,7 +332,8 @@ func (a *Agent) exec(ctx context.Context, path string, argv, env []string, input
 		code := a.o.Shell.Exec(ctx, p, append([]string{path}, argv...))
 		pr.mu.Lock()
 		defer pr.mu.Unlock()
-		pr.done, pr.code = true, code
+		pr.done = true
+		pr.code = code
 	}()
 	return map[string]int{"pid": pid}, nil
 }

@@ -120,7 +120,8 @@ func (s *Server) client(ctx context.Context, conn net.Conn) {
 			return
 		}
 		resp := response{ID: r.ID}
-		resp.Return, resp.Error = map[string]any{}, nil
+		resp.Return = map[string]any{}
+		resp.Error = nil
 		switch {
 		case r.Execute == "qmp_capabilities" && !negotiated:
 			negotiated = true

@@ -229,7 +229,8 @@ func ln(_ context.Context, c *Call) int {
 	if len(o.args) < 1 || len(o.args) > 2 {
 		return c.Fail("missing file operand")
 	}
-	from, to := o.args[0], path.Base(o.args[0])
+	from := o.args[0]
+	to := path.Base(o.args[0])
 	if len(o.args) == 2 {
 		to = o.args[1]
 	}
@@ -283,7 +284,8 @@ func mktemp(_ context.Context, c *Call) int {
 	if err != nil {
 		return c.Refuse(err.Error())
 	}
-	dir, templ := o.get("", "p", "tmpdir"), "tmp.XXXXXXXXXX"
+	dir := o.get("", "p", "tmpdir")
+	templ := "tmp.XXXXXXXXXX"
 	if len(o.args) > 0 {
 		templ = o.args[0]
 	} else if dir == "" {
@@ -438,7 +440,8 @@ func truncate(_ context.Context, c *Call) int {
 
 // dd copies if= to of=; nothing else of it is simulated.
 func dd(ctx context.Context, c *Call) int {
-	in, out := "/dev/stdin", "/dev/stdout"
+	in := "/dev/stdin"
+	out := "/dev/stdout"
 	for _, a := range c.Argv[1:] {
 		k, v, _ := strings.Cut(a, "=")
 		switch k {

@@ -22,15 +22,19 @@ type search struct {
 }
 
 func (c *Call) parseSearch(args []string) (s search, err error) {
-	s.maxDepth, s.format = 1<<30, `%p\n`
+	s.maxDepth = 1 << 30
+	s.format = `%p\n`
 	negated := false
 	for len(args) > 0 {
-		word, value := args[0], ""
-		if args = args[1:]; slices.Contains([]string{"-name", "-type", "-maxdepth", "-mindepth", "-printf", "-cnewer"}, word) && len(args) > 0 {
+		word := args[0]
+		value := ""
+		args = args[1:]
+		if slices.Contains([]string{"-name", "-type", "-maxdepth", "-mindepth", "-printf", "-cnewer"}, word) && len(args) > 0 {
 			value, args = args[0], args[1:]
 		}
 		want := !negated
-		switch negated = word == "!"; word {
+		negated = word == "!"
+		switch word {
 		case "!", "-print", "-xdev": // the product searches no folder with mounts below it
 		case "-name":
 			s.tests = append(s.tests, func(name string, _ *tree.Info) bool {
@@ -80,7 +84,8 @@ func find(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
 	var dirs, found []string
 	for len(args) > 0 && !strings.HasPrefix(args[0], "-") && args[0] != "!" {
-		dirs, args = append(dirs, args[0]), args[1:]
+		dirs = append(dirs, args[0])
+		args = args[1:]
 	}
 	if len(dirs) == 0 {
 		dirs = []string{"."}

@@ -140,9 +140,11 @@ func trap(args []string) []string {
 	for _, sig := range args[2:] {
 		switch sig {
 		case "0", "EXIT":
-			out, some = append(out, "EXIT"), true
+			out = append(out, "EXIT")
+			some = true
 		case "ERR":
-			out, some = append(out, "ERR"), true
+			out = append(out, "ERR")
+			some = true
 		}
 	}
 	if !some {
@@ -197,11 +199,14 @@ func (r *run) where(p Proc, name string, args []string) int {
 		var what, text string
 		switch {
 		case syntax.IsKeyword(a):
-			what, text = a, "is a shell keyword"
+			what = a
+			text = "is a shell keyword"
 		case r.isFunc(a):
-			what, text = a, "is a shell function"
+			what = a
+			text = "is a shell function"
 		case interp.IsBuiltin(a):
-			what, text = a, "is a shell builtin"
+			what = a
+			text = "is a shell builtin"
 		default:
 			file, err := r.s.Find(p, a)
 			if err != nil {
@@ -214,7 +219,8 @@ func (r *run) where(p Proc, name string, args []string) int {
 				}
 				continue
 			}
-			what, text = file, "is "+file
+			what = file
+			text = "is " + file
 		}
 		if name == "command -v" {
 			fmt.Fprintln(p.Stdout, what)

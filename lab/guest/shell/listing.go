@@ -23,7 +23,8 @@ func copyUntil(ctx context.Context, w io.Writer, r io.Reader) (int64, error) {
 
 // ownerNames gives the names behind the numbers.
 func (c *Call) ownerNames(i *tree.Info) (user, group string) {
-	user, group = strconv.Itoa(i.UID), strconv.Itoa(i.GID)
+	user = strconv.Itoa(i.UID)
+	group = strconv.Itoa(i.GID)
 	if u, ok := LookupUser(c.sh.Tree, user); ok {
 		user = u.Name
 	}
@@ -223,7 +224,8 @@ func du(_ context.Context, c *Call) int {
 		err := c.walk(c.Abs(n), true, func(at string) error {
 			fi, err := c.FS().Lstat(at)
 			if err == nil {
-				sum, count = sum+fi.Size(), count+1
+				sum += fi.Size()
+				count++
 			}
 			return err
 		})

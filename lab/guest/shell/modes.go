@@ -84,7 +84,8 @@ func parseMode(s string, was fs.FileMode, dir bool) (fs.FileMode, error) {
 }
 
 func chmod(_ context.Context, c *Call) int {
-	args, recursive := c.Argv[1:], false
+	args := c.Argv[1:]
+	recursive := false
 	for len(args) > 0 && (args[0] == "-R" || args[0] == "--recursive" || args[0] == "--") {
 		recursive = recursive || args[0] != "--"
 		args = args[1:]

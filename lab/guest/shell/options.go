@@ -55,7 +55,8 @@ func parseOptions(args []string, spec string) (options, error) {
 			case !known || len(name) == 1:
 				return o, fmt.Errorf("option %s", a)
 			case val2 && !eq:
-				if i++; i >= len(args) {
+				i++
+				if i >= len(args) {
 					return o, fmt.Errorf("option %s without its value", a)
 				}
 				val = args[i]
@@ -76,7 +77,8 @@ func parseOptions(args []string, spec string) (options, error) {
 				}
 				v := a[j+1:]
 				if v == "" {
-					if i++; i >= len(args) {
+					i++
+					if i >= len(args) {
 						return o, fmt.Errorf("option -%s without its value", name)
 					}
 					v = args[i]

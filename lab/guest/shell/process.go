@@ -25,7 +25,8 @@ var processTools = map[string]Tool{
 func sh(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
 	var opts []string
-	command, stdin := false, false
+	command := false
+	stdin := false
 	for len(args) > 0 && len(args[0]) > 1 && (args[0][0] == '-' || args[0][0] == '+') {
 		a := args[0]
 		args = args[1:]
@@ -46,7 +47,8 @@ func sh(ctx context.Context, c *Call) int {
 				if len(args) == 0 {
 					return c.Refuse("option -o without a name")
 				}
-				opts, args = append(opts, a[:1]+"o", args[0]), args[1:]
+				opts = append(opts, a[:1]+"o", args[0])
+				args = args[1:]
 			case 'e', 'u', 'x', 'f', 'n', 'a':
 				opts = append(opts, a[:1]+string(ch))
 			default:
@@ -144,11 +146,14 @@ func duration(s string) (time.Duration, error) {
 		case 's':
 			s = s[:len(s)-1]
 		case 'm':
-			unit, s = time.Minute, s[:len(s)-1]
+			unit = time.Minute
+			s = s[:len(s)-1]
 		case 'h':
-			unit, s = time.Hour, s[:len(s)-1]
+			unit = time.Hour
+			s = s[:len(s)-1]
 		case 'd':
-			unit, s = 24*time.Hour, s[:len(s)-1]
+			unit = 24 * time.Hour
+			s = s[:len(s)-1]
 		}
 	}
 	f, err := strconv.ParseFloat(s, 64)
@@ -185,7 +190,8 @@ func sleep(ctx context.Context, c *Call) int {
 
 func timeout(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
-	sig, preserve := 15, false
+	sig := 15
+	preserve := false
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		switch {
 		case args[0] == "-s" && len(args) > 1:
@@ -265,9 +271,11 @@ func asBuiltin(ctx context.Context, c *Call, name string) int {
 }
 
 func echo(_ context.Context, c *Call) int {
-	args, nl := c.Argv[1:], "\n"
+	args := c.Argv[1:]
+	nl := "\n"
 	if len(args) > 0 && args[0] == "-n" {
-		args, nl = args[1:], ""
+		args = args[1:]
+		nl = ""
 	}
 	if tell(c.Stdout, strings.Join(args, " ")+nl) != nil {
 		return 141

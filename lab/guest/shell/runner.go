@@ -56,7 +56,8 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 		params = append(params, p.Args[1:]...)
 	}
 	// Background commands write at the same time as the script.
-	out, errs := &locked{w: p.Stdout}, &locked{w: p.Stderr}
+	out := &locked{w: p.Stdout}
+	errs := &locked{w: p.Stderr}
 	r, err := interp.New(
 		interp.Env(run.environ()),
 		func(r *interp.Runner) error { r.Dir = path.Clean("/" + p.Dir); return nil },

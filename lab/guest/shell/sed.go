@@ -100,12 +100,14 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 		}
 		s = strings.TrimLeft(s, " ")
 		if strings.HasPrefix(s, "!") {
-			c.not, s = true, strings.TrimLeft(s[1:], " ")
+			c.not = true
+			s = strings.TrimLeft(s[1:], " ")
 		}
 		if s == "" {
 			return nil, fmt.Errorf("%w in %q", errSed, script)
 		}
-		c.cmd, s = s[0], s[1:]
+		c.cmd = s[0]
+		s = s[1:]
 		switch c.cmd {
 		case 'd', 'p', 'q', '=':
 		case 's':
@@ -142,7 +144,8 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 		default:
 			return nil, fmt.Errorf("%w %q", errSed, string(c.cmd))
 		}
-		if s = strings.TrimLeft(s, " \t"); s != "" && s[0] != ';' && s[0] != '\n' {
+		s = strings.TrimLeft(s, " \t")
+		if s != "" && s[0] != ';' && s[0] != '\n' {
 			return nil, fmt.Errorf("%w in %q", errSed, script)
 		}
 		out = append(out, c)
@@ -216,7 +219,8 @@ func sed(ctx context.Context, c *Call) int {
 		if len(o.args) == 0 {
 			return c.Fail("no script specified")
 		}
-		script, o.args = o.args[0], o.args[1:]
+		script = o.args[0]
+		o.args = o.args[1:]
 	}
 	parse := func() ([]*sedCommand, error) { return parseSed(script, o.has("E", "r", "regexp-extended")) }
 	if _, err := parse(); err != nil {

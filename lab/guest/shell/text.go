@@ -131,7 +131,8 @@ func head(ctx context.Context, c *Call) int {
 			if _, err := io.WriteString(c.Stdout, line); err != nil {
 				return err
 			}
-			if n++; n >= lines {
+			n++
+			if n >= lines {
 				return errStop
 			}
 			return nil
@@ -170,7 +171,8 @@ func tail(ctx context.Context, c *Call) int {
 			if nl {
 				line += "\n"
 			}
-			if i++; from && i < n {
+			i++
+			if from && i < n {
 				return nil
 			}
 			keep = append(keep, line)
@@ -328,7 +330,8 @@ func yes(ctx context.Context, c *Call) int {
 }
 
 func seq(ctx context.Context, c *Call) int {
-	from, step := 1, 1
+	from := 1
+	step := 1
 	var to int
 	var n []int
 	for _, a := range c.Argv[1:] {
@@ -344,7 +347,9 @@ func seq(ctx context.Context, c *Call) int {
 	case 2:
 		from, to = n[0], n[1]
 	case 3:
-		from, step, to = n[0], n[1], n[2]
+		from = n[0]
+		step = n[1]
+		to = n[2]
 	default:
 		return c.Fail("missing operand")
 	}
@@ -361,7 +366,8 @@ func seq(ctx context.Context, c *Call) int {
 
 func xargs(ctx context.Context, c *Call) int {
 	i := 1
-	skipEmpty, perLine := false, 0
+	skipEmpty := false
+	perLine := 0
 	for ; i < len(c.Argv) && strings.HasPrefix(c.Argv[i], "-"); i++ {
 		switch c.Argv[i] {
 		case "-r", "--no-run-if-empty":

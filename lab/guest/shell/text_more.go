@@ -290,7 +290,8 @@ func grep(ctx context.Context, c *Call) int {
 			fmt.Fprintln(c.Stderr, "Usage: grep [OPTION]... PATTERNS [FILE]...")
 			return 2
 		}
-		pats, o.args = strings.Split(o.args[0], "\n"), o.args[1:]
+		pats = strings.Split(o.args[0], "\n")
+		o.args = o.args[1:]
 	}
 	var alts []string
 	for _, p := range pats {
@@ -320,7 +321,8 @@ func grep(ctx context.Context, c *Call) int {
 	if err != nil {
 		return c.Fail("invalid max count")
 	}
-	quiet, found := o.has("q", "quiet", "silent"), false
+	quiet := o.has("q", "quiet", "silent")
+	found := false
 	names := (len(o.args) > 1 || o.has("H")) && !o.has("h")
 	errs := c.Stderr
 	if o.has("s") {
@@ -331,7 +333,8 @@ func grep(ctx context.Context, c *Call) int {
 		if names {
 			prefix = name + ":"
 		}
-		n, count := 0, 0
+		n := 0
+		count := 0
 		err := eachLine(r, func(line string, _ bool) error {
 			n++
 			hit := re.MatchString(line) != o.has("v", "invert-match")

@@ -118,7 +118,8 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	done := make(chan int, 1)
-	running, terminal := false, false
+	running := false
+	terminal := false
 	for {
 		select {
 		case code := <-done:

@@ -19,7 +19,8 @@ func (s *Server) onTerminal(ctx context.Context, user, command string, ch io.Rea
 	_, _ = io.WriteString(screen, "This guest is simulated: each line runs in a new shell. To leave: exit\n")
 	for {
 		line, err := screen.ReadLine()
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case err != nil || line == "exit":
 			return code
 		case line != "":

@@ -22,7 +22,8 @@ const byID = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-"
 
 // deviceName is the kernel's name of the data disk that it found as the nth, from 0. sda is the boot disk.
 func deviceName(n int) string {
-	if n++; n >= 26 {
+	n++
+	if n >= 26 {
 		return fmt.Sprintf("/dev/sd%c%c", 'a'+n/26-1, 'a'+n%26)
 	}
 	return fmt.Sprintf("/dev/sd%c", 'a'+n)
@@ -85,7 +86,8 @@ var errNoSignature = errors.New("no signature")
 
 // diskTools are the programs that work on data disks.
 func (o *OS) diskTools() map[string]shell.Tool {
-	copyFile, succeed := o.Shell.Tool("dd"), o.Shell.Tool("true")
+	copyFile := o.Shell.Tool("dd")
+	succeed := o.Shell.Tool("true")
 	return map[string]shell.Tool{
 		"mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount, "findmnt": o.findmnt, "unshare": shell.Unshare,
 		"blkid": o.onDisk("-p -s TYPE -s PTTYPE -o export", 2, func(c *shell.Call, d DataDisk) error {
@@ -130,7 +132,8 @@ func (d DataDisk) read(to io.Writer, offset, length int64) error {
 	if err != nil {
 		return err
 	}
-	if length = max(0, min(length, size-offset)); format != "raw" {
+	length = max(0, min(length, size-offset))
+	if format != "raw" {
 		_, err = to.Write(make([]byte, length))
 		return err
 	}

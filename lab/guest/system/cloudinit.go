@@ -428,12 +428,15 @@ func (o *OS) hostKeys(given map[string]string, delete bool) error {
 	if len(given) > 0 {
 		for name, text := range given {
 			kind, part, _ := strings.Cut(name, "_")
-			file, mode := "/etc/ssh/ssh_host_"+kind+"_key", 0o600
+			file := "/etc/ssh/ssh_host_" + kind + "_key"
+			mode := 0o600
 			switch part {
 			case "public":
-				file, mode = file+".pub", 0o644
+				file += ".pub"
+				mode = 0o644
 			case "certificate":
-				file, mode = file+"-cert.pub", 0o644
+				file += "-cert.pub"
+				mode = 0o644
 			}
 			if err := v.Put(file, []byte(text), modeOf(uint32(mode))); err != nil { // cloud-init adds no newline
 				return err

@@ -143,7 +143,9 @@ func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 		}
 		return c.Refuse("anything but status")
 	}
-	wait, long, format := false, false, ""
+	wait := false
+	long := false
+	format := ""
 	for i := 1; i < len(args); i++ {
 		switch {
 		case args[i] == "--wait" || args[i] == "-w":
@@ -168,7 +170,11 @@ func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	status, extended, detail, boot, code := "running", "running", "Running in stage: "+o.ci.Stage, "enabled-by-generator", 0
+	status := "running"
+	extended := "running"
+	detail := "Running in stage: " + o.ci.Stage
+	boot := "enabled-by-generator"
+	code := 0
 	errs := []string{}
 	for _, s := range ciStages {
 		if st := o.ci.Stages[s]; st != nil {
@@ -180,16 +186,23 @@ func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 		recoverable["WARNING"] = slices.Clone(o.ci.Recoverable)
 	}
 	if !o.ci.Ended.IsZero() {
-		status, extended, detail = "done", "done", o.ci.Datasource
+		status = "done"
+		extended = "done"
+		detail = o.ci.Datasource
 		switch {
 		case o.ci.Datasource == "":
-			status, extended, boot = "disabled", "disabled", "disabled-by-generator"
+			status = "disabled"
+			extended = "disabled"
+			boot = "disabled-by-generator"
 			detail = "Cloud-init disabled by cloud-init-generator"
 		case len(errs) > 0:
-			status, extended, code = "error", "error - done", 1
+			status = "error"
+			extended = "error - done"
+			code = 1
 			detail = strings.Join(errs, "\n")
 		case len(recoverable) > 0:
-			extended, code = "degraded done", 2
+			extended = "degraded done"
+			code = 2
 		}
 	} else if len(errs) > 0 {
 		extended = "error - running"

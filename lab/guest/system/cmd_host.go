@@ -163,7 +163,9 @@ func (o *OS) cmdShutdown(ctx context.Context, c *shell.Call) int {
 // refused: nobody could type a password here.
 func (o *OS) sudo(ctx context.Context, c *shell.Call) int {
 	args := c.Argv[1:]
-	target, keep, login := shell.Root, false, false
+	target := shell.Root
+	keep := false
+	login := false
 	p := c.Proc
 	set := map[string]string{}
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") && args[0] != "--" {
@@ -215,8 +217,11 @@ func (o *OS) sudo(ctx context.Context, c *shell.Call) int {
 	for k, v := range set {
 		env[k] = v
 	}
-	env["SUDO_USER"], env["SUDO_UID"], env["SUDO_GID"] = c.User.Name, strconv.Itoa(c.User.UID), strconv.Itoa(c.User.GID)
-	p.Env, p.User = env, target
+	env["SUDO_USER"] = c.User.Name
+	env["SUDO_UID"] = strconv.Itoa(c.User.UID)
+	env["SUDO_GID"] = strconv.Itoa(c.User.GID)
+	p.Env = env
+	p.User = target
 	if login {
 		p.Dir = target.Home
 		if len(args) == 0 {

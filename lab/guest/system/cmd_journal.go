@@ -36,7 +36,8 @@ func (o *OS) short(e entry, format, host string) string {
 	if host != "" {
 		line += host + " "
 	}
-	if line += e.Ident; e.PID != 0 {
+	line += e.Ident
+	if e.PID != 0 {
 		line += fmt.Sprintf("[%d]", e.PID)
 	}
 	return line + ": " + e.Text
@@ -48,13 +49,20 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 		return 1
 	}
 	var units []string
-	lines, format, host := -1, "short", o.Hostname()
-	thisBoot, quiet, reverse, follow, noTail := false, false, false, false, false
+	lines := -1
+	format := "short"
+	host := o.Hostname()
+	thisBoot := false
+	quiet := false
+	reverse := false
+	follow := false
+	noTail := false
 	var since time.Time
 	for i := 1; i < len(c.Argv); i++ {
 		a := c.Argv[i]
 		val := func() string {
-			if i++; i < len(c.Argv) {
+			i++
+			if i < len(c.Argv) {
 				return c.Argv[i]
 			}
 			return ""

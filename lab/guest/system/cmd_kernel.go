@@ -77,7 +77,8 @@ func (o *OS) loadModuleFiles() {
 			continue
 		}
 		for l := range strings.Lines(string(b)) {
-			if l = strings.TrimSpace(l); l != "" && l[0] != '#' {
+			l = strings.TrimSpace(l)
+			if l != "" && l[0] != '#' {
 				if err := o.loadModule(l); err != nil {
 					o.Console("systemd-modules-load: " + err.Error())
 				}
@@ -136,7 +137,11 @@ func (o *OS) applySysctlFile(name string, c *shell.Call) error {
 }
 
 func (o *OS) sysctl(_ context.Context, c *shell.Call) int {
-	write, system, quiet, only, load := false, false, false, false, false
+	write := false
+	system := false
+	quiet := false
+	only := false
+	load := false
 	var args []string
 	for _, a := range c.Argv[1:] {
 		switch a {

@@ -44,7 +44,8 @@ func (o *OS) Interfaces() []NetIface {
 }
 
 func (o *OS) ip(_ context.Context, c *shell.Call) int {
-	asJSON, oneline := false, false
+	asJSON := false
+	oneline := false
 	var args []string
 	for _, a := range c.Argv[1:] {
 		switch a {
@@ -114,7 +115,10 @@ func (o *OS) ipAddr(c *shell.Call, only string, asJSON, oneline bool) int {
 		l := link{Index: n + 1, Name: i.Name, Flags: []string{"UP", "LOWER_UP"}, MTU: 1500, State: "UP", Type: "ether", Address: i.MAC, Info: []info{}}
 		scope := "global"
 		if i.Name == "lo" {
-			l.State, l.Type, l.MTU, scope = "UNKNOWN", "loopback", 65536, "host"
+			l.State = "UNKNOWN"
+			l.Type = "loopback"
+			l.MTU = 65536
+			scope = "host"
 		}
 		for _, a := range i.Addresses {
 			ip, bits, _ := strings.Cut(a, "/")
@@ -241,14 +245,24 @@ func (o *OS) curlClient(u *url.URL, cfg *tls.Config, limit time.Duration) *http.
 
 // curl fetches only from lab addresses, file: URLs and k3s's releases on the lab's WAN.
 func (o *OS) curl(ctx context.Context, c *shell.Call) int {
-	out, fail, silent, showErr, insecure, head := "", false, false, false, false, false
-	user, cacert, data, method, format := "", "", "", "", ""
+	out := ""
+	fail := false
+	silent := false
+	showErr := false
+	insecure := false
+	head := false
+	user := ""
+	cacert := ""
+	data := ""
+	method := ""
+	format := ""
 	limit := time.Minute
 	var headers, urls []string
 	for i := 1; i < len(c.Argv); i++ {
 		a := c.Argv[i]
 		val := func() string {
-			if i++; i < len(c.Argv) {
+			i++
+			if i < len(c.Argv) {
 				return c.Argv[i]
 			}
 			return ""
@@ -336,7 +350,8 @@ func (o *OS) curl(ctx context.Context, c *shell.Call) int {
 		}
 		f, err := c.Open(out, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
 		if err == nil {
-			w, file = f, f
+			w = f
+			file = f
 		}
 		return err
 	}

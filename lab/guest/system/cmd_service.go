@@ -38,7 +38,10 @@ const (
 
 func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 	var args []string
-	nowFlag, quiet, value, noBlock := false, false, false, false
+	nowFlag := false
+	quiet := false
+	value := false
+	noBlock := false
 	var props []string
 	for i := 1; i < len(c.Argv); i++ {
 		a := c.Argv[i]
@@ -179,7 +182,9 @@ func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 		case "reset-failed":
 			o.units.mu.Lock()
 			if u := o.units.getLocked(name); u.state == "failed" {
-				u.state, u.sub, u.result = "inactive", "dead", "success"
+				u.state = "inactive"
+				u.sub = "dead"
+				u.result = "success"
 			}
 			o.units.mu.Unlock()
 		default:
@@ -190,16 +195,19 @@ func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 }
 
 func (o *OS) systemRunning(c *shell.Call, quiet bool) int {
-	state, code := "running", 0
+	state := "running"
+	code := 0
 	o.mu.Lock()
 	if o.ci.Ended.IsZero() {
-		state, code = "starting", 1
+		state = "starting"
+		code = 1
 	}
 	o.mu.Unlock()
 	o.units.mu.Lock()
 	for _, u := range o.units.all {
 		if u.state == "failed" {
-			state, code = "degraded", 1
+			state = "degraded"
+			code = 1
 		}
 	}
 	o.units.mu.Unlock()
@@ -283,7 +291,8 @@ func (o *OS) unitStatus(c *shell.Call, name string, missing bool) int {
 	desc := ""
 	at := ""
 	if f, err := readUnit(o.FS(), name); err == nil {
-		desc, at = " - "+f.description, f.path
+		desc = " - " + f.description
+		at = f.path
 	}
 	why := ""
 	if st.result != "success" {

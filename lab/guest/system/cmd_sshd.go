@@ -79,7 +79,8 @@ func (o *OS) sshd(ctx context.Context, c *shell.Call) int {
 // holds; after two seconds it is an address conflict.
 func (o *OS) listenRetry(ctx context.Context, addr string) (net.Listener, error) {
 	var lc net.ListenConfig
-	deadline, asked := time.Now().Add(2*time.Second), false
+	deadline := time.Now().Add(2 * time.Second)
+	asked := false
 	for {
 		l, err := lc.Listen(ctx, "tcp", addr)
 		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {
@@ -87,7 +88,8 @@ func (o *OS) listenRetry(ctx context.Context, addr string) (net.Listener, error)
 		}
 		if !asked {
 			o.askForPort(ctx, addr)
-			asked, deadline = true, time.Now().Add(2*time.Second)
+			asked = true
+			deadline = time.Now().Add(2 * time.Second)
 		}
 		t := time.NewTimer(50 * time.Millisecond)
 		select {
@@ -125,7 +127,8 @@ func (o *OS) authorized(user string) []ssh.PublicKey {
 		if err != nil {
 			break
 		}
-		out, b = append(out, k), rest
+		out = append(out, k)
+		b = rest
 	}
 	return out
 }

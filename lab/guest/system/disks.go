@@ -117,7 +117,8 @@ func (o *OS) mountFrom(at string) error {
 		if wanted := at == "" || f[1] == at; !wanted || f[1] == "/" {
 			continue
 		}
-		if err := o.mountDisk(f[0], f[1]); !strings.Contains(f[3], "nofail") {
+		err := o.mountDisk(f[0], f[1])
+		if !strings.Contains(f[3], "nofail") {
 			errs = append(errs, err)
 		}
 	}

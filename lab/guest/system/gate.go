@@ -160,7 +160,8 @@ func (g *gate) Accept() (net.Conn, error) {
 	for {
 		g.mu.Lock()
 		// Read ready before the mode: a later change of the mode closes ready.
-		inner, ready := g.inner, g.ready
+		inner := g.inner
+		ready := g.ready
 		mode, _ := g.o.wire.mode(g.port)
 		take := inner != nil && mode != WireDrop
 		if take {
@@ -201,7 +202,8 @@ func (g *gate) Accept() (net.Conn, error) {
 func (g *gate) taken() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.taking--; g.taking == 0 {
+	g.taking--
+	if g.taking == 0 {
 		g.idle.Broadcast()
 	}
 }

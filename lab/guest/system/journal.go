@@ -57,7 +57,8 @@ func (j *journal) open() error {
 		f.Close()
 		return err
 	}
-	j.f, j.size = f, fi.Size()
+	j.f = f
+	j.size = fi.Size()
 	return nil
 }
 

@@ -132,7 +132,8 @@ func (o *OS) lease(client string, network netip.Prefix) (netip.Prefix, error) {
 		base := network.Masked().Addr().As4()
 		for n := poolFirst; n <= poolLast; n++ {
 			base[3] = byte(n)
-			if given = netip.AddrFrom4(base); !used[given.String()] {
+			given = netip.AddrFrom4(base)
+			if !used[given.String()] {
 				table[client] = given.String()
 				return nil
 			}

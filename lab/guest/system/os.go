@@ -103,7 +103,9 @@ func (o *OS) Run(ctx context.Context) (Reason, error) {
 	run, shut := context.WithCancel(ctx)
 	defer shut()
 	o.mu.Lock()
-	o.shut, o.booted, o.end = shut, time.Now(), Killed
+	o.shut = shut
+	o.booted = time.Now()
+	o.end = Killed
 	o.mu.Unlock()
 	uctx, ucancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer ucancel(shell.Killed(9))

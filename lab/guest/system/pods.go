@@ -50,9 +50,11 @@ func (o *OS) StopPod(name string, signal shell.Killed) bool {
 
 // pkill is "pkill [-KILL] -x NAME", for pods.
 func (o *OS) pkill(_ context.Context, c *shell.Call) int {
-	args, signal := c.Argv[1:], shell.Killed(15)
+	args := c.Argv[1:]
+	signal := shell.Killed(15)
 	if len(args) > 0 && args[0] == "-KILL" {
-		args, signal = args[1:], 9
+		args = args[1:]
+		signal = 9
 	}
 	switch {
 	case len(args) != 2 || args[0] != "-x":

@@ -99,7 +99,8 @@ func readUnit(v *tree.View, name string) (*unitFile, error) {
 		if !ok {
 			return nil, fmt.Errorf("%s: %q is not an assignment", at, line)
 		}
-		key, val = strings.TrimSpace(key), strings.TrimSpace(val)
+		key = strings.TrimSpace(key)
+		val = strings.TrimSpace(val)
 		val = strings.ReplaceAll(val, "%N", strings.TrimSuffix(name, ".service"))
 		switch key {
 		case "Description":
@@ -151,14 +152,16 @@ func readUnit(v *tree.View, name string) (*unitFile, error) {
 func splitWords(s string) ([]string, error) {
 	var out []string
 	var cur strings.Builder
-	in, quote := false, byte(0)
+	in := false
+	quote := byte(0)
 	for i := 0; i < len(s); i++ {
 		ch := s[i]
 		switch {
 		case quote != 0 && ch == quote:
 			quote = 0
 		case quote == 0 && (ch == '\'' || ch == '"'):
-			quote, in = ch, true
+			quote = ch
+			in = true
 		case quote == 0 && (ch == ' ' || ch == '\t'):
 			if in {
 				out = append(out, cur.String())

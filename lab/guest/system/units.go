@@ -77,7 +77,9 @@ func (us *units) status(name string) unit {
 func (us *units) set(u *unit, state, sub string) {
 	us.mu.Lock()
 	defer us.mu.Unlock()
-	u.state, u.sub, u.since = state, sub, time.Now()
+	u.state = state
+	u.sub = sub
+	u.since = time.Now()
 }
 
 // errJobFailed is a start that did not get the service up.
@@ -116,7 +118,8 @@ func (us *units) start(ctx context.Context, name string) error {
 		default:
 		}
 	}
-	run, started := u.run, u.run.started
+	run := u.run
+	started := u.run.started
 	us.mu.Unlock()
 	select {
 	case <-started:
@@ -137,7 +140,8 @@ func (us *units) stop(ctx context.Context, name string) error {
 	run := u.run
 	if run == nil {
 		if u.state != "failed" {
-			u.state, u.sub = "inactive", "dead"
+			u.state = "inactive"
+			u.sub = "dead"
 		}
 		us.mu.Unlock()
 		return nil
@@ -145,7 +149,8 @@ func (us *units) stop(ctx context.Context, name string) error {
 	select {
 	case <-run.done:
 	default:
-		u.state, u.sub = "deactivating", "stop-sigterm"
+		u.state = "deactivating"
+		u.sub = "stop-sigterm"
 	}
 	us.mu.Unlock()
 	run.stop(shell.Killed(15))
@@ -187,7 +192,8 @@ func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
 			again = false
 		}
 		us.mu.Lock()
-		u.exit, u.since = code, time.Now()
+		u.exit = code
+		u.since = time.Now()
 		u.result = "success"
 		if code != 0 && !stopped {
 			u.result = "exit-code"
@@ -197,11 +203,14 @@ func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
 		}
 		switch {
 		case again:
-			u.state, u.sub = "activating", "auto-restart"
+			u.state = "activating"
+			u.sub = "auto-restart"
 		case stopped, code == 0 && !restarts(f):
-			u.state, u.sub = "inactive", "dead"
+			u.state = "inactive"
+			u.sub = "dead"
 		default:
-			u.state, u.sub = "failed", "failed"
+			u.state = "failed"
+			u.sub = "failed"
 		}
 		u.pid = 0
 		us.mu.Unlock()
@@ -311,7 +320,10 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 	us.mu.Lock()
 	us.pid += 7
 	pid := us.pid
-	u.state, u.sub, u.since, u.pid = "activating", "start", time.Now(), pid
+	u.state = "activating"
+	u.sub = "start"
+	u.since = time.Now()
+	u.pid = pid
 	u.started = u.since
 	us.mu.Unlock()
 	us.log(u.name, "Starting "+what+"...")
@@ -340,8 +352,11 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 	ready := func() {
 		once.Do(func() {
 			us.mu.Lock()
-			u.state, u.sub, u.since = "active", "running", time.Now()
-			u.activeAt, up = u.since, true
+			u.state = "active"
+			u.sub = "running"
+			u.since = time.Now()
+			u.activeAt = u.since
+			up = true
 			us.finishLocked(run, nil)
 			us.mu.Unlock()
 			us.log(u.name, "Started "+what+".")

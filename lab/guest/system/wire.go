@@ -45,7 +45,8 @@ func ReadWire(file string) (map[int]string, error) {
 	modes := map[int]string{}
 	for port, mode := range text {
 		n, err := strconv.Atoi(port)
-		if known := mode == WireDrop || mode == WireRefuse; err != nil || !known {
+		known := mode == WireDrop || mode == WireRefuse
+		if err != nil || !known {
 			return nil, fmt.Errorf("%s: %q: %q is no port and mode", file, port, mode)
 		}
 		modes[n] = mode
@@ -86,7 +87,8 @@ func (w *wire) set(modes map[int]string, cut Cut, host string) {
 	if far == w.far && maps.Equal(w.modes, modes) {
 		return
 	}
-	w.modes, w.far = modes, far
+	w.modes = modes
+	w.far = far
 	close(w.changed)
 	w.changed = make(chan struct{})
 }

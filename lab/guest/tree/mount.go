@@ -55,7 +55,8 @@ func (t *Tree) Bind(name, from string) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at, below := strings.Trim(name, "/")+"/", strings.TrimPrefix(path.Clean(from)+"/", "/")
+	at := strings.Trim(name, "/") + "/"
+	below := strings.TrimPrefix(path.Clean(from)+"/", "/")
 	maps.DeleteFunc(t.meta, func(rel string, _ meta) bool { return strings.HasPrefix(rel, at) })
 	for rel, m := range maps.Clone(t.meta) {
 		if rest, ok := strings.CutPrefix(rel, strings.TrimPrefix(below, "/")); ok {

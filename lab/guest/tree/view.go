@@ -75,7 +75,8 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 		last := !rest(todo)
 		switch {
 		case fi.Mode()&fs.ModeSymlink != 0 && (!last || follow):
-			if links++; links > maxLinks {
+			links++
+			if links > maxLinks {
 				return "", errLoop
 			}
 			target, err := v.t.root.Readlink(rel)

@@ -26,7 +26,8 @@ func haStates(h *node.Node) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	states, at := map[string]string{}, ""
+	states := map[string]string{}
+	at := ""
 	for line := range strings.Lines(string(data)) {
 		line = strings.TrimRight(line, " \r\n")
 		if m := haSection.FindStringSubmatch(line); m != nil {
@@ -58,7 +59,8 @@ func SetHA(h *node.Node, vmid, state string) error {
 	mine := false
 	for line := range strings.Lines(string(data)) {
 		if m := haSection.FindStringSubmatch(strings.TrimRight(line, " \r\n")); m != nil {
-			if mine = m[1] == "vm" && m[2] == vmid; mine && state != "" {
+			mine = m[1] == "vm" && m[2] == vmid
+			if mine && state != "" {
 				out = append(out, line, "\tstate "+state+"\n")
 				continue
 			}

@@ -103,10 +103,15 @@ func purgeBackups(h *node.Node, vmid string) error {
 // ReplicationTargets returns the nodes that a VM is replicated to, each with whether its job is marked for removal.
 func ReplicationTargets(h *node.Node, vmid string) map[string]bool {
 	lines, _ := clusterLines(h, "replication.cfg") // a file that cannot be read has no jobs
-	targets, mine, target, removed := map[string]bool{}, false, "", false
+	targets := map[string]bool{}
+	mine := false
+	target := ""
+	removed := false
 	for _, line := range lines {
 		if m := replicationHead.FindStringSubmatch(line); m != nil {
-			mine, target, removed = m[2] == vmid, "", false
+			mine = m[2] == vmid
+			target = ""
+			removed = false
 		}
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key {
 		case "target":

@@ -68,7 +68,8 @@ func Authenticate(h *node.Node, token string) *Rights {
 // roles returns the user's roles on a path, with 1 for those that propagate. Roles on a deeper path replace the
 // inherited ones.
 func (r *Rights) roles(path string) map[string]int {
-	roles, level := map[string]int{}, ""
+	roles := map[string]int{}
+	level := ""
 	for part := range strings.SplitSeq(strings.TrimSuffix(path, "/"), "/") {
 		level = strings.TrimSuffix(level, "/") + "/" + part
 		here := map[string]int{}

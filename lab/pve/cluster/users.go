@@ -319,9 +319,11 @@ func apiACLs(h *node.Node, _ schema.Params) (any, error) {
 	}
 	list := []any{}
 	for _, a := range u.acls {
-		typ, name := "user", a.who
+		typ := "user"
+		name := a.who
 		if group, ok := strings.CutPrefix(a.who, "@"); ok {
-			typ, name = "group", group
+			typ = "group"
+			name = group
 		} else if strings.Contains(a.who, "!") {
 			typ = "token"
 		}

@@ -40,7 +40,8 @@ func (h *Node) DaemonCall() *Call {
 // Quietly drops the output of work.
 func (r *Call) Quietly(work func(*Call) error) error {
 	q := *r
-	q.Out, q.warn = io.Discard, io.Discard
+	q.Out = io.Discard
+	q.warn = io.Discard
 	return work(&q)
 }
 

@@ -37,8 +37,9 @@ func (h *Node) OpenConsole(vmid int) (closeConsole func() error, err error) {
 		if err != nil || slices.ContainsFunc(open, func(t Task) bool { return t.PID == cmd.Process.Pid }) {
 			return func() error {
 				err := cmd.Process.Signal(syscall.SIGTERM)
-				if ended := <-ended; err == nil {
-					err = ended
+				waitErr := <-ended
+				if err == nil {
+					err = waitErr
 				}
 				return err
 			}, err

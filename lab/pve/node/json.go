@@ -22,7 +22,8 @@ func CompactJSON(v any) string {
 func PerlJSON(v any) string { return perlValue(v, 0) }
 
 func perlValue(v any, depth int) string {
-	indent, end := strings.Repeat("   ", depth+1), strings.Repeat("   ", depth)
+	indent := strings.Repeat("   ", depth+1)
+	end := strings.Repeat("   ", depth)
 	switch v := v.(type) {
 	case map[string]any:
 		if len(v) == 0 {

@@ -193,7 +193,8 @@ func (h *Node) joinPmxcfs() error {
 		state.Config++
 	}
 	state.Nodes[i].IP = h.cfg.Address
-	state.Cluster, state.Quorate = h.cfg.Cluster, true
+	state.Cluster = h.cfg.Cluster
+	state.Quorate = true
 	if err := state.write(h.Pmxcfs()); err != nil {
 		return err
 	}

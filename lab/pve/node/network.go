@@ -74,9 +74,11 @@ func (h *Node) writeLink(name string, mtu int, up bool) error {
 	if err := os.MkdirAll(h.link(name), 0o755); err != nil {
 		return err
 	}
-	state, carrier := "up", "1"
+	state := "up"
+	carrier := "1"
 	if !up {
-		state, carrier = "down", "0"
+		state = "down"
+		carrier = "0"
 	}
 	address, _ := netip.ParseAddr(h.cfg.Address) // New has set it
 	for file, text := range map[string]string{"operstate": state, "carrier": carrier, "mtu": strconv.Itoa(mtu), "address": MAC(address).String()} {
@@ -95,7 +97,8 @@ func (h *Node) writeBridges() error {
 	}
 	var interfaces strings.Builder
 	interfaces.WriteString("auto lo\niface lo inet loopback\n")
-	keep, vnets := []string{"lo"}, []string{}
+	keep := []string{"lo"}
+	vnets := []string{}
 	if err := h.writeLink("lo", 65536, true); err != nil {
 		return err
 	}

@@ -246,7 +246,10 @@ func Open(hostDir string) (*Node, error) {
 }
 
 // SetTime gives the host another clock and other limits, so that tests need not wait.
-func (h *Node) SetTime(c Clock, limits Timeouts) { h.clock, h.limits = c, limits }
+func (h *Node) SetTime(c Clock, limits Timeouts) {
+	h.clock = c
+	h.limits = limits
+}
 
 // Limits are the host's timeouts.
 func (h *Node) Limits() Timeouts { return h.limits }

@@ -132,7 +132,8 @@ func (s *ClusterState) writeMembers(dir string) error {
 				s.Cluster, len(s.Nodes), len(s.Nodes), quorate)
 			b.WriteString("\"nodelist\": {\n")
 			for i, n := range s.Nodes {
-				online, comma := 0, ","
+				online := 0
+				comma := ","
 				if n.Online || n.Name == me.Name {
 					online = 1
 				}
@@ -189,7 +190,8 @@ func (s *ClusterState) refresh(dir string) error {
 			continue
 		}
 		s.VMList++
-		g.Version, changed = s.VMList, true
+		g.Version = s.VMList
+		changed = true
 		seen[id] = g
 	}
 	for id := range s.VMs {
@@ -199,7 +201,9 @@ func (s *ClusterState) refresh(dir string) error {
 		}
 	}
 	if st, err := os.Stat(filepath.Join(dir, "storage.cfg")); err == nil && st.ModTime().UnixNano() != s.StorageTime {
-		s.Storage, s.StorageTime, changed = s.Storage+1, st.ModTime().UnixNano(), true
+		s.Storage++
+		s.StorageTime = st.ModTime().UnixNano()
+		changed = true
 	}
 	if _, err := os.Stat(filepath.Join(dir, ".vmlist")); err == nil && !changed {
 		return nil

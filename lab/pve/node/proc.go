@@ -64,9 +64,13 @@ func (h *Node) WriteProc(now time.Time) error {
 		fmt.Fprintf(&stat, "%s %d 0 %d %d %d 0 0 0 0 0\n", name, up*n, up*n, up*98*n, up*n/10)
 	}
 	line("cpu", int64(h.cfg.CPUs))
-	vendor, model, virtualization := "GenuineIntel", "Example CPU", "vmx"
+	vendor := "GenuineIntel"
+	model := "Example CPU"
+	virtualization := "vmx"
 	if h.cfg.Trouble.OtherCPU {
-		vendor, model, virtualization = "AuthenticAMD", "Other CPU", "svm"
+		vendor = "AuthenticAMD"
+		model = "Other CPU"
+		virtualization = "svm"
 	}
 	for i := range h.cfg.CPUs {
 		line(fmt.Sprintf("cpu%d", i), 1)

@@ -35,9 +35,13 @@ func (r *Call) Task(typ, id string, work func(*Call) error) error {
 	}
 	t := *r
 	both := io.MultiWriter(lenient{r.Out}, log)
-	t.Out, t.warn, t.InTask, t.warnings = both, both, true, 0
+	t.Out = both
+	t.warn = both
+	t.InTask = true
+	t.warnings = 0
 	err = work(&t)
-	status, last := "OK", "TASK OK\n"
+	status := "OK"
+	last := "TASK OK\n"
 	switch {
 	case err != nil:
 		status = strings.TrimRight(err.Error(), "\n")
@@ -145,13 +149,17 @@ func (h *Node) setActive(upid, status string) error {
 	for i, a := range list {
 		pid, start := a.pid()
 		if a.running() && processEnded(pid, start) {
-			list[i].end, list[i].status, list[i].saved = end, "unexpected status", true
+			list[i].end = end
+			list[i].status = "unexpected status"
+			list[i].saved = true
 			ended = append(ended, list[i])
 		}
 	}
 	me := activeTask{upid: upid}
 	if status != "" {
-		me.end, me.status, me.saved = end, status, true
+		me.end = end
+		me.status = status
+		me.saved = true
 		ended = append(ended, me)
 	}
 	list = append([]activeTask{me}, list...)
@@ -159,7 +167,8 @@ func (h *Node) setActive(upid, status string) error {
 	finished := 0
 	for _, a := range list {
 		if !a.running() {
-			if finished++; finished > maxActive {
+			finished++
+			if finished > maxActive {
 				continue
 			}
 		}
@@ -188,7 +197,9 @@ func (h *Node) activeTasks() ([]activeTask, error) {
 		f := strings.SplitN(strings.TrimSpace(line), " ", 4)
 		a := activeTask{upid: f[0]}
 		if len(f) == 4 {
-			a.saved, a.end, a.status = f[1] == "1", f[2], f[3]
+			a.saved = f[1] == "1"
+			a.end = f[2]
+			a.status = f[3]
 		}
 		list = append(list, a)
 	}

@@ -60,7 +60,10 @@ func (r *VMs) GuestResource(id string, g node.ClusterGuest) map[string]any {
 			m[k] = v
 		}
 	}
-	m["maxcpu"], m["diskread"], m["diskwrite"], m["template"] = s["cpus"], 0, 0, 0
+	m["maxcpu"] = s["cpus"]
+	m["diskread"] = 0
+	m["diskwrite"] = 0
+	m["template"] = 0
 	if c.main["template"] == "1" {
 		m["template"] = 1
 	}
@@ -133,7 +136,8 @@ func (r *VMs) apiPending(p schema.Params) (any, error) {
 	for _, k := range slices.Sorted(maps.Keys(all)) {
 		e := map[string]any{"key": k}
 		if v, ok := c.main[k]; ok || k == "digest" {
-			if e["value"] = v; k == "digest" {
+			e["value"] = v
+			if k == "digest" {
 				e["value"] = c.digest
 			}
 		}

@@ -46,7 +46,8 @@ func (r *VMs) Dump(vmid, dir string) error {
 			if err != nil {
 				return err
 			}
-			from, to := r.Path(v.Path()), filepath.Join(dir, d.key)
+			from := r.Path(v.Path())
+			to := filepath.Join(dir, d.key)
 			if err := disk.Create(to, "raw", r.VolumeSize(v), ""); err != nil {
 				return err
 			}

@@ -37,7 +37,9 @@ func (r *VMs) clone(p schema.Params) error {
 // checkClone finds what cannot be cloned before anything is made. It gives the
 // configuration to clone, and whether the disks are copied.
 func (r *VMs) checkClone(p schema.Params) (s section, full bool, err error) {
-	vmid, newid, snap := p["vmid"], p["newid"], p["snapname"]
+	vmid := p["vmid"]
+	newid := p["newid"]
+	snap := p["snapname"]
 	if err := cluster.CheckPool(r.Node, p["pool"]); err != nil {
 		return nil, false, err
 	}
@@ -62,7 +64,8 @@ func (r *VMs) checkClone(p schema.Params) (s section, full bool, err error) {
 	}
 	s = c.main
 	if snap != "" {
-		if s = c.snapshots[snap]; s == nil {
+		s = c.snapshots[snap]
+		if s == nil {
 			return nil, false, fail.With(2, "snapshot '%s' does not exist", snap)
 		}
 	}
@@ -125,9 +128,11 @@ func (r *VMs) checkCloneDisks(s section, snap string, full bool) error {
 		if err != nil {
 			return err
 		}
-		feature, kind := "clone", "Linked"
+		feature := "clone"
+		kind := "Linked"
 		if full || d.cloudInit() || d.key == "tpmstate0" {
-			feature, kind = "copy", "Full"
+			feature = "copy"
+			kind = "Full"
 		}
 		if !v.Has(feature, snap != "") {
 			of := ""
@@ -285,9 +290,11 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *made) error {
 	} else if format == "" {
 		format = src.Format
 	}
-	name, size := "", r.VolumeSize(src)
+	name := ""
+	size := r.VolumeSize(src)
 	if d.cloudInit() {
-		name, size = "vm-"+p["newid"]+"-cloudinit", disk.CloudInitSize
+		name = "vm-" + p["newid"] + "-cloudinit"
+		size = disk.CloudInitSize
 		if target.Files() {
 			name += "." + format
 		}
@@ -310,7 +317,8 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *made) error {
 			return err
 		}
 	}
-	d.file, d.opts["size"] = v.ID, schema.FormatSize(size)
+	d.file = v.ID
+	d.opts["size"] = schema.FormatSize(size)
 	return nil
 }
 
@@ -322,12 +330,15 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 	}
 	r.Printf("create linked clone of drive %s (%s)\n", d.key, d.file)
 	name := r.FreeVolumeName(base.Store, newid, "disk")
-	full, below := name, base.Name
+	full := name
+	below := base.Name
 	switch {
 	case base.Store.Type == "btrfs": // a snapshot of the subvolume, which does not name its base
-		full, below = newid+"/"+name+".raw", "../"+base.VMID+"/"+base.Name
+		full = newid + "/" + name + ".raw"
+		below = "../" + base.VMID + "/" + base.Name
 	case base.Store.Files():
-		name, below = name+".qcow2", "../"+base.VMID+"/"+base.Name
+		name += ".qcow2"
+		below = "../" + base.VMID + "/" + base.Name
 		_, baseName := schema.SplitVolume(base.ID)
 		full = baseName + "/" + newid + "/" + name
 		r.Printf("clone %s: images, %s, %s to %s (base=%s)\n", baseName, name, newid, name, below)
@@ -350,7 +361,8 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 	if err := disk.Create(r.Path(v.Path()), "qcow2", size, below); err != nil {
 		return err
 	}
-	d.file, d.opts["size"] = v.ID, schema.FormatSize(size)
+	d.file = v.ID
+	d.opts["size"] = schema.FormatSize(size)
 	return disk.CopyTree(r.Path(base.Path()), r.Path(v.Path()))
 }
 

@@ -131,7 +131,8 @@ func userData(vmid string, s section) string {
 	if keys, err := url.PathUnescape(s["sshkeys"]); err == nil && keys != "" {
 		b.WriteString("ssh_authorized_keys:\n")
 		for line := range strings.Lines(keys) {
-			if line = strings.TrimSpace(line); line != "" {
+			line = strings.TrimSpace(line)
+			if line != "" {
 				fmt.Fprintf(&b, "  - %s\n", line)
 			}
 		}
@@ -193,7 +194,8 @@ func writeSubnets(b *strings.Builder, ip map[string]string) {
 }
 
 func writeDNS(b *strings.Builder, s section) {
-	servers, search := strings.Fields(s["nameserver"]), strings.Fields(s["searchdomain"])
+	servers := strings.Fields(s["nameserver"])
+	search := strings.Fields(s["searchdomain"])
 	if len(servers) == 0 && len(search) == 0 {
 		return
 	}
@@ -314,7 +316,8 @@ func (r *VMs) cloudInitPending(p schema.Params) error {
 		now, set := c.main[key]
 		was, changed := c.cloudinit[key]
 		if key == "cipassword" {
-			now, was = "**********", "**********"
+			now = "**********"
+			was = "**********"
 		}
 		switch {
 		case slices.Contains(added, key):

@@ -48,7 +48,8 @@ func parseConf(vmid string, data []byte) *conf {
 	c := newConf()
 	sum := sha1.Sum(data)
 	c.digest = hex.EncodeToString(sum[:])
-	cur, pending := c.main, false
+	cur := c.main
+	pending := false
 	var descr []string
 	endDescr := func() {
 		if descr != nil {
@@ -62,16 +63,19 @@ func parseConf(vmid string, data []byte) *conf {
 		case strings.TrimSpace(line) == "":
 		case strings.EqualFold(strings.TrimSpace(line), "[PENDING]"):
 			endDescr()
-			cur, pending = c.pending, true
+			cur = c.pending
+			pending = true
 		case confSpecial.MatchString(line):
 			endDescr()
-			cur, pending = section{}, false
+			cur = section{}
+			pending = false
 			if confSpecial.FindStringSubmatch(line)[1] == "cloudinit" {
 				cur = c.cloudinit
 			}
 		case confSection.MatchString(line):
 			endDescr()
-			cur, pending = section{}, false
+			cur = section{}
+			pending = false
 			c.snapshots[confSection.FindStringSubmatch(line)[1]] = cur
 		case strings.HasPrefix(line, "#"):
 			descr = append(descr, schema.DecodeText(line[1:]))

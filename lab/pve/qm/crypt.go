@@ -19,7 +19,8 @@ func salt() string {
 // cryptSHA256 is crypt(3) with $5$ and 5000 rounds: what cipassword becomes.
 // The algorithm is Ulrich Drepper's, "Unix crypt using SHA-256 and SHA-512".
 func cryptSHA256(password, salt string) string {
-	key, s := []byte(password), []byte(salt)
+	key := []byte(password)
+	s := []byte(salt)
 	sum := func(parts ...[]byte) []byte {
 		h := sha256.New()
 		for _, p := range parts {

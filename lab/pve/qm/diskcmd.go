@@ -204,7 +204,8 @@ func (r *VMs) rescanVM(vmid string, dry bool) error {
 		if size := schema.FormatSize(r.VolumeSize(v)); d.opts["size"] != size {
 			r.Printf("VM %s (%s): size of disk '%s' updated from %s to %s\n", vmid, d.key, d.file, d.opts["size"], size)
 			d.opts["size"] = size
-			c.main[d.key], changed = d.String(), true
+			c.main[d.key] = d.String()
+			changed = true
 		}
 	}
 	known := c.volumes()

@@ -162,7 +162,8 @@ func (r *VMs) hotSetNIC(vmid string, c *conf, opt, value string) (bool, error) {
 	if why := r.PlugRefusal(bridge, now.opts["tag"], now.opts["trunks"]); why != "" && c.hotFeature("network") {
 		return false, errors.New(why)
 	}
-	if old := parseNIC(c.main[opt]); c.main[opt] != "" {
+	if c.main[opt] != "" {
+		old := parseNIC(c.main[opt])
 		other := slices.ContainsFunc([]string{"model", "macaddr", "queues", "mtu"}, func(k string) bool { return old[k] != now.opts[k] })
 		switch {
 		case !other && old["bridge"] != "" && bridge != "":
@@ -200,7 +201,8 @@ func (r *VMs) unplugNIC(vmid, opt string) error {
 
 // hotSetDrive adds a disk, changes its options, or puts another medium into a CD drive.
 func (r *VMs) hotSetDrive(vmid string, c *conf, opt, value string) (bool, error) {
-	now, bus := parseDrive(opt, value), schema.BusOf(opt)
+	now := parseDrive(opt, value)
+	bus := schema.BusOf(opt)
 	if bus == "efidisk" || bus == "tpmstate" {
 		return false, nil
 	}

@@ -71,8 +71,10 @@ func (r *VMs) vmStatus(vmid string, c *conf, full bool) map[string]any {
 	if pid == 0 {
 		return s
 	}
-	s["status"], s["pid"] = "running", pid
-	s["mem"], s["memhost"] = node.MemoryOf(pid), node.MemoryOf(pid)
+	s["status"] = "running"
+	s["pid"] = pid
+	s["mem"] = node.MemoryOf(pid)
+	s["memhost"] = node.MemoryOf(pid)
 	s["uptime"] = r.processAge(pid)
 	for _, k := range []string{"cpufull", "cpusome", "iofull", "iosome", "memoryfull", "memorysome"} {
 		s["pressure"+k] = 0

@@ -164,9 +164,11 @@ func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *made) error {
 	if err != nil {
 		return err
 	}
-	name, format := "vm-"+vmid+"-cloudinit", "raw"
+	name := "vm-" + vmid + "-cloudinit"
+	format := "raw"
 	if s.Files() {
-		if format = d.opts["format"]; format == "" && s.Type == "btrfs" {
+		format = d.opts["format"]
+		if format == "" && s.Type == "btrfs" {
 			format = "raw"
 		} else if format == "" {
 			format = "qcow2"
@@ -181,7 +183,8 @@ func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *made) error {
 		return fail.With(255, "%v", err)
 	}
 	*m = append(*m, v.ID)
-	d.file, d.opts["media"] = v.ID, "cdrom"
+	d.file = v.ID
+	d.opts["media"] = "cdrom"
 	delete(d.opts, "format")
 	r.Printf("%s: successfully created disk '%s'\n", d.key, d)
 	return nil
@@ -210,7 +213,8 @@ func (r *VMs) allocDisk(vmid string, d *drive, m *made) error {
 		return err
 	}
 	*m = append(*m, v.ID)
-	d.file, d.opts["size"] = v.ID, schema.FormatSize(size)
+	d.file = v.ID
+	d.opts["size"] = schema.FormatSize(size)
 	delete(d.opts, "format")
 	r.Printf("%s: successfully created disk '%s'\n", d.key, d)
 	return nil
@@ -239,13 +243,15 @@ func stateSize(d *drive, s *storage.Storage) int64 {
 func (r *VMs) importFrom(vmid string, d *drive, m *made) error {
 	store, _, _ := strings.Cut(d.file, ":")
 	src, format := d.opts["import-from"], d.opts["format"]
-	path, fromVolume := src, false
+	path := src
+	fromVolume := false
 	if !strings.HasPrefix(src, "/") {
 		v, err := r.ExistingVolume(src)
 		if err != nil {
 			return err
 		}
-		path, fromVolume = v.Path(), true
+		path = v.Path()
+		fromVolume = true
 		r.Printf("create full clone of drive (%s)\n", src)
 		if s, err := r.FindStorage(store); err == nil && format == "" && s.Files() && v.Store.Files() {
 			format = v.Format
@@ -276,7 +282,8 @@ func (r *VMs) importFrom(vmid string, d *drive, m *made) error {
 			return err
 		}
 	}
-	d.file, d.opts["size"] = v.ID, schema.FormatSize(storage.RoundUp(size, 512))
+	d.file = v.ID
+	d.opts["size"] = schema.FormatSize(storage.RoundUp(size, 512))
 	delete(d.opts, "import-from")
 	delete(d.opts, "format")
 	r.Printf("%s: successfully created disk '%s'\n", d.key, d)

@@ -189,7 +189,8 @@ func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) 
 		if err != nil {
 			return nil, fmt.Errorf("storage migration for '%s' to storage '%s' failed - %w", src.ID, m.storeThere(src.Store.ID), err)
 		}
-		copies, renames = append(copies, v.ID), append(renames, src.ID, v.ID)
+		copies = append(copies, v.ID)
+		renames = append(renames, src.ID, v.ID)
 		if err := m.there.CopyFile(v, m.Path(src.Path()), src.Path(), src.Format); err != nil {
 			return nil, err
 		}
@@ -207,7 +208,8 @@ func (m *migration) allocate(src localVolume) (*storage.Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	format, name := src.Format, "" // the first name that is free
+	format := src.Format
+	name := "" // the first name that is free
 	if m.running && src.attached {
 		if !to.Files() {
 			format = "raw"

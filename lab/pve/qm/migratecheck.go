@@ -47,7 +47,8 @@ var mappingOf = regexp.MustCompile(`(?:^|,)(?:mapping|dirid)=([^,]+)`)
 func (m *migration) checkDevices(s section) error {
 	var local, missing, mapped []string
 	for _, key := range slices.Sorted(maps.Keys(s)) {
-		value, bus := s[key], schema.BusOf(key)
+		value := s[key]
+		bus := schema.BusOf(key)
 		if bus == "virtiofs" && !strings.Contains(value, "dirid=") {
 			value = "dirid=" + value
 		}
@@ -86,7 +87,8 @@ func referenced(c *conf) []localVolume {
 		for _, d := range drives {
 			i := slices.IndexFunc(all, func(v localVolume) bool { return v.drive.file == d.file })
 			if i < 0 {
-				i, all = len(all), append(all, localVolume{drive: d, attached: attached && !d.cdrom() && d.key != "tpmstate0"})
+				i = len(all)
+				all = append(all, localVolume{drive: d, attached: attached && !d.cdrom() && d.key != "tpmstate0"})
 			}
 			if snapshots && !d.cdrom() {
 				all[i].snapshots = true

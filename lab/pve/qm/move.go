@@ -125,7 +125,9 @@ func targetKey(p schema.Params) string {
 }
 
 func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, d drive, err error) {
-	vmid, to, key := p["vmid"], p["target-vmid"], p["disk"]
+	vmid := p["vmid"]
+	to := p["target-vmid"]
+	key := p["disk"]
 	if _, ok := r.WhereIs(vmid); !ok {
 		return nil, nil, d, fail.With(255, "could not find VM %s", vmid)
 	}
@@ -185,7 +187,10 @@ func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, d drive, err error
 }
 
 func (r *VMs) reassignLocked(p schema.Params) error {
-	vmid, to, key, slot := p["vmid"], p["target-vmid"], p["disk"], targetKey(p)
+	vmid := p["vmid"]
+	to := p["target-vmid"]
+	key := p["disk"]
+	slot := targetKey(p)
 	src, dst, d, err := r.checkReassign(p)
 	if err != nil {
 		return err
@@ -208,7 +213,8 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 		return err
 	}
 	if gone, err := r.ExistingVolume(d.file); err != nil {
-		if vg := filepath.Base(filepath.Dir(v.Path())); gone != nil && v.Store.Kind().Called == "lvm" {
+		if gone != nil && v.Store.Kind().Called == "lvm" {
+			vg := filepath.Base(filepath.Dir(v.Path()))
 			return fail.With(255, "lvrename '%s/%s' to '%s' error:   Existing logical volume %[2]q not found in volume group %[1]q", vg, v.Name, moved.Name)
 		}
 		return err

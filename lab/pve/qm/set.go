@@ -265,7 +265,8 @@ func (r *VMs) dropFromBoot(c *conf, opt string) {
 	if !slices.Contains(devices, opt) {
 		return
 	}
-	if devices = schema.Without(devices, opt); len(devices) == 0 {
+	devices = schema.Without(devices, opt)
+	if len(devices) == 0 {
 		c.pending["boot"] = ""
 		return
 	}

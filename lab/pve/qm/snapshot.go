@@ -26,7 +26,8 @@ func (r *VMs) disksOf(s section) (disks []drive, volumes []*storage.Volume, err 
 		if err != nil {
 			return nil, nil, err
 		}
-		disks, volumes = append(disks, d), append(volumes, v)
+		disks = append(disks, d)
+		volumes = append(volumes, v)
 	}
 	return disks, volumes, nil
 }
@@ -83,9 +84,11 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 	}
 	for i, v := range volumes {
 		r.Printf("snapshotting 'drive-%s' (%s)\n", disks[i].key, disks[i].file)
-		take, kind := disk.Snapshot, "internal"
+		take := disk.Snapshot
+		kind := "internal"
 		if v.Store.Chained() {
-			take, kind = disk.ChainSnapshot, "external"
+			take = disk.ChainSnapshot
+			kind = "external"
 		}
 		if running && v.Store.Files() {
 			r.Printf("%s qemu snapshot\n", kind)
@@ -97,7 +100,8 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 			return err
 		}
 	}
-	c.snapshots[name], c.main["parent"] = snap, name
+	c.snapshots[name] = snap
+	c.main["parent"] = name
 	return r.store(vmid, c)
 }
 
@@ -178,7 +182,8 @@ func (r *VMs) delSnapshot(p schema.Params) error {
 			delete(c.snapshots, name)
 			for _, s := range c.sections() {
 				if s["parent"] == name {
-					if delete(s, "parent"); snap["parent"] != "" {
+					delete(s, "parent")
+					if snap["parent"] != "" {
 						s["parent"] = snap["parent"]
 					}
 				}
@@ -245,7 +250,8 @@ func (r *VMs) rollbackLocked(vmid, name string) error {
 			main[k] = v
 		}
 	}
-	main["parent"], main["vmgenid"] = name, randomUUID()
+	main["parent"] = name
+	main["vmgenid"] = randomUUID()
 	c.main = main
 	if err := r.store(vmid, c); err != nil || snap["vmstate"] == "" {
 		return err

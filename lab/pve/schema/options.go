@@ -18,9 +18,11 @@ func Positional(s Schema, names, pos []string, p Params) error {
 	for _, name := range names {
 		switch {
 		case s[name].typ == "array":
-			p[name], pos = strings.Join(pos, "\x00"), nil
+			p[name] = strings.Join(pos, "\x00")
+			pos = nil
 		case len(pos) > 0:
-			p[name], pos = pos[0], pos[1:]
+			p[name] = pos[0]
+			pos = pos[1:]
 		case !s[name].Optional:
 			return fail.With(2, "400 not enough arguments")
 		}
@@ -53,7 +55,8 @@ func (s Schema) findOption(name string) (string, error) {
 			candidates = append(candidates, key)
 		}
 	}
-	switch slices.Sort(candidates); len(candidates) {
+	slices.Sort(candidates)
+	switch len(candidates) {
 	case 0:
 		return "", fail.With(2, "Unknown option: %s\n400 unable to parse option", strings.ToLower(name))
 	case 1:
@@ -76,7 +79,9 @@ func ParseOptions(s Schema, args []string, shortValues bool) (p Params, pos []st
 			pos = append(pos, arg)
 			continue
 		}
-		name, value, given := strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-"), "", false
+		name := strings.TrimPrefix(strings.TrimPrefix(arg, "-"), "-")
+		value := ""
+		given := false
 		if shortValues || strings.HasPrefix(arg, "--") {
 			name, value, given = strings.Cut(name, "=")
 		}

@@ -33,7 +33,8 @@ func PositionalOf(section string) []string {
 
 // readSchemas reads the sections, and the positional parameters of the commands.
 func readSchemas(text string) (sections map[string]Schema, args map[string][]string) {
-	sections, args = map[string]Schema{}, map[string][]string{}
+	sections = map[string]Schema{}
+	args = map[string][]string{}
 	more := map[string][]string{} // the sections that one takes over
 	var at string
 	for line := range strings.Lines(text) {
@@ -43,7 +44,8 @@ func readSchemas(text string) (sections map[string]Schema, args map[string][]str
 		case line[0] != '\t':
 			name, positional, _ := strings.Cut(line, ":")
 			at = name
-			sections[at], args[at] = Schema{}, strings.Fields(positional)
+			sections[at] = Schema{}
+			args[at] = strings.Fields(positional)
 		case name[0] == '+':
 			more[at] = append(more[at], name[1:])
 		default:

@@ -155,7 +155,8 @@ var namedPart = regexp.MustCompile(`^([^=]+)=(.+)$`)
 // ParseList takes a comma-separated value apart ("file=x,size=1G") and checks it, as
 // parse_property_string does. What it understood comes back with a fault too.
 func ParseList(section, path, value string) (map[string]string, error) {
-	s, got := Of("format "+section), map[string]string{}
+	s := Of("format " + section)
+	got := map[string]string{}
 	withoutName := false
 	for part := range strings.SplitSeq(value, ",") {
 		m := namedPart.FindStringSubmatch(part)
@@ -179,7 +180,8 @@ func ParseList(section, path, value string) (map[string]string, error) {
 				return got, err
 			}
 		}
-		if got[m[1]] = m[2]; s[m[1]].typ == "boolean" {
+		got[m[1]] = m[2]
+		if s[m[1]].typ == "boolean" {
 			got[m[1]] = normalBool(m[2])
 		}
 	}

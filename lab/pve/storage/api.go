@@ -121,7 +121,9 @@ func (r *Storages) apiContent(p schema.Params) (any, error) {
 		}
 		m := map[string]any{"volid": c.ID, "content": c.Content, "format": c.Format, "size": c.size, "ctime": c.ctime}
 		if c.VMID != "" {
-			m["vmid"], m["parent"], m["used"] = schema.IntOr(c.VMID, 0), nil, c.used
+			m["vmid"] = schema.IntOr(c.VMID, 0)
+			m["parent"] = nil
+			m["used"] = c.used
 		}
 		out = append(out, m)
 	}

@@ -22,7 +22,8 @@ func (r *Storages) FillMetadata(id string, full bool) error {
 		return fmt.Errorf("storage %s is no thin pool of LVM", id)
 	}
 	err = r.Update(func(c *node.Config) {
-		if c.Trouble.MetadataFull = schema.Without(c.Trouble.MetadataFull, id); full {
+		c.Trouble.MetadataFull = schema.Without(c.Trouble.MetadataFull, id)
+		if full {
 			c.Trouble.MetadataFull = append(c.Trouble.MetadataFull, id)
 		}
 	})

@@ -43,11 +43,13 @@ func (r *Storages) lvchange(args []string) error {
 	lv := args[len(args)-1]
 	device := r.Path("dev", lv)
 	inactive := filepath.Join(filepath.Dir(device), inactiveFolder, filepath.Base(device))
-	from, to := inactive, device
+	from := inactive
+	to := device
 	switch strings.Join(args[:len(args)-1], " ") {
 	case "-ay -K":
 	case "-an":
-		from, to = device, inactive
+		from = device
+		to = inactive
 	default:
 		return fail.NotSimulated("lvchange %s", strings.Join(args, " "))
 	}
@@ -105,7 +107,8 @@ func (r *Storages) poolState(s *Storage) poolState {
 	p := poolState{data: 100 * float64(u.Used) / float64(max(u.Total, 1)), metadata: 1.6, health: "-"}
 	switch {
 	case slices.Contains(r.Config().Trouble.MetadataFull, s.ID):
-		p.metadata, p.health = 100, "M"
+		p.metadata = 100
+		p.health = "M"
 	case p.data >= 100:
 		p.health = "D"
 	}
@@ -164,7 +167,8 @@ func lvmSize(n int64) string {
 
 // extendLV prints what lvextend says, and returns the size that the volume gets.
 func (r *Storages) extendLV(v *Volume, want int64) int64 {
-	was, size := r.VolumeSize(v), RoundUp(want, extent)
+	was := r.VolumeSize(v)
+	size := RoundUp(want, extent)
 	if size != want {
 		r.Printf("  Rounding size to boundary between physical extents: %s.\n", lvmSize(size))
 	}

@@ -45,7 +45,8 @@ func (r *Storages) StatusOf(s *Storage) Status {
 		return st
 	}
 	if s.Type != "lvm" || r.hasDevices(s) {
-		st.Active, st.Usage = true, r.usage(s)
+		st.Active = true
+		st.Usage = r.usage(s)
 	}
 	return st
 }
@@ -69,7 +70,8 @@ func (r *Storages) pvesmStatus(p schema.Params) error {
 			continue
 		}
 		st := r.StatusOf(s)
-		state, percent := "inactive", "0.00%"
+		state := "inactive"
+		percent := "0.00%"
 		switch {
 		case st.Active:
 			state = "active"
@@ -77,7 +79,8 @@ func (r *Storages) pvesmStatus(p schema.Params) error {
 				percent = fmt.Sprintf("%.2f%%", float64(st.Used)*100/float64(st.Total))
 			}
 		case !st.enabled:
-			state, percent = "disabled", "N/A"
+			state = "disabled"
+			percent = "N/A"
 		}
 		kib := func(n int64) string { return strconv.FormatInt(n>>10, 10) }
 		rows = append(rows, []string{s.ID, s.Type, state, kib(st.Total), kib(st.Used), kib(st.Free()), percent})
@@ -92,7 +95,9 @@ func (r *Storages) pvesmStatus(p schema.Params) error {
 	// PVE 8 printed the sizes without their unit.
 	head := []string{"Name", "Type", "Status", "Total (KiB)", "Used (KiB)", "Available (KiB)", "%"}
 	if strings.HasPrefix(r.Config().PVEVersion, "8.") {
-		head[3], head[4], head[5] = "Total", "Used", "Available"
+		head[3] = "Total"
+		head[4] = "Used"
+		head[5] = "Available"
 	}
 	for _, row := range append([][]string{head}, rows...) {
 		r.Printf("%-*s %10s %10s %15s %15s %15s %8s\n", width, row[0], row[1], row[2], row[3], row[4], row[5], row[6])
@@ -186,9 +191,11 @@ func (r *Storages) pvesmList(p schema.Params) error {
 		return strings.Compare(a.Format, b.Format)
 	})
 	// The width of Size is that of the values, not of its title.
-	idWidth, sizeWidth := len("Volid"), 0
+	idWidth := len("Volid")
+	sizeWidth := 0
 	for _, c := range list {
-		idWidth, sizeWidth = max(idWidth, len(c.ID)), max(sizeWidth, len(strconv.FormatInt(c.size, 10)))
+		idWidth = max(idWidth, len(c.ID))
+		sizeWidth = max(sizeWidth, len(strconv.FormatInt(c.size, 10)))
 	}
 	r.Printf("%-*s %-7s %-9s %*s %s\n", idWidth, "Volid", "Format", "Type", sizeWidth, "Size", "VMID")
 	for _, c := range list {

@@ -160,7 +160,9 @@ func (r *Storages) usage(s *Storage) Usage {
 	u := Usage{Total: defaultTotal}
 	for _, c := range r.Config().Storages {
 		if c.Name == s.ID {
-			u.Total, u.Used, u.reserved = c.TotalBytes, c.ForeignBytes, c.ReservedBytes
+			u.Total = c.TotalBytes
+			u.Used = c.ForeignBytes
+			u.reserved = c.ReservedBytes
 		}
 	}
 	_ = filepath.WalkDir(r.Path(s.base()), func(path string, d fs.DirEntry, err error) error {

@@ -195,7 +195,8 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	if !s.OnNode(r.Config().NodeName) {
 		return false, fmt.Errorf("the host has no storage %s", id)
 	}
-	here, there := r.Path(s.base()), r.Outside("away", id)
+	here := r.Path(s.base())
+	there := r.Outside("away", id)
 	if err := os.MkdirAll(filepath.Dir(there), 0o755); err != nil {
 		return false, err
 	}

@@ -94,7 +94,8 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 		return nil, fail.With(5, "  Logical Volume \"%s\" already exists in volume group \"%s\"\nlvcreate '%s/%s' error:   Logical Volume \"%s\" already exists in volume group \"%s\"",
 			v.Name, s.get("vgname"), s.get("vgname"), v.Name, v.Name, s.get("vgname"))
 	}
-	if size = RoundUp(size, 512); s.lvm() && size%extent != 0 {
+	size = RoundUp(size, 512)
+	if s.lvm() && size%extent != 0 {
 		size = RoundUp(size, extent)
 		r.Printf("  Rounding up size to full physical extent %s\n", lvmSize(size))
 	}
@@ -113,7 +114,8 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 
 // checkRoom fails as the storage does if it cannot take a new volume.
 func (r *Storages) checkRoom(v *Volume, size int64) error {
-	s, free := v.Store, r.usage(v.Store).Free()
+	s := v.Store
+	free := r.usage(v.Store).Free()
 	tooLarge := s.thick() && s.reserves(size) > free
 	switch {
 	case s.Type == "lvm" && tooLarge:
@@ -144,7 +146,8 @@ func (r *Storages) Grow(v *Volume, want int64) error {
 func (r *Storages) Announce(s *Storage, v *Volume, size int64, backing string) {
 	switch {
 	case s.Kind().Called == "lvm":
-		if r.AnnounceLV(s, v.Name, size); s.Type == "lvmthin" {
+		r.AnnounceLV(s, v.Name, size)
+		if s.Type == "lvmthin" {
 			r.Printf("  Logical volume %s changed.\n", v.lv())
 		}
 	case !s.Files():
@@ -295,7 +298,8 @@ func (p *progress) print(done int64) {
 	if p.begun && done-p.last < max(p.total/100, 2<<20) {
 		return
 	}
-	p.begun, p.last = true, done
+	p.begun = true
+	p.last = done
 	percent := 100.0
 	if p.total > 0 {
 		percent = math.Floor(float64(done)/float64(p.total)*10000) / 100
@@ -312,9 +316,11 @@ func (p *progress) finish() {
 
 func humanSize(n int64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	f, i := float64(n), 0
+	f := float64(n)
+	i := 0
 	for f >= 1024 && i < len(units)-1 {
-		f, i = f/1024, i+1
+		f = f / 1024
+		i++
 	}
 	return strconv.FormatFloat(f, 'f', 1, 64) + " " + units[i]
 }

@@ -87,9 +87,13 @@ func (s *Storage) Parse(name string) (*Volume, error) {
 	}
 	var base string
 	if m := clonedFile.FindStringSubmatch(name); m != nil {
-		base, v.base, v.VMID, v.Name = m[2], m[1]+"/"+m[2], m[3], m[4]
+		base = m[2]
+		v.base = m[1] + "/" + m[2]
+		v.VMID = m[3]
+		v.Name = m[4]
 	} else if m := ownedFile.FindStringSubmatch(name); m != nil {
-		v.VMID, v.Name = m[1], m[2]
+		v.VMID = m[1]
+		v.Name = m[2]
 	} else {
 		return s.parseContent(v)
 	}
@@ -114,7 +118,8 @@ func (s *Storage) parseContent(v *Volume) (*Volume, error) {
 	if form == nil || !form.MatchString(file) {
 		return nil, fail.With(255, "unable to parse directory volume name '%s'", v.Name)
 	}
-	v.Content, v.Name = typ, file
+	v.Content = typ
+	v.Name = file
 	if m := form.FindStringSubmatch(file); len(m) > 1 {
 		v.Format = m[1]
 	}
@@ -136,7 +141,8 @@ func (s *Storage) parseContent(v *Volume) (*Volume, error) {
 func (s *Storage) parseDevice(v *Volume) (*Volume, error) {
 	if s.Kind().Called == "zfs" {
 		if m := zfsClone.FindStringSubmatch(v.Name); m != nil {
-			v.base, v.Name = m[1], m[2]
+			v.base = m[1]
+			v.Name = m[2]
 		}
 	} else if !lvmName.MatchString(v.Name) {
 		return nil, fail.With(255, "lvm name '%s' contains illegal characters", v.Name)

@@ -28,7 +28,8 @@ func (r *Storages) zfs(args []string) error {
 	}
 	return r.Update(func(c *node.Config) {
 		for _, snapshot := range args[2:] {
-			if c.Trouble.Held = schema.Without(c.Trouble.Held, snapshot); args[0] == "hold" {
+			c.Trouble.Held = schema.Without(c.Trouble.Held, snapshot)
+			if args[0] == "hold" {
 				c.Trouble.Held = append(c.Trouble.Held, snapshot)
 			}
 		}
