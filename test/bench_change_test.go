@@ -52,7 +52,8 @@ func TestBenchChangeOfOneGuest(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		b.apply()
-		times, verbs := float64(observed())/hosts, b.changes()[calls:]
+		times := float64(observed()) / hosts
+		verbs := b.changes()[calls:]
 		figure(times <= float64(c.observations) && slices.Equal(verbs, c.verbs), "%s of one of 20 guests changed: each host observed %.1f times (bound %d), qm %s (bound %s)",
 			c.name, times, c.observations, strings.Join(verbs, ", "), strings.Join(c.verbs, ", "))
 	}
@@ -66,7 +67,8 @@ func TestBenchCreation(t *testing.T) {
 	}
 	b := newBench(t, "--hosts", "1", "--qm-cost", "real")
 	b.apply()
-	calls, took := 0, time.Duration(0)
+	calls := 0
+	took := time.Duration(0)
 	starts := strings.Count(read(t, filepath.Join(b.dir, "waits.jsonl")), `"cost of perl"`)
 	for line := range strings.Lines(read(t, filepath.Join(b.dir, "calls.jsonl"))) {
 		var c struct {

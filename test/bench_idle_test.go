@@ -20,7 +20,8 @@ import (
 // watched in every way, and scraped once a minute, as Prometheus does by default.
 func TestBenchIdleController(t *testing.T) {
 	const span = 2 * time.Minute
-	plain, watched := newBench(t, "--hosts", "1"), newBench(t, "--hosts", "1")
+	plain := newBench(t, "--hosts", "1")
+	watched := newBench(t, "--hosts", "1")
 	plain.apply()
 	watched.apply()
 	with, scrape := watched.watch()
@@ -43,13 +44,15 @@ func TestBenchIdleController(t *testing.T) {
 	figure(cpu < 0.3, "idle controller of one host: %.2f %% of a core (bound 0.3)", cpu)
 	cpu = share(controller(watched))
 	figure(cpu < 0.3, "idle controller with %s: %.2f %% of a core (bound 0.3)", with, cpu)
-	cpu, memory := share(agent)+share(driver), resident(t, agent)+resident(t, driver)
+	cpu = share(agent) + share(driver)
+	memory := resident(t, agent) + resident(t, driver)
 	figure(cpu < 0.5 && memory < 60<<20, "idle agent with its driver and metrics: %.2f %% of a core (bound 0.5), %d MB resident (bound 60)", cpu, memory>>20)
 }
 
 // watch turns on all ways to watch a lab of one host. It returns them in words, and a scrape of both programs.
 func (b *bench) watch() (with string, scrape func()) {
-	t, token := b.t, rand.Text()
+	t := b.t
+	token := rand.Text()
 	write := func(name, text string) string {
 		file := filepath.Join(b.dir, name)
 		old, _ := os.ReadFile(file) // a new file has nothing
@@ -67,7 +70,8 @@ func (b *bench) watch() (with string, scrape func()) {
 		write(controller, "mqtt: {broker: 'mqtt://"+b.net+".240'}\n")
 		with += ", MQTT"
 	}
-	roots, tokenFile := x509.NewCertPool(), write("scrape.token", token)
+	roots := x509.NewCertPool()
+	tokenFile := write("scrape.token", token)
 	roots.AppendCertsFromPEM([]byte(read(t, filepath.Join(b.dir, "pki/trusted.pem"))))
 	clients := map[string]*http.Client{}
 	for _, p := range []struct{ role, name, config, address string }{

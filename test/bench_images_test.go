@@ -66,7 +66,8 @@ func (b *bench) padded(name string, begin []byte, size int64) source {
 // bootSector makes a disk of what follows it.
 func bootSector() []byte {
 	b := make([]byte, 512)
-	b[510], b[511] = 0x55, 0xaa
+	b[510] = 0x55
+	b[511] = 0xaa
 	return b
 }
 
@@ -166,7 +167,8 @@ func (b *bench) copied(image source) time.Duration {
 	}
 	program := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(b.t.Context(), self, append(args, "--dir", b.dir)...)
-		cmd.Args[0], cmd.Stderr = "hl-copy", os.Stderr
+		cmd.Args[0] = "hl-copy"
+		cmd.Stderr = os.Stderr
 		return cmd
 	}
 	send := program("send", "--file", strings.TrimPrefix(image.url, "file:"))
@@ -289,7 +291,8 @@ func TestBenchImageOnce(t *testing.T) {
 func (b *bench) fetches() (longest time.Duration, fromReader int) {
 	b.t.Helper()
 	_, out := b.run(0, "hlctl", "--config", filepath.Join(b.dir, "hlctl.yaml"), "apply", "-f", b.spec, "--yes", "-o", "json")
-	reader, from := "", []string(nil)
+	reader := ""
+	from := []string(nil)
 	for line := range strings.Lines(out) {
 		var e struct {
 			Kind, Step, Host, Text string

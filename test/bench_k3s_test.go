@@ -38,7 +38,8 @@ func TestBenchK3sFromTheWAN(t *testing.T) {
 		}
 		before := site.Count()
 		took := b.apply()
-		sent, release := site.Count()-before, len(binary)+len(images)
+		sent := site.Count() - before
+		release := len(binary) + len(images)
 		times := float64(sent) / float64(release)
 		if times < 1 {
 			t.Fatalf("%s took %d bytes from the WAN, less than the release", round.what, sent)

@@ -301,7 +301,8 @@ func (b *bench) detection() {
 func TestBenchPlan(t *testing.T) {
 	for _, made := range []int{0, 5000, 10000} {
 		w := plantest.NewFleet(1000, 10000, made)
-		want, seen := w.Want(), w.Seen()
+		want := w.Want()
+		seen := w.Seen()
 		debug.FreeOSMemory()
 		resetPeak(t)
 		base := resident(t, os.Getpid())

@@ -44,7 +44,8 @@ func TestBenchUpdate(t *testing.T) {
 		t.Fatal(err)
 	}
 	together := update()
-	times, boots := together.Seconds()/apart.Seconds(), len(strings.Fields(read(t, log)))
+	times := together.Seconds() / apart.Seconds()
+	boots := len(strings.Fields(read(t, log)))
 	figure(times <= bound && boots == guests, "update of %d guests that download for %s: %.0f s, %.2f times the %.0f s of one after the other (bound %.1f), with %d boots",
 		guests, download, together.Seconds(), times, apart.Seconds(), bound, boots)
 }

@@ -35,7 +35,8 @@ func (largeFleet) Status(context.Context, *controllerv1.StatusRequest, ...grpc.C
 		for g := range 20 {
 			s := &controllerv1.GuestStatus{Name: fmt.Sprintf("guest-%d-%d", h, g), Host: host, Health: controllerv1.Health_HEALTH_HEALTHY}
 			if g == 0 {
-				s.Health, s.Reason = controllerv1.Health_HEALTH_UNWELL, "stopped"
+				s.Health = controllerv1.Health_HEALTH_UNWELL
+				s.Reason = "stopped"
 			}
 			resp.Guests = append(resp.Guests, s)
 		}
@@ -61,7 +62,8 @@ type busyRun struct {
 
 func (b *busyRun) Recv() (*controllerv1.FollowRunResponse, error) {
 	if !b.follow || b.n == 500 {
-		if b.n++; b.n > 501 || !b.follow && b.n > 1 {
+		b.n++
+		if b.n > 501 || !b.follow && b.n > 1 {
 			return nil, io.EOF
 		}
 		return &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: &controllerv1.RunRecord{Run: 1, State: "running"}}}, nil
@@ -101,7 +103,8 @@ func TestBenchALivePage(t *testing.T) {
 				t.Fatal(err)
 			}
 			if at > latest {
-				latest, updates = at, updates+1
+				latest = at
+				updates++
 				late = max(late, time.Since(time.UnixMilli(at)))
 			}
 		}

@@ -37,7 +37,8 @@ func (w wait) beforeJoin() bool {
 // starts) count once. What lies between the waits is no part of the chain: that
 // is the overhead which it is compared with.
 func longestChain(waits []wait, servers, agents []string) time.Duration {
-	before, join := map[string][]wait{}, map[string][]wait{}
+	before := map[string][]wait{}
+	join := map[string][]wait{}
 	for _, w := range waits {
 		if w.beforeJoin() {
 			before[w.Host] = append(before[w.Host], w)

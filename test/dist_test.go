@@ -187,9 +187,11 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 	for _, arch := range hosts {
 		for name, programs := range map[string][]string{"homelab": {"hl-agent", "hl-controller"}, "hlctl": {"hlctl"}} {
 			files := contents(t, name+"_*_"+arch+".deb")
-			section, folder := "8", "usr/sbin/"
+			section := "8"
+			folder := "usr/sbin/"
 			if name == "hlctl" {
-				section, folder = "1", "usr/bin/"
+				section = "1"
+				folder = "usr/bin/"
 			}
 			want := []string{"usr/share/doc/" + name + "/copyright", "usr/share/doc/" + name + "/changelog.gz"}
 			for _, p := range programs {
@@ -221,7 +223,8 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 func TestDistEachArchiveHoldsHlctlAndThePackageForTheHosts(t *testing.T) {
 	_, machines := built()
 	for _, machine := range machines {
-		archive, dir := one(t, "hlctl_*_"+strings.Replace(machine, "-", "_", 1)+".tar.gz"), t.TempDir()
+		archive := one(t, "hlctl_*_"+strings.Replace(machine, "-", "_", 1)+".tar.gz")
+		dir := t.TempDir()
 		says(t, "tar", "-C", dir, "--strip-components=1", "-xzf", archive)
 		says(t, "cmp", dir+"/hlctl", one(t, "hlctl-"+machine))
 		deb := one(t, "homelab_*_amd64.deb")
@@ -313,7 +316,8 @@ func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
 
 // make install builds dist/ again, so it gets a checkout of its own.
 func TestDistMakeInstallAndUninstall(t *testing.T) {
-	checkout, prefix := os.Getenv("HOMELAB_CHECKOUT"), t.TempDir()
+	checkout := os.Getenv("HOMELAB_CHECKOUT")
+	prefix := t.TempDir()
 	if checkout == "" {
 		t.Skip("HOMELAB_CHECKOUT names no checkout; make dist-check does")
 	}

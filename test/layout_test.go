@@ -129,7 +129,8 @@ func isPure(f file) bool { return slices.Contains(pure, f.dir) && !f.test }
 // wall says why code in folder from may not import folder to, empty when it may.
 func wall(from, to string, test bool) string {
 	top := func(dir string) string { first, _, _ := strings.Cut(dir, "/"); return first }
-	of, at := top(from), top(to)
+	of := top(from)
+	at := top(to)
 	switch {
 	case slices.Contains(mains, to):
 		return "nothing imports a main package"

@@ -62,7 +62,10 @@ func TestAllConsumersAgree(t *testing.T) {
 		{"etcd is full", (*fleetState).FillEtcd, "etcd-full critical"},
 		{"etcd's disk is slow", func(f *fleetState) { f.SlowEtcd(2) }, "etcd-slow warning"},
 		{"a server stays cordoned", func(f *fleetState) { f.Status.GetCluster().GetNodes()[0].Cordoned = true }, "node-cordoned warning"},
-		{"the shared address does not answer", func(f *fleetState) { f.Status.Cluster.Vip, f.Status.Cluster.VipAnswers = "192.0.2.250", fact.Nof("") }, "vip-silent critical"},
+		{"the shared address does not answer", func(f *fleetState) {
+			f.Status.Cluster.Vip = "192.0.2.250"
+			f.Status.Cluster.VipAnswers = fact.Nof("")
+		}, "vip-silent critical"},
 		{"two servers share a host", func(f *fleetState) { f.Guest(2).Host = "pve1" }, "servers-on-one-host warning"},
 		{"a guest was stopped on purpose", func(f *fleetState) { f.Stop(2) }, "guest-stopped info"},
 		{"a host was drained", func(f *fleetState) { f.Drain(2) }, "host-drained info"},
@@ -268,7 +271,8 @@ func inNotifications(t *testing.T, s *fleetStatus) string {
 		t.Fatal(err)
 	}
 	var sending sync.WaitGroup
-	n.Log, n.Now = slog.New(slog.DiscardHandler), time.Now
+	n.Log = slog.New(slog.DiscardHandler)
+	n.Now = time.Now
 	n.Go = func(f func(context.Context)) { sending.Go(func() { f(t.Context()) }) }
 	n.Looked(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
 	sending.Wait()

@@ -27,7 +27,8 @@ func stageFaults(f file) (all []string) {
 	if f.test || !strings.HasPrefix(f.dir, "controller") || f.dir == planner+"/plantest" {
 		return nil
 	}
-	inside, stage := strings.HasPrefix(f.dir, planner), stageOf(f.dir)
+	inside := strings.HasPrefix(f.dir, planner)
+	stage := stageOf(f.dir)
 	for imp := range f.imports {
 		to, ours := strings.CutPrefix(imp, module)
 		switch toPlanner := strings.HasPrefix(to, planner); {

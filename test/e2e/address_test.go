@@ -30,11 +30,15 @@ func TestAMemberGetsAnotherAddress(t *testing.T) {
 	l := newLab(t, options{hosts: 4})
 	static := func(host string) []doc { return []doc{{"network": "lan", "ip": l.net + "." + host + "/24"}} }
 	spec := l.edited(l.hasty(l.spec), func(d doc) {
-		at(d, "guests", "k3s-2")["networks"], at(d, "guests", "k3s-3")["networks"] = []string{"lan"}, []string{"lan"}
+		at(d, "guests", "k3s-2")["networks"] = []string{"lan"}
+		at(d, "guests", "k3s-3")["networks"] = []string{"lan"}
 		at(d, "guests")["web"] = doc{"host": "pve3", "networks": static("120")}
 	})
 	l.mustApply(spec, 0)
-	first, second, third, agent := l.portrait("k3s-1"), l.portrait("k3s-2"), l.portrait("k3s-3"), l.portrait("k3s-4")
+	first := l.portrait("k3s-1")
+	second := l.portrait("k3s-2")
+	third := l.portrait("k3s-3")
+	agent := l.portrait("k3s-4")
 
 	spec = l.edited(spec, func(d doc) {
 		at(d, "guests", "k3s-1")["networks"], at(d, "guests", "web")["networks"] = static("111"), static("121")
@@ -43,7 +47,8 @@ func TestAMemberGetsAnotherAddress(t *testing.T) {
 	const join = "join/pve1/k3s-1"
 	l.killWhen(spec, join, func(e eventDoc) bool { return e.Step == join && e.Kind == "step-started" },
 		func(*applying) func(eventDoc) {
-			agent, controller := l.killer(l.agentPID("pve1")), l.killer(l.controllerPID("controller-1"))
+			agent := l.killer(l.agentPID("pve1"))
+			controller := l.killer(l.controllerPID("controller-1"))
 			return func(eventDoc) { agent(); controller() }
 		})
 	l.convergeWithin(spec, time.Minute, "agent and controller killed at "+join)
@@ -79,7 +84,8 @@ func TestAWholeClusterGetsOtherLeases(t *testing.T) {
 		}
 	})
 	l.mustApply(spec, 0)
-	server, agent := l.portrait("k3s-1"), l.portrait("k3s-2")
+	server := l.portrait("k3s-1")
+	agent := l.portrait("k3s-2")
 	for i, guest := range names(2) {
 		l.fault("dhcp-lease", guest, fmt.Sprintf("%s.%d", l.net, 191+i))
 		l.qm(fmt.Sprintf("pve%d", i+1), "reboot", fmt.Sprint(201+i))

@@ -24,7 +24,8 @@ func TestAServerIsMadeAnewWithoutTheAPIAndWithoutALeak(t *testing.T) {
 		l.fault("api-close", host)
 	}
 	l.mustChangeNothing(spec)
-	before, uid := l.guests()["k3s-2"], l.uidOf("k3s-1", "k3s-2")
+	before := l.guests()["k3s-2"]
+	uid := l.uidOf("k3s-1", "k3s-2")
 	l.fault("guest-stop", "k3s-2")
 	watch := l.watchProcesses()
 	a := l.mustApply(spec, 0)
@@ -58,7 +59,8 @@ func secretIsKept(l *lab, processes []string, a applied) {
 			l.t.Errorf("hlctl %q printed the token", command)
 		}
 	}
-	beside, guests := 0, 0
+	beside := 0
+	guests := 0
 	l.walk(func(path string, info fs.FileInfo) {
 		data, err := written(path)
 		if err != nil || !bytes.Contains(data, []byte(secret)) {

@@ -55,9 +55,11 @@ func kubectlCalls() []kubectlCall {
 	}
 	objects, _ := k3s.ObjectsIn(contractManifest + "---\n{apiVersion: v1, kind: Namespace, metadata: {name: gone}}\n---\n{apiVersion: example.org/v1, kind: Unknown, metadata: {name: a}}\n")
 	placed := k3s.Placed{"": objects}
-	all, present := placed.Names(placed.Manifests()[""]), placed.Names([]k3s.ObjectID{"configmap/db/web"})
+	all := placed.Names(placed.Manifests()[""])
+	present := placed.Names([]k3s.ObjectID{"configmap/db/web"})
 	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
-	hard, soft := []string{"gpu=yes:NoSchedule"}, []string{"gpu=yes:PreferNoSchedule"}
+	hard := []string{"gpu=yes:NoSchedule"}
+	soft := []string{"gpu=yes:PreferNoSchedule"}
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
 	return []kubectlCall{
 		nodes("k3s-2"),
@@ -147,7 +149,8 @@ func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
 		return l.hlctl("exec", guest, "--", "sudo", "sh", "-c", "printf %s "+sh.Quote(c.stdin)+" | sh -c "+sh.Quote(c.script))
 	}
 	l.eventually(2*time.Minute, "both have started", func() (bool, string) {
-		r, deployed := api.run("k3s kubectl get --raw /readyz", ""), inLab(kubectlCall{script: "k3s kubectl -n db get configmap web"})
+		r := api.run("k3s kubectl get --raw /readyz", "")
+		deployed := inLab(kubectlCall{script: "k3s kubectl -n db get configmap web"})
 		return r.exit == 0 && deployed.exit == 0, r.String() + deployed.String()
 	})
 	for _, object := range []string{contractBudget, contractPod, contractVolume} {

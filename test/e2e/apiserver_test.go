@@ -43,7 +43,8 @@ func startAPIServer(t *testing.T) *apiServer {
 		programs[name] = path
 	}
 	a := &apiServer{t: t, dir: t.TempDir()}
-	ports, token := ownPorts(t, 3), rand.Text()
+	ports := ownPorts(t, 3)
+	token := rand.Text()
 	for name, text := range map[string]string{
 		"accounts.key": string(accountsKey(t)),
 		"tokens.csv":   token + ",admin,1,system:masters\n",
@@ -97,7 +98,8 @@ func startProgram(t *testing.T, dir, program string, args ...string) *os.Process
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, ended := make(chan error), make(chan struct{})
+	started := make(chan error)
+	ended := make(chan struct{})
 	go func() {
 		runtime.LockOSThread() // that signal comes when this thread ends, and other tests end threads
 		defer close(ended)

@@ -25,7 +25,8 @@ func (l *lab) placesOfBackups(args ...string) (names []string, places map[string
 	for _, b := range decode[struct {
 		Backups []struct{ Name, Place string }
 	}](l, 0, l.hlctl(append([]string{"backup", "ls", "-o", "json"}, args...)...)).Backups {
-		names, places[b.Name] = append(names, b.Name), append(places[b.Name], b.Place)
+		names = append(names, b.Name)
+		places[b.Name] = append(places[b.Name], b.Place)
 	}
 	return slices.Compact(names), places
 }
@@ -73,7 +74,8 @@ func (l *lab) removeAll(pattern string) {
 
 func TestTheFleetBacksItselfUp(t *testing.T) {
 	begin(t)
-	l, usb := newLab(t, options{}), t.TempDir()
+	l := newLab(t, options{})
+	usb := t.TempDir()
 	key := " --fleet-key " + l.path("pki", "fleet.key")
 	l.mustPrint(1, "backup create", "no Spec was applied yet")
 	spec := l.hasty(l.spec, oneServer, func(d doc) { d["backups"] = doc{"folder": usb, "keep": 1} })
@@ -141,7 +143,8 @@ func startSeaweed(t *testing.T) *seaweed {
 	if err != nil {
 		lacks(t, "weed")
 	}
-	dir, ports := t.TempDir(), ownPorts(t, 8)
+	dir := t.TempDir()
+	ports := ownPorts(t, 8)
 	mustWrite(t, filepath.Join(dir, "s3.json"), `{"identities": [{"name": "test", "credentials": [{"accessKey": "id", "secretKey": "hunter2"}], "actions": ["Admin", "Read", "Write", "List"]}]}`)
 	args := []string{
 		"server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.raftHashicorp", "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=16",
@@ -167,7 +170,8 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	begin(t)
 	s3 := startSeaweed(t)
 	l := newLab(t, options{hosts: 1})
-	bucket, keys := "http://"+s3.address+"/homelab/fleet", l.path("files", "s3.env")
+	bucket := "http://" + s3.address + "/homelab/fleet"
+	keys := l.path("files", "s3.env")
 	spec := l.hasty(l.spec, func(d doc) { d["backups"] = doc{"s3": doc{"url": bucket, "credentials": keys}, "keep": 2} })
 	l.mustApply(spec, 0)
 	l.mustPrint(3, "backup create", "file "+keys+" does not exist", "read back from pve1")

@@ -43,7 +43,8 @@ func (l *lab) killAtEachStep(args ...string) (verbs []string) {
 		switch {
 		case killed:
 			l.t.Logf("killed at %s after %.0f s", at.Step, time.Since(last).Seconds())
-			begun[verbOf(at)+" "+at.Guest], last = true, time.Now()
+			begun[verbOf(at)+" "+at.Guest] = true
+			last = time.Now()
 			if !slices.Contains(verbs, verbOf(at)) {
 				verbs = append(verbs, verbOf(at))
 			}
@@ -63,7 +64,8 @@ func (l *lab) killAtEachStep(args ...string) (verbs []string) {
 // mustResume is killAtEachStep, and wants steps with these verbs among those that were cut off, in this order.
 func (l *lab) mustResume(verbs string, args ...string) {
 	l.t.Helper()
-	want, all := strings.Fields(verbs), l.killAtEachStep(args...)
+	want := strings.Fields(verbs)
+	all := l.killAtEachStep(args...)
 	got := slices.DeleteFunc(slices.Clone(all), func(verb string) bool { return !slices.Contains(want, verb) })
 	if !slices.Equal(got, want) {
 		l.t.Errorf("hlctl %s had the steps %s, want %s among them", strings.Join(args, " "), all, want)

@@ -93,8 +93,10 @@ func (b *browser) watch() {
 		defer b.mu.Unlock()
 		b.bad = append(b.bad, text)
 	}
-	requests, entries := chromedp.Events(b.ctx, network.RequestWillBeSent), chromedp.Events(b.ctx, log.EntryAdded)
-	console, thrown := chromedp.Events(b.ctx, runtime.ConsoleAPICalled), chromedp.Events(b.ctx, runtime.ExceptionThrown)
+	requests := chromedp.Events(b.ctx, network.RequestWillBeSent)
+	entries := chromedp.Events(b.ctx, log.EntryAdded)
+	console := chromedp.Events(b.ctx, runtime.ConsoleAPICalled)
+	thrown := chromedp.Events(b.ctx, runtime.ExceptionThrown)
 	go func() {
 		for e, err := range requests {
 			if err == nil && !strings.HasPrefix(e.Request.URL, b.base+"/") {

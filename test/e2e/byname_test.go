@@ -149,7 +149,8 @@ func (l *lab) mustBeConfiguredAs(before keepsake, vm string) {
 func (l *lab) awaitHealthy(limit time.Duration, names ...string) {
 	l.t.Helper()
 	l.eventually(limit, strings.Join(names, ", ")+" healthy", func() (bool, string) {
-		guests, story := l.guests(), ""
+		guests := l.guests()
+		story := ""
 		for _, name := range names {
 			if g := guests[name]; g.Health != "healthy" {
 				story += fmt.Sprintf("%+v\n", g)

@@ -81,7 +81,8 @@ func TestAChangedSpecIsCarriedOut(t *testing.T) {
 		}
 		l.killIn(c.class+": "+c.step, func(e eventDoc) bool { return e.Step == c.step && e.Kind == "step-started" },
 			func(*applying) func(eventDoc) {
-				agent, controller := l.killer(l.agentPID("pve2")), l.killer(l.controllerPID("controller-1"))
+				agent := l.killer(l.agentPID("pve2"))
+				controller := l.killer(l.controllerPID("controller-1"))
 				return func(eventDoc) { agent(); controller() }
 			}, args...)
 		if c.refused != "" {
@@ -130,7 +131,8 @@ func TestWhatTheSpecDoesNotNameIsKept(t *testing.T) {
 	l.mustNotBeMade("hooked")
 
 	staging := l.edited(spec, func(d doc) {
-		d["name"], d["vmids"] = "staging", "301-399"
+		d["name"] = "staging"
+		d["vmids"] = "301-399"
 		d["guests"] = doc{"stage-1": doc{"host": "pve1", "networks": []string{"lan"}, "k3s": doc{"role": "server"}}}
 	})
 	members := fmt.Sprint(l.members())
@@ -167,10 +169,12 @@ func TestWhatTheSpecDoesNotNameIsKept(t *testing.T) {
 func TestChangesEndAsThePlanSaid(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
-	first, second := doc{"network": "lan", "ip": l.net + ".120/24"}, loopbacktest.Network(t)
+	first := doc{"network": "lan", "ip": l.net + ".120/24"}
+	second := loopbacktest.Network(t)
 	spec := l.edited(l.hasty(l.spec), func(d doc) {
 		delete(d, "k3s")
-		at(d, "networks")["servers"], at(d, "hosts", "pve1", "bridges")["servers"] = doc{"subnet": second + ".0/24", "vlan": 20}, "vmbr0"
+		at(d, "networks")["servers"] = doc{"subnet": second + ".0/24", "vlan": 20}
+		at(d, "hosts", "pve1", "bridges")["servers"] = "vmbr0"
 		d["guests"] = doc{"web": doc{"host": "pve1", "clone": "linked", "networks": []doc{first}}}
 	})
 	set := func(keys doc) { spec = l.edited(spec, func(d doc) { maps.Copy(at(d, "guests", "web"), keys) }) }
@@ -192,7 +196,8 @@ func TestChangesEndAsThePlanSaid(t *testing.T) {
 	set(doc{"options": doc{"cpulimit": "much", "cpuunits": 50}, "cpus": 1, "tags": []string{"web"}})
 	l.mustApply(spec, 3)
 	l.mustHave("web", "cpuunits: 50\n", "tags: web\n", "[PENDING]")
-	if l.mustApply(spec, 3); strings.Contains(l.confOf("web").text, "[PENDING]") {
+	l.mustApply(spec, 3)
+	if strings.Contains(l.confOf("web").text, "[PENDING]") {
 		t.Errorf("the failed change holds up the restart:\n%s", l.confOf("web").text)
 	}
 

@@ -98,7 +98,8 @@ func TestKilledWhileQMWorksOnARecreation(t *testing.T) {
 
 func (l *lab) cutOff(spec string, c cut) {
 	l.t.Helper()
-	before, rest := l.portrait(c.guest), l.still(l.others(c.guest)...)
+	before := l.portrait(c.guest)
+	rest := l.still(l.others(c.guest)...)
 	arguments := strings.ReplaceAll(c.qm, "VMID", before.vmid)
 	l.qm(before.host, "stop", before.vmid)
 	parent, runs := l.driverPID(before.host)
@@ -119,7 +120,8 @@ func (l *lab) cutOff(spec string, c cut) {
 	for limit := time.Now().Add(15 * time.Second); !hit && time.Now().Before(limit) && syscall.Kill(pid, 0) == nil; {
 		// It is let go on in tiny steps, so that the moment is not missed.
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
-		if hit = c.when(l, before); !hit {
+		hit = c.when(l, before)
+		if !hit {
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 			time.Sleep(50 * time.Microsecond)
 		}
@@ -151,9 +153,11 @@ func TestADataDiskThatIsNotWhereItShouldBeStopsARecreation(t *testing.T) {
 	spec := l.edited(l.impatient("k3s-2"), oneServer)
 	l.mustApply(spec, 0)
 	l.writeData("k3s-2")
-	before, rest := l.portrait("k3s-2"), l.still("k3s-1", "k3s-3")
+	before := l.portrait("k3s-2")
+	rest := l.still("k3s-1", "k3s-3")
 	l.qm("pve2", "stop", before.vmid)
-	config, file := l.confOf("k3s-2").text, l.dataFile("k3s-2")
+	config := l.confOf("k3s-2").text
+	file := l.dataFile("k3s-2")
 	astray := filepath.Join(filepath.Dir(file), "vm-299-disk-0")
 	if err := os.Rename(file, astray); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,8 @@ func TestAGuestIsMadeAnewWithItsData(t *testing.T) {
 		l.writeData(guest)
 	}
 	for i, guest := range names(3) {
-		before, rest := l.portrait(guest), l.still(l.others(guest)...)
+		before := l.portrait(guest)
+		rest := l.still(l.others(guest)...)
 		l.fault([]string{"guest-stop", "guest-crash", "guest-pause"}[i], guest)
 		l.agreeOnALeader(l.others(guest)...)
 		a := l.mustApply(spec, 0)
@@ -119,9 +120,13 @@ func TestKilledAtAnyStepBoundaryOfARecreation(t *testing.T) {
 			t.Run(victim+" when "+b.name, func(t *testing.T) {
 				begin(t)
 				l := newLab(t, options{})
-				spec, servers, guests := l.impatient(names(3)...), names(3), names(3)
+				spec := l.impatient(names(3)...)
+				servers := names(3)
+				guests := names(3)
 				if !b.servers {
-					spec, servers, guests = l.edited(spec, oneServer), names(1), names(3)[1:]
+					spec = l.edited(spec, oneServer)
+					servers = names(1)
+					guests = names(3)[1:]
 				}
 				l.mustApply(spec, 0)
 				for _, guest := range names(3) {
@@ -143,7 +148,8 @@ func TestKilledAtAnyStepBoundaryOfARecreation(t *testing.T) {
 // recreated, and wants the applies after it to finish that.
 func (l *lab) killedInRecreation(spec, victim, verb, kind, guest string) {
 	l.t.Helper()
-	before, rest := l.portrait(guest), l.still(l.others(guest)...)
+	before := l.portrait(guest)
+	rest := l.still(l.others(guest)...)
 	l.qm(before.host, "stop", before.vmid)
 	shoot := map[string]func(){}
 	for _, host := range l.hostNames() {

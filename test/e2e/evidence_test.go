@@ -18,7 +18,8 @@ func TestATypoInAKubeletFlagIsTakenBack(t *testing.T) {
 	l := newLab(t, options{hosts: 1})
 	with := func(arg, proxy string) string {
 		return l.hasty(l.spec, func(d doc) {
-			at(d, "k3s", "config")["kubelet-arg"], at(d, "k3s")["env"] = []string{arg}, doc{"NO_PROXY": proxy}
+			at(d, "k3s", "config")["kubelet-arg"] = []string{arg}
+			at(d, "k3s")["env"] = doc{"NO_PROXY": proxy}
 		})
 	}
 	files := func() string {
@@ -83,10 +84,12 @@ func TestARestoreChecksFirstAndReadsAnOlderSnapshot(t *testing.T) {
 	l.inGuest("k3s-2", "systemctl stop k3s")
 	l.inGuest("k3s-3", "systemctl stop k3s")
 	dual := l.edited(raised, func(d doc) {
-		at(d, "k3s", "config")["cluster-cidr"], at(d, "k3s", "config")["service-cidr"] = "10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112"
+		at(d, "k3s", "config")["cluster-cidr"] = "10.42.0.0/16,fd00:42::/56"
+		at(d, "k3s", "config")["service-cidr"] = "10.43.0.0/16,fd00:43::/112"
 	})
 	a := l.byName("apply", "-f", dual, "--new-cluster", "--confirm", "homelab")
-	if l.mustTell(a, "the guest has no IPv6 address"); strings.Contains(a.told(), "removed k3s") {
+	l.mustTell(a, "the guest has no IPv6 address")
+	if strings.Contains(a.told(), "removed k3s") {
 		t.Errorf("k3s was removed before that was found: %s", a)
 	}
 }
@@ -148,7 +151,8 @@ func TestTheSharedAddressLeavesAServerWithoutK3s(t *testing.T) {
 	second := holder("the shared address answers while k3s is stopped in " + first)
 	l.inGuest(first, "systemctl start k3s")
 	l.awaitHealthy(30*time.Second, names(3)...)
-	if l.mustDo(0, "k3s", "remove", second); has(second) {
+	l.mustDo(0, "k3s", "remove", second)
+	if has(second) {
 		t.Errorf("%s has left, and still has the shared address", second)
 	}
 	holder("the shared address answers without " + second)

@@ -15,7 +15,8 @@ import (
 // says which key it needs, and while it uses SQLite, how to convert that. Its own server goes on, and is called no leftover.
 func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	begin(t)
-	old, l := newLab(t, options{hosts: 1}), newLab(t, options{hosts: 1})
+	old := newLab(t, options{hosts: 1})
+	l := newLab(t, options{hosts: 1})
 	for _, one := range []*lab{old, l} { // their guests reach each other
 		file := filepath.Join(one.dir, "lab.json")
 		text, err := os.ReadFile(file)
@@ -46,7 +47,8 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	var key string
 	for _, file := range []string{spec, open} {
 		r := l.hlctl("plan", "-f", file)
-		if key = regexp.MustCompile(`ssh-ed25519 \S+ hl-agent`).FindString(inOneLine(r.stdout + r.stderr)); key == "" {
+		key = regexp.MustCompile(`ssh-ed25519 \S+ hl-agent`).FindString(inOneLine(r.stdout + r.stderr))
+		if key == "" {
 			t.Fatalf("it names no key to let in: %s", r)
 		}
 	}

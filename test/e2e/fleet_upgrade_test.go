@@ -32,7 +32,8 @@ var fleetLife = []struct {
 // in is the site for a test within its test.
 func (s *site) in(t *testing.T) *site {
 	in := *s
-	in.lab, in.machines = s.lab.in(t), nil
+	in.lab = s.lab.in(t)
+	in.machines = nil
 	for _, m := range s.machines {
 		own := *m
 		own.s = &in
@@ -127,7 +128,8 @@ func (m *machine) holdQM() (working func() (bool, string), release func()) {
 // exchangesInMidApply has one guest more made on pve2, and meanwhile what a person does
 // (hlctl hosts upgrade) and what the host does (apt upgrade).
 func (s *site) exchangesInMidApply() {
-	t, m := s.t, s.machines[1]
+	t := s.t
+	m := s.machines[1]
 	next := s.pack("1.0.1")
 	deb := filepath.Join(next[1], "homelab_1.0.1_amd64.deb")
 	m.copy(deb, "/var/cache/homelab/")
@@ -136,7 +138,8 @@ func (s *site) exchangesInMidApply() {
 		at(d, "guests")["k3s-4"] = doc{"host": m.name, "vmid": 204, "k3s": doc{"role": "agent"}, "networks": []any{doc{"network": "lan", "ip": siteNet + ".112/24"}}}
 	})
 	created := s.countCalls("create")
-	before, agent := s.alive(), m.unit("hl-agent")["MainPID"]
+	before := s.alive()
+	agent := m.unit("hl-agent")["MainPID"]
 	working, release := m.holdQM()
 	a := s.startApply(s.config, spec, nil)
 	s.eventually(30*time.Second, "qm create to be at work", working)
@@ -188,7 +191,8 @@ func (s *site) exchangesInMidApply() {
 func (s *site) goesBack() {
 	// What ends with 78 is not started again by systemd, nor by the package's scripts.
 	pack := s.pack("1.2", "#!/bin/sh\necho 'hl-agent: it understands nothing' >&2\nexit 78\n")
-	before, pids := s.alive(), s.pids()
+	before := s.alive()
+	pids := s.pids()
 	u, r := s.upgrade(1, pack)
 	if got, want := u.results(), "pve2 1.0.1->1.0.1 reverted, pve3 1.0->1.0 untouched, pve1 1.0->1.0 untouched"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
@@ -214,7 +218,8 @@ func (s *site) goesBack() {
 // upgrades brings all to 1.1.
 func (s *site) upgrades() {
 	pack := s.pack("1.1")
-	before, pids := s.alive(), s.pids()
+	before := s.alive()
+	pids := s.pids()
 	u, r := s.upgrade(0, pack)
 	if got, want := u.results(), "pve2 1.0.1->1.1 upgraded, pve3 1.0->1.1 upgraded, pve1 1.0->1.1 upgraded"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
@@ -283,7 +288,8 @@ func (s *site) without(host string) string {
 
 // removes takes out a host that answers, and takes it in again.
 func (s *site) removes() {
-	t, m := s.t, s.machines[1]
+	t := s.t
+	m := s.machines[1]
 	before := s.alive()
 	const kept = "sha256sum /var/lib/hl-agent/ssh_key /root/.ssh/authorized_keys /etc/homelab/agent.yaml"
 	files := m.root(kept)
@@ -321,7 +327,8 @@ func (s *site) removes() {
 // removesSilent takes out a host whose power is off, for good when it is on again, and
 // takes it in again with what was kept on it.
 func (s *site) removesSilent() {
-	t, m := s.t, s.machines[2]
+	t := s.t
+	m := s.machines[2]
 	m.powerOff()
 	r := s.hlctl("hosts", "remove", m.name, "--yes")
 	for _, want := range []string{"pve3 is only locked out, and everything on it keeps running: ", "(last known state):\n    k3s-3 (VM 203), running\n", "Its agent was not stopped. When the host answers again: hlctl hosts remove pve3 --ssh root@HOST"} {
@@ -358,7 +365,8 @@ func (s *site) removesSilent() {
 
 // ends removes all hosts, and with the last one its controller.
 func (s *site) ends() {
-	t, last := s.t, s.machines[0]
+	t := s.t
+	last := s.machines[0]
 	if r := s.hlctl("hosts", "remove", last.name, "--yes"); r.exit != 1 || !strings.Contains(r.stderr, "to remove homelab from all hosts, start with the others: hlctl hosts remove pve2") {
 		t.Errorf("others need its controller: %s", r)
 	}

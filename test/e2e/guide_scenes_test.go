@@ -15,7 +15,8 @@ type standIn struct {
 }
 
 func (g *guideReader) standIns() []standIn {
-	l, nothing := g.l, func() {}
+	l := g.l
+	nothing := func() {}
 	const overSSH = "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"
 	return []standIn{
 		{"make ", "test.TestDistMakeInstallAndUninstall", nothing},

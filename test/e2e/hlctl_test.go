@@ -246,7 +246,9 @@ func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applyi
 		if err != nil && !errors.As(err, &exit) {
 			a.err = errors.Join(a.err, err)
 		}
-		a.out.exit, a.out.stderr, a.out.took = a.cmd.ProcessState.ExitCode(), a.stderr.String(), time.Since(a.began)
+		a.out.exit = a.cmd.ProcessState.ExitCode()
+		a.out.stderr = a.stderr.String()
+		a.out.took = time.Since(a.began)
 	}()
 	return a
 }

@@ -45,12 +45,14 @@ func (l *lab) templates() (list []conf) {
 // a name, and no intent to be open.
 func (l *lab) mustLeaveNothing() {
 	l.t.Helper()
-	seen, owned := map[string]bool{}, map[string]string{}
+	seen := map[string]bool{}
+	owned := map[string]string{}
 	for _, c := range l.confs() {
 		if seen[c.host+c.unique()] {
 			l.t.Errorf("two VMs are named %s", c.name)
 		}
-		if seen[c.host+c.unique()] = true; strings.Contains("\n"+c.text, "\nlock: ") {
+		seen[c.host+c.unique()] = true
+		if strings.Contains("\n"+c.text, "\nlock: ") {
 			l.t.Errorf("VM %s on %s is left locked:\n%s", c.vmid, c.host, c.text)
 		}
 		owned[c.host] += c.text
@@ -223,7 +225,8 @@ func TestKilledWhileATemplateOrACloneIsMade(t *testing.T) {
 			net := newInternet(t)
 			l := newLab(t, options{hosts: 1, real: name != "qm"})
 			before := l.photos("pve1", "900")
-			images, guests := doc{}, doc{}
+			images := doc{}
+			guests := doc{}
 			for i, c := range moments {
 				image := fmt.Sprintf("cut-%d", i)
 				content := bootable(uint64(200+i), 2*mib)

@@ -47,7 +47,8 @@ func brokenOnce(s *wan.Server, then func(s *wan.Server)) {
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset >= lieSize/2-wan.Step {
 			s.Change(func(s *wan.Server) {
-				s.DropEvery, s.Gate = 0, nil
+				s.DropEvery = 0
+				s.Gate = nil
 				then(s)
 			})
 		}
@@ -146,7 +147,8 @@ func TestServersThatLie(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		guests[fmt.Sprintf("good-%d", i)] = doc{"host": fmt.Sprintf("pve%d", i), "image": "good"}
 	}
-	sources, mirrors := map[string]*wan.Server{}, map[string]*wan.Server{}
+	sources := map[string]*wan.Server{}
+	mirrors := map[string]*wan.Server{}
 	contents := map[string][]byte{}
 	for i, c := range lies {
 		content := bootable(uint64(100+i), lieSize)
@@ -169,7 +171,9 @@ func TestServersThatLie(t *testing.T) {
 		if c.other {
 			content = otherFile(content)
 		}
-		images[c.name], sources[c.name], contents[c.name] = image, s, content
+		images[c.name] = image
+		sources[c.name] = s
+		contents[c.name] = content
 		guests[c.name+"-1"], guests[c.name+"-2"] = standby("pve1", c.name), standby("pve2", c.name)
 	}
 	a := l.mustApply(l.imaged(images, guests), 3)

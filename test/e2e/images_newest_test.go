@@ -44,9 +44,12 @@ func TestANameStandsForTheSameFileUntilNewest(t *testing.T) {
 	begin(t)
 	net := newInternet(t)
 	l := newLab(t, options{hosts: 2})
-	older, newer := bootable(40, 8*mib), bootable(41, 8*mib)
-	first, second := bootable(42, 8*mib), bootable(43, 8*mib)
-	moving, lost := net.serve("/moving.img", older), net.serve("/lost.img", first)
+	older := bootable(40, 8*mib)
+	newer := bootable(41, 8*mib)
+	first := bootable(42, 8*mib)
+	second := bootable(43, 8*mib)
+	moving := net.serve("/moving.img", older)
+	lost := net.serve("/lost.img", first)
 	images := doc{"moving": doc{"url": net.url("/moving.img")}, "lost": doc{"url": net.url("/lost.img")}}
 	guests := doc{"m-1": doc{"host": "pve1", "image": "moving"}, "m-2": doc{"host": "pve2", "image": "moving"}, "w-1": standby("pve1", "lost")}
 	spec := l.imaged(images, guests)
@@ -310,7 +313,8 @@ func qcow2Header(size uint64) []byte {
 	for i := range 8 {
 		h[24+i] = byte(size >> (56 - 8*i))
 	}
-	h[99], h[103] = 4, 104
+	h[99] = 4
+	h[103] = 104
 	return h
 }
 
@@ -330,7 +334,10 @@ func TestTheSecretsOfAnAddressAreNowhere(t *testing.T) {
 		if path == "/SUMS" {
 			s.Change(func(s *wan.Server) { s.Replace(fmt.Appendf(nil, "%s  locked.img\n", sha256Of(content))) })
 		}
-		s.Change(func(s *wan.Server) { s.User, s.Password = secrets[0], secrets[1] })
+		s.Change(func(s *wan.Server) {
+			s.User = secrets[0]
+			s.Password = secrets[1]
+		})
 	}
 	images := doc{
 		"locked": doc{"url": address(secrets[1], "/locked.img"), "checksums": address(secrets[1], "/SUMS")},

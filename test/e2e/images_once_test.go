@@ -28,7 +28,9 @@ func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	contents["packed"] = packed.Bytes()
-	servers, images, guests := map[string]*wan.Server{}, doc{}, doc{}
+	servers := map[string]*wan.Server{}
+	images := doc{}
+	guests := doc{}
 	for name, content := range contents {
 		servers[name] = net.serve("/"+name+".img", content)
 		images[name] = doc{"url": net.url("/" + name + ".img")}

@@ -103,7 +103,10 @@ func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
 	wantText(l.apply(spec), "pvecm updatecerts")
 
 	// A clone that ends on the template's node stays there.
-	l.trouble("pve1", func(tr *node.Trouble) { tr.NoNodeSSH, tr.Die = false, "clone reserved" })
+	l.trouble("pve1", func(tr *node.Trouble) {
+		tr.NoNodeSSH = false
+		tr.Die = "clone reserved"
+	})
 	wantText(l.apply(spec), "qm unlock 204; qm destroy 204")
 	l.qm("pve1", "unlock", "204")
 	l.qm("pve1", "destroy", "204")

@@ -66,7 +66,8 @@ func bootable(seed uint64, size int) []byte {
 		binary.LittleEndian.PutUint64(image[at:], random.Uint64())
 	}
 	copy(image[disk.MarkerOffset:], disk.Marker)
-	image[510], image[511] = 0x55, 0xaa
+	image[510] = 0x55
+	image[511] = 0xaa
 	return image
 }
 
@@ -80,10 +81,14 @@ func sha256Of(content []byte) string {
 func (l *lab) imaged(images, guests doc, more ...func(doc)) string {
 	l.t.Helper()
 	return l.edited(l.spec, func(d doc) {
-		d["images"], d["guests"] = images, guests
+		d["images"] = images
+		d["guests"] = guests
 		delete(at(d, "defaults"), "image")
-		at(d, "defaults")["memory"], at(d, "defaults")["cpus"], at(d, "defaults")["disk"] = "512MiB", 1, "1GiB"
-		at(d, "defaults", "timeouts")["unwellAfter"], at(d, "defaults", "timeouts")["soak"] = "2s", "1s"
+		at(d, "defaults")["memory"] = "512MiB"
+		at(d, "defaults")["cpus"] = 1
+		at(d, "defaults")["disk"] = "1GiB"
+		at(d, "defaults", "timeouts")["unwellAfter"] = "2s"
+		at(d, "defaults", "timeouts")["soak"] = "1s"
 		delete(d, "k3s")
 		given := 0 // those of a Spec before keep their addresses
 		for name := range guests {

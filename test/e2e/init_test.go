@@ -44,7 +44,8 @@ func (l *lab) pasted(line string) result {
 	out, err := cmd.CombinedOutput()
 	r := result{argv: []string{line}, stdout: string(out)}
 	if err != nil {
-		r.exit, r.stderr = 1, err.Error()
+		r.exit = 1
+		r.stderr = err.Error()
 	}
 	return r
 }

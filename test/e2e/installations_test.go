@@ -59,7 +59,8 @@ func newWorkstation(t *testing.T, dist, checkout string) *workstation {
 
 // make dist-check runs this, with the release of a commit and a checkout of it.
 func TestDistEachInstallationAddsAHostAndAppliesASpec(t *testing.T) {
-	dist, checkout := os.Getenv("HOMELAB_DIST"), os.Getenv("HOMELAB_CHECKOUT")
+	dist := os.Getenv("HOMELAB_DIST")
+	checkout := os.Getenv("HOMELAB_CHECKOUT")
 	if dist == "" || checkout == "" {
 		t.Skip("HOMELAB_DIST and HOMELAB_CHECKOUT are not set; make dist-check sets them")
 	}

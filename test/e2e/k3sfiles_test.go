@@ -31,7 +31,9 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 	vip := l.net + ".250"
 	spec := l.edited(l.hasty(l.spec), func(d doc) {
 		k := at(d, "k3s")
-		k["endpoint"], k["manifests"], k["env"] = doc{"vip": vip}, []string{apps}, doc{"HTTPS_PROXY": "http://192.0.2.1:3128"}
+		k["endpoint"] = doc{"vip": vip}
+		k["manifests"] = []string{apps}
+		k["env"] = doc{"HTTPS_PROXY": "http://192.0.2.1:3128"}
 		k["registries"] = doc{"mirrors": doc{"docker.io": doc{"endpoint": []string{"https://mirror.example.org"}}}}
 		at(d, "k3s", "config")["protect-kernel-defaults"] = true
 	})

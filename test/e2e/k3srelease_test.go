@@ -16,7 +16,8 @@ import (
 func TestK3sComesFromTheInternetOnce(t *testing.T) {
 	begin(t)
 	const first, second, third = "v1.35.0+k3s1", "v1.35.1+k3s1", "v1.35.2+k3s1"
-	internet, site := newInternet(t), wan.NewK3s(labk3s.InstallScript)
+	internet := newInternet(t)
+	site := wan.NewK3s(labk3s.InstallScript)
 	internet.mux.Handle("/k3s/", site)
 	binary := func(version string) []byte { return append(labk3s.StandInBinary(version), strings.Repeat("k", mib)...) }
 	for _, version := range []string{first, second, third} {
@@ -35,7 +36,8 @@ func TestK3sComesFromTheInternetOnce(t *testing.T) {
 			if images {
 				source["images"] = "release"
 			}
-			at(d, "k3s")["version"], at(d, "k3s")["source"] = version, source
+			at(d, "k3s")["version"] = version
+			at(d, "k3s")["source"] = source
 		})
 	}
 	prints := func(guest, script, want string) {

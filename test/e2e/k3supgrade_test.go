@@ -141,12 +141,14 @@ func TestTaintsFollowTheSpec(t *testing.T) {
 		return strings.Contains(l.hlctl("exec", "k3s-1", "--", "k3s", "kubectl", "get", "node", node, "-o", "json").stdout, "CriticalAddonsOnly")
 	}
 	spec := l.edited(l.spec, func(d doc) { at(d, "k3s")["servers"] = doc{"taints": []string{"CriticalAddonsOnly=true:NoExecute"}} })
-	if l.mustApply(spec, 0); !tainted("k3s-1") || tainted("k3s-2") {
+	l.mustApply(spec, 0)
+	if !tainted("k3s-1") || tainted("k3s-2") {
 		t.Errorf("tainted: the server %t, the agent %t", tainted("k3s-1"), tainted("k3s-2"))
 	}
 	l.mustChangeNothing(spec)
 	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["servers"] = doc{"taints": []string{"CriticalAddonsOnly=true:NoSchedule"}} }), 0)
-	if l.mustApply(l.spec, 0); tainted("k3s-1") {
+	l.mustApply(l.spec, 0)
+	if tainted("k3s-1") {
 		t.Error("the taint has stayed")
 	}
 }

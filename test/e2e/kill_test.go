@@ -100,7 +100,8 @@ func TestKilledInTheMiddleOfAnApply(t *testing.T) {
 				l := newLab(t, s.options)
 				var servers []string
 				for i, m := range s.moments {
-					guest, host := fmt.Sprintf("k3s-%d", i+1), fmt.Sprintf("pve%d", i+1)
+					guest := fmt.Sprintf("k3s-%d", i+1)
+					host := fmt.Sprintf("pve%d", i+1)
 					if s.servers || i == 0 {
 						servers = append(servers, guest)
 					}
@@ -180,7 +181,8 @@ func (l *lab) killOnce(is func(eventDoc) bool, aim func(*applying) func(eventDoc
 	l.t.Helper()
 	var once sync.Once
 	var shoot func(eventDoc)
-	aimed, shot := make(chan struct{}), make(chan struct{})
+	aimed := make(chan struct{})
+	shot := make(chan struct{})
 	running := l.startRun(l.config, func(e eventDoc) {
 		if is(e) {
 			<-aimed

@@ -16,7 +16,8 @@ import (
 
 func TestTwoLabsAtOnceDoNotDisturbEachOther(t *testing.T) {
 	begin(t)
-	one, two := newLab(t, options{hosts: 1}), newLab(t, options{hosts: 1})
+	one := newLab(t, options{hosts: 1})
+	two := newLab(t, options{hosts: 1})
 	if one.net == two.net {
 		t.Fatalf("both labs have network %s", one.net)
 	}

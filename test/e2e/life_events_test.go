@@ -34,7 +34,8 @@ var wishes = []lifeEvent{
 		})
 	}},
 	{"another address", func(l *life) {
-		guest, ip := l.anyButServer(), fmt.Sprintf("%s.%d/24", l.net, 22+l.count()%78)
+		guest := l.anyButServer()
+		ip := fmt.Sprintf("%s.%d/24", l.net, 22+l.count()%78)
 		l.set(guest, "networks", []doc{{"network": "lan", "ip": ip}})
 	}},
 	{"another cloud-init", func(l *life) {
@@ -46,7 +47,8 @@ var wishes = []lifeEvent{
 	}},
 	{"another image", func(l *life) {
 		image := bootable(l.random.Uint64(), 1<<20)
-		file, guest := l.file(l.newName("image")+".img", string(image)), l.anyButServer()
+		file := l.file(l.newName("image")+".img", string(image))
+		guest := l.anyButServer()
 		l.change(func(d doc) {
 			at(d, "images")[guest] = doc{"url": "file:" + file, "sha256": sha256Of(image)}
 			at(d, "guests", guest)["image"] = guest
@@ -64,7 +66,8 @@ var wishes = []lifeEvent{
 		l.change(func(d doc) { at(d, "guests", server)["host"] = l.hostWithoutServer(d) })
 	}},
 	{"another name", func(l *life) {
-		i, name := l.random.IntN(len(l.names)), l.newName("guest")
+		i := l.random.IntN(len(l.names))
+		name := l.newName("guest")
 		old := l.names[i]
 		l.names[i] = name
 		l.change(renaming(old, name))
@@ -76,7 +79,8 @@ var wishes = []lifeEvent{
 		}
 	}},
 	{"other labels and taints", func(l *life) {
-		guest, value := l.anyMember(), l.newName("v")
+		guest := l.anyMember()
+		value := l.newName("v")
 		l.change(func(d doc) {
 			merge(at(d, "guests", guest, "k3s"), doc{"labels": doc{"disk": value}, "taints": []string{"gpu=" + value + ":NoSchedule"}})
 		})
@@ -184,7 +188,8 @@ var wishes = []lifeEvent{
 // episodes have several steps, and begin with a healthy fleet.
 var episodes = []lifeEvent{
 	{"a guest comes, gets another lease, and goes", func(l *life) {
-		name, host := l.newName("visitor"), l.anyHost()
+		name := l.newName("visitor")
+		host := l.anyHost()
 		l.change(func(d doc) {
 			at(d, "guests")[name] = doc{"host": host, "memory": "512MiB", "keep": "0", "networks": []doc{{"network": "lan", "ip": "dhcp"}}}
 		})
@@ -252,7 +257,8 @@ var episodes = []lifeEvent{
 		}
 	}},
 	{"a host misses a restore", func(l *life) {
-		name, host := l.newName("life"), l.anyHost()
+		name := l.newName("life")
+		host := l.anyHost()
 		l.quorumMayEnd = true
 		l.do("k3s snapshot --name %s", name)
 		l.cause("host-off %s", host)
@@ -389,7 +395,10 @@ func (l *life) file(name, text string) string {
 }
 
 // edit changes the Spec. The commands that follow name the new file.
-func (l *life) edit(edit func(doc)) { l.spec, l.unapplied = l.edited(l.spec, edit), true }
+func (l *life) edit(edit func(doc)) {
+	l.spec = l.edited(l.spec, edit)
+	l.unapplied = true
+}
 
 func (l *life) change(edit func(doc)) {
 	l.edit(edit)

@@ -69,7 +69,8 @@ func (l *life) start(t mishap, targets *strings.Replacer) (end func()) {
 
 // during lets a wish meet faults. Each has another host, so that it can end while the other lasts.
 func (l *life) during(wish lifeEvent, faults ...mishap) {
-	l.faulty, l.quorumMayEnd = true, len(faults) > 1
+	l.faulty = true
+	l.quorumMayEnd = len(faults) > 1
 	hosts := l.random.Perm(4)
 	var ends []func()
 	for i, t := range faults {
@@ -83,10 +84,13 @@ func (l *life) during(wish lifeEvent, faults ...mishap) {
 
 // interrupt causes a fault when a random step of the wish starts. A fault of a host meets the host of that step.
 func (l *life) interrupt(t mishap, wish lifeEvent) {
-	steps, other, end := 1+l.random.IntN(1+l.random.IntN(12)), l.anyHost(), func() {}
+	steps := 1 + l.random.IntN(1+l.random.IntN(12))
+	other := l.anyHost()
+	end := func() {}
 	l.faulty = true
 	l.onStep = func(e eventDoc) {
-		if steps--; steps == 0 {
+		steps--
+		if steps == 0 {
 			l.note("# when its step %s starts:", e.Step)
 			// The run may have stopped a server on another host.
 			l.quorumMayEnd = l.quorumMayEnd || !strings.Contains(t.begin, "-kill")
@@ -95,7 +99,8 @@ func (l *life) interrupt(t mishap, wish lifeEvent) {
 		}
 	}
 	wish.happen(l)
-	if l.onStep = nil; steps > 0 {
+	l.onStep = nil
+	if steps > 0 {
 		l.t.Logf("%s had too few steps for %s", wish.name, t.begin)
 	}
 	end()

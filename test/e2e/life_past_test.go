@@ -29,7 +29,8 @@ func (l *life) recoverOlderBackup() {
 	l.settle()
 	l.recoverController("--from " + files[0])
 	l.online(time.Minute, pves(4)...)
-	l.unapplied, l.trial.unapplied = true, true
+	l.unapplied = true
+	l.trial.unapplied = true
 }
 
 // adoptVM has a VM that was made by hand live through a wish as a guest, and then deletes it.

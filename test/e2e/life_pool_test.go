@@ -28,7 +28,8 @@ func (p pool) names() (names []string) {
 
 // checkPool wants each member where it was and with its data, and no VM beyond the count.
 func (l *life) checkPool() {
-	guests, members := l.guests(), l.pool.names()
+	guests := l.guests()
+	members := l.pool.names()
 	for _, name := range members {
 		g := guests[name]
 		place := fmt.Sprint(g.Host, " ", *g.VMID, " ", g.Addresses)
@@ -39,7 +40,8 @@ func (l *life) checkPool() {
 			l.inGuest(name, "echo "+name+" >/data/marker")
 		}
 		l.mustAnswer(name, "sudo cat /data/marker", name)
-		l.pool.places[name], l.pool.written[name] = place, true
+		l.pool.places[name] = place
+		l.pool.written[name] = true
 	}
 	for _, vm := range l.confs() {
 		if (strings.HasPrefix(vm.name, "pool-") || strings.HasPrefix(vm.name, "visitor-")) && !slices.Contains(members, vm.name) {
@@ -52,7 +54,8 @@ func (l *life) otherCount() {
 	l.pool.count = (l.pool.count + 1 + l.random.IntN(3)) % 4
 	maps.DeleteFunc(l.pool.places, func(name, _ string) bool { return !slices.Contains(l.pool.names(), name) })
 	l.change(func(d doc) {
-		if at(d, "guests", "pool")["count"] = l.pool.count; l.pool.count == 0 {
+		at(d, "guests", "pool")["count"] = l.pool.count
+		if l.pool.count == 0 {
 			delete(at(d, "guests"), "pool-1")
 		}
 	})

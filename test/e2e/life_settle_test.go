@@ -41,10 +41,12 @@ func (l *life) settle() (typed int) {
 					l.t.Errorf("the restore did not go on by itself:%s", screens)
 				}
 				typed++
-				if typedFor[name]++; typedFor[name] > mostCommands {
+				typedFor[name]++
+				if typedFor[name] > mostCommands {
 					l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
 				}
-				if last = l.follow(command); ofStatus && last.summary != nil && last.summary.Refused > 0 && last.summary.Done == 0 {
+				last = l.follow(command)
+				if ofStatus && last.summary != nil && last.summary.Refused > 0 && last.summary.Done == 0 {
 					l.t.Errorf("status advised hlctl %s, which was refused:\n%s\nbefore that:%s", command, last, screens)
 				}
 			}

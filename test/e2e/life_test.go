@@ -112,7 +112,8 @@ func newLife(t *testing.T, seed uint64) *life {
 	var flags []string
 	vlanTag := ""
 	if seed%2 == 0 {
-		flags, vlanTag = []string{"--lived-in"}, ",tag=99"
+		flags = []string{"--lived-in"}
+		vlanTag = ",tag=99"
 	}
 	l := &life{
 		lab: newLab(t, options{hosts: 4, more: flags}), vlanTag: vlanTag, random: rand.New(rand.NewPCG(seed, 0)),
@@ -123,7 +124,8 @@ func newLife(t *testing.T, seed uint64) *life {
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach %s", l.dir, strings.Join(flags, " "))
 	l.spec = l.hasty(l.spec, func(d doc) {
 		data := []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
-		at(d, "defaults")["memory"], at(d, "defaults", "timeouts")["unwellAfter"] = "1GiB", "4s"
+		at(d, "defaults")["memory"] = "1GiB"
+		at(d, "defaults", "timeouts")["unwellAfter"] = "4s"
 		at(d, "defaults", "timeouts")["verify"] = "5s"
 		at(d, "guests", "k3s-4")["dataDisks"] = data
 		at(d, "guests")["files"] = doc{
@@ -177,7 +179,10 @@ func (l *life) markCluster() {
 func (l *life) happen(number int, e lifeEvent) {
 	began := time.Now()
 	l.note("# %d: %s", number, e.name)
-	l.quorumMayEnd, l.pruning, l.faulty, l.controllerKilled = false, false, false, false
+	l.quorumMayEnd = false
+	l.pruning = false
+	l.faulty = false
+	l.controllerKilled = false
 	l.mayChange = map[string]bool{homeSpec: true}
 	outage := l.watchQuorum()
 	e.happen(l)
@@ -221,7 +226,8 @@ func (l *life) do(format string, args ...any) applied {
 			l.onStep(e)
 		}
 	}, strings.Fields(command)...).wait()
-	if l.unfinished = ""; a.exit != 0 && strings.Contains(a.failures()+a.stderr, "the same command again") {
+	l.unfinished = ""
+	if a.exit != 0 && strings.Contains(a.failures()+a.stderr, "the same command again") {
 		l.unfinished = command
 	}
 	l.note("#   exit %d %.300s", a.exit, inOneLine(a.failures()+a.stderr))
@@ -291,7 +297,8 @@ func (l *life) watchQuorum() (end func() time.Duration) {
 				one, done := context.WithTimeout(ctx, 2*time.Second)
 				if _, err := server.Get(one, "/test/marker"); err == nil {
 					mu.Lock()
-					longest, answered = max(longest, time.Since(answered)), time.Now()
+					longest = max(longest, time.Since(answered))
+					answered = time.Now()
 					mu.Unlock()
 				}
 				done()

@@ -91,13 +91,17 @@ var trialWishes = []lifeEvent{
 
 func onTrial(happen func(*life)) func(*life) {
 	return func(l *life) {
-		l.mayChange[trialSpec], l.mayChange[homeSpec] = true, l.faulty
+		l.mayChange[trialSpec] = true
+		l.mayChange[homeSpec] = l.faulty
 		happen(l)
 	}
 }
 
 // concernBoth marks an event that is about the whole fleet.
-func (l *life) concernBoth() { l.mayChange[homeSpec], l.mayChange[trialSpec] = true, true }
+func (l *life) concernBoth() {
+	l.mayChange[homeSpec] = true
+	l.mayChange[trialSpec] = true
+}
 
 func (l *life) beginTrial() {
 	l.trial = trial{file: l.path("trial.yaml")}
@@ -110,7 +114,8 @@ func (l *life) beginTrial() {
 }
 
 func (l *life) changeTrial(edit func(doc)) {
-	l.trial.file, l.trial.unapplied = l.edited(l.trial.file, edit), true
+	l.trial.file = l.edited(l.trial.file, edit)
+	l.trial.unapplied = true
 	l.applyTrial()
 }
 

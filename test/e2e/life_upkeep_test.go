@@ -14,7 +14,8 @@ import (
 var upkeepWishes = []lifeEvent{
 	{"an update of guests", func(l *life) { l.update(l.guestOffers(), "update") }},
 	{"an update of a host and a guest", func(l *life) {
-		host, guest := l.anyHost(), l.anyGuest()
+		host := l.anyHost()
+		guest := l.anyGuest()
 		l.update(offers{host: l.anyUpdates(), guest: l.anyUpdates()}, "update "+host+" "+guest)
 	}},
 	{"an update of everything", func(l *life) {
@@ -47,7 +48,8 @@ var upkeepWishes = []lifeEvent{
 	}},
 	{"a shutdown of all guests, and a start", (*life).switchOffAndOn},
 	{"other verify commands", func(l *life) {
-		guest, word := l.anyGuest(), l.newName("fine")
+		guest := l.anyGuest()
+		word := l.newName("fine")
 		l.change(func(d doc) {
 			at(d, "guests", guest)["verify"] = []string{"echo " + word}
 			at(d, "k3s")["verify"] = []string{"k3s kubectl get --raw /readyz"}
@@ -216,7 +218,8 @@ func (l *life) switchOffAndOn() {
 
 // refuseUpdate wants an obstacle on one host to leave all machines as they are.
 func (l *life) refuseUpdate(obstacle mishap, reason string) {
-	hosts, guest := l.some(pves(4), 2), l.anyGuest()
+	hosts := l.some(pves(4), 2)
+	guest := l.anyGuest()
 	all := offers{hosts[0]: "kernel", hosts[1]: "plain", guest: "plain"}
 	l.offer(all)
 	l.cause("%s", strings.ReplaceAll(obstacle.begin, "HOST", hosts[0]))
@@ -248,7 +251,8 @@ func (l *life) mustRefuse(reason, command string) {
 
 // failUpdate wants the first failure to end the update. Servers come last.
 func (l *life) failUpdate() {
-	first, server := l.anyButServer(), l.anyServer()
+	first := l.anyButServer()
+	server := l.anyServer()
 	for _, guest := range []string{first, server} { // a renamed guest learns its name
 		l.mustSucceed(l.do("guests restart %s", guest))
 	}
@@ -281,7 +285,8 @@ func (l *life) lackModule() {
 func (l *life) rebootSlowly() {
 	hosts := slices.Sorted(slices.Values(l.some(pves(4), 2)))
 	l.cause("no-return %s", hosts[0])
-	booted, end := l.watchBoots(), func() {}
+	booted := l.watchBoots()
+	end := func() {}
 	l.onStep = func(e eventDoc) {
 		if strings.HasPrefix(e.Step, "reboot/") && e.Host == hosts[0] {
 			end = l.start(mishap{"no-return HOST", "host-on HOST"}, strings.NewReplacer("HOST", hosts[0]))

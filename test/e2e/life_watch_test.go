@@ -27,7 +27,9 @@ func (l *life) whenSettled(check func()) { l.checks = append(l.checks, check) }
 // supervise watches an action, and what it takes to settle afterwards. The machines in must boot once, those in may at most once,
 // and no others. No acknowledged write is lost, and no two servers are down together.
 func (l *life) supervise(must, may []string, act func()) {
-	booted, checkWrites, mostDown := l.watchBoots(), l.keepWriting(), l.watchServers()
+	booted := l.watchBoots()
+	checkWrites := l.keepWriting()
+	mostDown := l.watchServers()
 	act()
 	l.whenSettled(func() {
 		checkWrites()
@@ -85,7 +87,8 @@ func (l *life) repeat(do func(context.Context)) (end func()) {
 
 // keepWriting writes to etcd through each server in turn. The returned function ends that, and wants all acknowledged writes.
 func (l *life) keepWriting() (check func()) {
-	prefix, servers := "/"+l.newName("writes")+"/", l.servers
+	prefix := "/" + l.newName("writes") + "/"
+	servers := l.servers
 	var tried int
 	var acknowledged []string
 	end := l.repeat(func(ctx context.Context) {
@@ -128,7 +131,8 @@ func (l *life) readEtcd(server *clientv3.Client, prefix string) (r *clientv3.Get
 func (l *life) watchServers() (mostDown func() int) {
 	most := 0
 	end := l.repeat(func(ctx context.Context) {
-		down, dialer := 0, net.Dialer{Timeout: sampleTime}
+		down := 0
+		dialer := net.Dialer{Timeout: sampleTime}
 		for i := range 3 {
 			conn, err := dialer.DialContext(ctx, "tcp", fmt.Sprintf("%s.%d:2379", l.net, 101+i))
 			if err == nil {

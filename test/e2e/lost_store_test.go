@@ -60,7 +60,8 @@ func TestAHolderVMIsFoundByItsMark(t *testing.T) {
 	for _, guest := range names(3) {
 		l.writeData(guest)
 	}
-	before, rest := l.portrait("k3s-2"), l.still("k3s-1", "k3s-3")
+	before := l.portrait("k3s-2")
+	rest := l.still("k3s-1", "k3s-3")
 	l.qm("pve2", "stop", before.vmid)
 	pid, ok := l.controllerPID("controller-1")
 	shoot := l.killer(pid, ok)

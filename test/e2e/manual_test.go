@@ -51,7 +51,8 @@ func codeOf(t *testing.T, page string) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fence, reference := "", filepath.Base(page) == "commands.md"
+	fence := ""
+	reference := filepath.Base(page) == "commands.md"
 	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
 		code, _, _ := strings.Cut(strings.TrimSpace(line), "  #")
 		switch {
@@ -95,7 +96,8 @@ func (r *reader) sh(script string) result {
 	ctx, cancel := context.WithTimeout(r.l.t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
-	cmd.Dir, cmd.Env = r.dir, []string{"HOME=" + r.dir, "PATH=" + r.dir + "/path:" + bin + ":" + os.Getenv("PATH")}
+	cmd.Dir = r.dir
+	cmd.Env = []string{"HOME=" + r.dir, "PATH=" + r.dir + "/path:" + bin + ":" + os.Getenv("PATH")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	var stdout, stderr bytes.Buffer
@@ -144,12 +146,14 @@ func (r *reader) typeAndSee(command, promised string) {
 func TestTheLabsPageWorks(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 5})
-	r, typed := newReader(l), 0
+	r := newReader(l)
+	typed := 0
 	for _, line := range codeOf(t, "../../docs/developers/lab.md") {
 		if strings.HasPrefix(line, "make ") || strings.Contains(line, "go test") {
 			continue
 		}
-		if line = strings.NewReplacer("/tmp/lab", l.dir, "NET", l.net).Replace(line); strings.HasPrefix(line, "hlctl apply") || strings.HasPrefix(line, "hlctl recover") {
+		line = strings.NewReplacer("/tmp/lab", l.dir, "NET", l.net).Replace(line)
+		if strings.HasPrefix(line, "hlctl apply") || strings.HasPrefix(line, "hlctl recover") {
 			line += " --yes"
 		}
 		if res := r.sh(line); res.exit != 0 && (res.exit != 3 || !strings.Contains(res.stdout, "when pve5 is back")) {

@@ -121,7 +121,10 @@ func (l *lab) watched(program, jobs string) prometheus {
 	if err := cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
-	l.t.Cleanup(func() { _, _ = cmd.Wait(), log.Close() })
+	l.t.Cleanup(func() {
+		_ = cmd.Wait()
+		_ = log.Close()
+	})
 	l.eventually(30*time.Second, "Prometheus scrapes all", func() (bool, string) {
 		var got struct {
 			ActiveTargets []struct{ Health, ScrapeURL, LastError string }

@@ -17,7 +17,8 @@ func TestADataDiskIsMountedBeforeK3s(t *testing.T) {
 	with := func(disks ...doc) string {
 		return l.hasty(l.spec, func(d doc) { at(d, "guests", guest)["dataDisks"] = disks })
 	}
-	longhorn, photos := doc{"slot": "scsi1", "size": "1GiB", "mount": "/var/lib/longhorn"}, doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
+	longhorn := doc{"slot": "scsi1", "size": "1GiB", "mount": "/var/lib/longhorn"}
+	photos := doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
 	spec := with(longhorn)
 	l.mustTell(l.mustApply(spec, 0), "mount scsi1 at /var/lib/longhorn (format it if it is empty)")
 	l.inGuest(guest, "echo replica >/var/lib/longhorn/data && mkdir /srv/photos && echo family >/srv/photos/1")

@@ -29,7 +29,10 @@ func TestMosquittoHasTheStateOfTheFleet(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
+		stop = func() {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+		}
 		t.Cleanup(stop)
 		return stop
 	}

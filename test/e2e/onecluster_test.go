@@ -23,7 +23,8 @@ func TestServersWithOldDataJoinAgain(t *testing.T) {
 	l.mustTell(l.mustApply(spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
 	l.mustBeOneCluster(spec, 4)
 
-	db, backup := filepath.Join(l.etcdFiles("k3s-3"), "../../db/etcd"), filepath.Join(t.TempDir(), "etcd")
+	db := filepath.Join(l.etcdFiles("k3s-3"), "../../db/etcd")
+	backup := filepath.Join(t.TempDir(), "etcd")
 	l.whileK3sStops("k3s-3", func() error { return os.CopyFS(backup, os.DirFS(db)) })
 	l.tellEtcd("later", "yes")
 	l.mustBeHealthy(names(4)...)

@@ -209,7 +209,8 @@ func TestOneHandAtATime(t *testing.T) {
 	l.fault("guest-stop", "k3s-3")
 	before := l.keep("202")
 	var once sync.Once
-	hit, goOn := make(chan struct{}), make(chan struct{})
+	hit := make(chan struct{})
+	goOn := make(chan struct{})
 	a := l.startApply(l.config, spec, func(e eventDoc) {
 		if e.Kind == "step-started" && e.Step == "boot/pve3/k3s-3" {
 			once.Do(func() { close(hit); <-goOn })

@@ -22,7 +22,8 @@ func (l *lab) buildTemplate(content []byte) {
 func TestAnImageFollowsItsTemplateAndOutlivesIt(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
-	older, newer := bootable(50, 8*mib), bootable(51, 8*mib)
+	older := bootable(50, 8*mib)
+	newer := bootable(51, 8*mib)
 	images := doc{"golden": doc{"template": 9000}}
 	guests := doc{"a": doc{"host": "pve2", "image": "golden"}}
 	spec := l.imaged(images, guests)

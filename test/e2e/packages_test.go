@@ -199,7 +199,8 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 	begin(t)
 	d := newDebian(t)
 	before := d.files()
-	first, second := d.build("1.0"), d.build("1.1")
+	first := d.build("1.0")
+	second := d.build("1.1")
 
 	d.run("dpkg", "-i", first)
 	d.run("/usr/sbin/hl-agent", "version")
@@ -301,7 +302,8 @@ cd / && dpkg -P homelab && echo "left: $(ls -A /var/lib/hl-agent) $(cat /var/lib
 func TestAnUpgradeRestartsWhatRunsAndARemovalStopsIt(t *testing.T) {
 	begin(t)
 	d := newDebian(t)
-	first, second := d.build("1.0"), d.build("1.1")
+	first := d.build("1.0")
+	second := d.build("1.1")
 	d.write("run/systemd/system/.keep", "")
 	d.write("usr/bin/systemctl", "#!/bin/sh\necho \"$*\" >>/asked\n[ \"$2\" != try-restart ] || [ \"$3\" != hl-agent.service ]\n")
 	if err := os.Chmod(filepath.Join(d.dir, "usr/bin/systemctl"), 0o755); err != nil {

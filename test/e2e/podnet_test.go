@@ -55,7 +55,8 @@ func TestThePodNetworkIsJudgedOnRealKubernetes(t *testing.T) {
 	begin(t)
 	s := newContainerSite(t, "pods.tar")
 	nodes := []string{"node-1", "node-2"}
-	server, agent := s.bootNode(1, 2), s.bootNode(2, 1)
+	server := s.bootNode(1, 2)
+	agent := s.bootNode(2, 1)
 	if err := os.WriteFile(s.path("shared", "accounts.key"), accountsKey(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +127,9 @@ func (c *container) kubectl(ctx context.Context, stdin []byte, args ...string) (
 	enter := []string{"--target", c.init, "--all", "--root", "--wd", "--", "/opt/deps/bin/kubectl", "--kubeconfig=/shared/kubeconfig"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = []string{"HOME=/root"}, bytes.NewReader(stdin), &stderr
+	cmd.Env = []string{"HOME=/root"}
+	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", err, &stderr)

@@ -119,7 +119,8 @@ func TestThePolicyRepairRecreatesOnlyWhatNothingMilderCures(t *testing.T) {
 	l.inGuest("k3s-2", "mkdir -p /etc/rancher/k3s/config.yaml.d; echo 'no-such-key: 1' >/etc/rancher/k3s/config.yaml.d/x.yaml")
 	l.fault("guest-stop", "k3s-2")
 	impatient := l.edited(patient, func(d doc) {
-		at(d, "defaults", "timeouts")["boot"], at(d, "defaults", "timeouts")["join"] = "4s", "8s"
+		at(d, "defaults", "timeouts")["boot"] = "4s"
+		at(d, "defaults", "timeouts")["join"] = "8s"
 	})
 	repair(impatient, "2", "the repair goes on", "k3s-2 recreated and joined", "a start, a restart of k3s and a reset did not help")
 }
@@ -173,7 +174,8 @@ func TestAGuestThatNeverGetsWellIsParked(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2, cloudInit: 1500 * time.Millisecond})
 	spec := l.hasty(l.spec, func(d doc) {
-		at(d, "defaults", "timeouts")["boot"], at(d, "defaults", "timeouts")["cloudInit"] = "4s", "4s"
+		at(d, "defaults", "timeouts")["boot"] = "4s"
+		at(d, "defaults", "timeouts")["cloudInit"] = "4s"
 	})
 	l.mustApply(spec, 0)
 	l.mustBeHealthy(names(2)...)

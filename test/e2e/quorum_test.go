@@ -132,7 +132,8 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 		for misses := 0; ctx.Err() == nil; {
 			answered, voters := countVoters(ctx, members)
 			// One look may be late on a busy machine; three in a row are not.
-			if misses++; answered > voters/2 {
+			misses++
+			if answered > voters/2 {
 				misses = 0
 			}
 			if misses == 3 && ctx.Err() == nil {
@@ -176,7 +177,8 @@ func countVoters(ctx context.Context, members []*clientv3.Client) (answered, vot
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			answered, voters = answered+1, max(voters, n)
+			answered++
+			voters = max(voters, n)
 		})
 	}
 	wg.Wait()

@@ -186,7 +186,9 @@ type ran struct {
 // run runs a step for a guest, or for the host if want is nil. It calls onProgress, unless that is nil.
 func (a realAgent) run(step *homelabv1.Step, want *homelabv1.GuestWant, onProgress func(text string)) (r ran) {
 	a.s.t.Helper()
-	step.Id, step.Host, step.Guest = "step/"+a.name, a.name, want.GetIdentity().GetGuest()
+	step.Id = "step/" + a.name
+	step.Host = a.name
+	step.Guest = want.GetIdentity().GetGuest()
 	req := &agentv1.RunRequest{Fence: &homelabv1.Fence{Fleet: "homelab", Epoch: 1, Run: 1}, Step: step, Want: want}
 	r.StepResult, r.err = fleet.RunStep(a.s.t.Context(), a.client, req, func(e *homelabv1.Event) {
 		switch {

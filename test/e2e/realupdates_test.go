@@ -296,7 +296,8 @@ func TestAGuestIsUpdatedWithRealDnf(t *testing.T) {
 	install.Packages = p
 	var progress []string
 	r := a.run(install, want, func(text string) {
-		if progress = append(progress, text); len(progress) == 2 {
+		progress = append(progress, text)
+		if len(progress) == 2 {
 			m.root(`systemd-run -q sh -c 'sleep 1; systemctl kill --signal=KILL "session-*" ssh; systemctl restart ssh; touch /run/go-on'`)
 		}
 	})
@@ -350,7 +351,8 @@ nodelist {
 func TestVotesComeFromRealCorosync(t *testing.T) {
 	begin(t)
 	s := newSiteForUpdates(t, 2)
-	a, other := s.machines[0].startAgent(), s.machines[1]
+	a := s.machines[0].startAgent()
+	other := s.machines[1]
 	awaitVotes := func(total, needed int32) {
 		t.Helper()
 		want := &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: total, Needed: needed}

@@ -18,7 +18,9 @@ func TestAHostThatRebootsGetsItsGuestsBackAsTheyWere(t *testing.T) {
 	l.writeData("k3s-2")
 	cluster := l.openEtcd("k3s-1")
 	through := cluster.through(1)
-	before, uid, all := l.portrait("k3s-2"), cluster.nodeUIDs(through)["k3s-2"], l.still(names(3)...)
+	before := l.portrait("k3s-2")
+	uid := cluster.nodeUIDs(through)["k3s-2"]
+	all := l.still(names(3)...)
 	l.fault("host-off", "pve2")
 	l.awaitState("pve2", "silent", 10*time.Second)
 	a := l.mustApply(spec, 3)

@@ -127,7 +127,8 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	old.inGuest("k3s-1", "k3s kubectl label node k3s-1 photos=3000")
 	old.mustDo(0, "k3s", "snapshot", "--name", "before")
 	old.mustSay(old.hlctl("backup", "create"), 0)
-	config, offSite := old.savedKeys(), t.TempDir()
+	config := old.savedKeys()
+	offSite := t.TempDir()
 	if err := os.CopyFS(offSite, os.DirFS(old.path("controllers/controller-1/state/backups"))); err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +165,8 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
 	begin(t)
 	s := newSite(t, 2)
-	pack, first := s.pack("1.0"), s.machines[0]
+	pack := s.pack("1.0")
+	first := s.machines[0]
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--out", s.path("home", "homelab.yaml"))
 	for _, m := range s.machines {
 		s.add(m, pack...)

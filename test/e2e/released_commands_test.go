@@ -32,7 +32,8 @@ func TestEachReleasedCommandAndFlagStillExists(t *testing.T) {
 // mustStillOffer compares the help of a command, and of all below it, and counts what the release has.
 func (r release) mustStillOffer(current *sync.Map, path []string) (commands, flags int) {
 	r.t.Helper()
-	name, args := strings.Join(slices.Concat([]string{"hlctl"}, path), " "), slices.Concat(path, []string{"--help"})
+	name := strings.Join(slices.Concat([]string{"hlctl"}, path), " ")
+	args := slices.Concat(path, []string{"--help"})
 	all := slices.Concat([]string{"help", "--all"}, path)
 	if r.has(sinceShortHelp) {
 		args = all
@@ -42,13 +43,15 @@ func (r release) mustStillOffer(current *sync.Map, path []string) (commands, fla
 		help = run(r.t, "hlctl", all...)
 		current.Store(name, help)
 	}
-	was, now := runFrom(r.t, r.bin, "hlctl", args...), help.(result)
+	was := runFrom(r.t, r.bin, "hlctl", args...)
+	now := help.(result)
 	if was.exit != 0 || now.exit != 0 {
 		r.t.Fatalf("%s\n%s", was, now)
 	}
 	offered := flagsOf(now.stdout)
 	for _, flag := range flagsOf(was.stdout) {
-		if flags++; !slices.Contains(offered, flag) {
+		flags++
+		if !slices.Contains(offered, flag) {
 			r.t.Errorf("%s has lost %s", name, flag)
 		}
 	}
@@ -58,7 +61,8 @@ func (r release) mustStillOffer(current *sync.Map, path []string) (commands, fla
 			continue
 		}
 		c, f := r.mustStillOffer(current, slices.Concat(path, []string{command}))
-		commands, flags = commands+c, flags+f
+		commands += c
+		flags += f
 	}
 	return commands + 1, flags
 }

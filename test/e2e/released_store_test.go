@@ -17,7 +17,8 @@ import (
 // field of a record, and encoding/json drops an unknown one in silence. Records that are protos are left to buf.
 func (l *releasedLab) mustDecodeAllRecords() {
 	l.t.Helper()
-	ctx, dir := l.t.Context(), l.t.TempDir()
+	ctx := l.t.Context()
+	dir := l.t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(l.path("controllers", "controller-1", "state", "store"))); err != nil {
 		l.t.Fatal(err)
 	}

@@ -21,7 +21,8 @@ func TestAFleetOfEachReleaseIsUpgraded(t *testing.T) {
 		metrics := l.listenForScrapes()
 		l.liveWithTheRelease()
 		token := l.oldToken("pve8")
-		backedUp, stored := l.answers(backedUpLists), l.answers(storedLists, observedLists)
+		backedUp := l.answers(backedUpLists)
+		stored := l.answers(storedLists, observedLists)
 		if r.has(sinceShortSpecs) {
 			maps.Copy(backedUp, l.answers(specLists))
 		}
@@ -99,7 +100,8 @@ func (l *releasedLab) liveWithTheRelease() {
 	l.mustSay(l.old("apply", "-f", l.spec, "--yes"), 0)
 	if l.release.has(sinceNewSpec) {
 		l.aside = l.edited(l.spec, func(d doc) {
-			d["name"], d["vmids"] = "aside", "301-399"
+			d["name"] = "aside"
+			d["vmids"] = "301-399"
 			d["guests"] = doc{"aside-1": doc{"k3s": doc{"role": "server"}, "host": "pve2", "networks": []doc{{"network": "lan", "ip": l.net + ".104/24"}}}}
 		})
 		l.mustSay(l.old("apply", "-f", l.aside, "--yes", "--new-spec", "aside"), 0)

@@ -15,7 +15,8 @@ func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
 	l.mustApply(spec, 0)
 	renamed := l.edited(spec, func(d doc) {
 		guests := at(d, "guests")
-		guests["files"], at(guests, "k3s-2")["was"] = guests["k3s-2"], "k3s-2"
+		guests["files"] = guests["k3s-2"]
+		at(guests, "k3s-2")["was"] = "k3s-2"
 		delete(guests, "k3s-2")
 		at(guests, "files")["disk"] = "9GiB" // in the same apply
 	})
@@ -45,7 +46,9 @@ func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 	on := func(host string) string {
 		return l.edited(spec, func(d doc) {
 			guests := at(d, "guests")
-			guests["files"], at(guests, "k3s-2")["was"], at(guests, "k3s-2")["host"] = guests["k3s-2"], "k3s-2", host
+			guests["files"] = guests["k3s-2"]
+			at(guests, "k3s-2")["was"] = "k3s-2"
+			at(guests, "k3s-2")["host"] = host
 			delete(guests, "k3s-2")
 		})
 	}

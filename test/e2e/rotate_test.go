@@ -108,7 +108,8 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 		t.Fatal(a)
 	}
 	l.knowsEnrolment(pves(5)...)
-	old, guests := l.rootsOf("pki", "ca.pem")[0], l.guests()
+	old := l.rootsOf("pki", "ca.pem")[0]
+	guests := l.guests()
 	l.fault("host-off", "pve5")
 	r := l.rotateCA("-o", "json")
 	if r.exit != 0 {

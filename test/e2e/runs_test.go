@@ -55,7 +55,8 @@ func TestCtrlCBeginsNothingNew(t *testing.T) {
 // exampleValidates wants the example of the documentation to be right but for the key file that nobody has: a warning
 // for who only validates, a fault for who wants to do something.
 func exampleValidates(l *lab) {
-	t, emptyHome := l.t, []string{"env", "HOME=" + l.t.TempDir()}
+	t := l.t
+	emptyHome := []string{"env", "HOME=" + l.t.TempDir()}
 	const example = "../../docs/examples/homelab.yaml"
 	if r := runIn(t, emptyHome, "hlctl", "validate", "-f", example); r.exit != 0 || !strings.Contains(r.stdout+r.stderr, "id_ed25519.pub") {
 		t.Errorf("the key file that is missing is a warning\n%s", r)

@@ -14,7 +14,8 @@ import (
 // watchProcesses collects arguments and environments of all processes of the
 // lab, until the function it gives is called.
 func (l *lab) watchProcesses() (stop func() []string) {
-	end, done := make(chan struct{}), make(chan struct{})
+	end := make(chan struct{})
+	done := make(chan struct{})
 	seen := map[string]bool{}
 	go func() {
 		defer close(done)

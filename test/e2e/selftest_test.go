@@ -102,7 +102,8 @@ func TestASelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 		at(d, "guests", "k3s-1")["pci"] = []string{"0000:99:00.0"}
 		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".1"}
 	})
-	before, report := l.belongings("pve1"), filepath.Join(t.TempDir(), "report.md")
+	before := l.belongings("pve1")
+	report := filepath.Join(t.TempDir(), "report.md")
 	l.mustSay(l.hlctl("selftest", "-f", spec), 1, "pve1 3 4 GiB 24 GiB on local", "v1.34.3+k3s1, then v1.35.0+k3s1", "confirm with --yes")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "pve9"), 1, "there is no host pve9")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "--to", "v1.34"), 1, "is not newer than your v1.35.0+k3s1")
@@ -153,7 +154,8 @@ func TestEachRowOfASelftestFailsUnderItsOwnFault(t *testing.T) {
 			var meddling sync.WaitGroup
 			defer meddling.Wait()
 			_, output := l.selftest(func(_, state string) bool {
-				switch states = append(states, state); {
+				states = append(states, state)
+				switch {
 				case c.fault == nil && len(states) == 1:
 					meddling.Go(func() { l.clearOnbootOf("hl-selftest-server-1") })
 				case c.fault != nil && len(states) == i:
@@ -188,11 +190,18 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 	l := newLab(t, options{hosts: 2})
 	hosts := []string{"pve1", "pve2"}
 	told := l.receiveNotifications("")
-	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) { d["heal"], at(d, "defaults")["memory"] = "auto", "2GiB" })
+	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) {
+		d["heal"] = "auto"
+		at(d, "defaults")["memory"] = "2GiB"
+	})
 	l.mustApply(spec, 0)
 	l.mustSay(l.hlctl("backup", "create"), 0)
-	before, calls, messages, boots := l.belongings(hosts...), len(l.calls()), len(told()), l.countBoots()
-	backups, stored := l.hlctl("backup", "ls", "-o", "json").stdout, l.hlctl("spec", "-o", "json").stdout
+	before := l.belongings(hosts...)
+	calls := len(l.calls())
+	messages := len(told())
+	boots := l.countBoots()
+	backups := l.hlctl("backup", "ls", "-o", "json").stdout
+	stored := l.hlctl("spec", "-o", "json").stdout
 
 	for _, last := range selftestRows[:len(selftestRows)-1] {
 		exit, output := l.selftest(func(row, state string) bool {
@@ -210,7 +219,8 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 		l.awaitStatus("A selftest has left its guests behind")
 	}
 	exit, output := l.selftest(func(string, string) bool { return true })
-	if t.Log(output); exit != 0 || !strings.Contains(output, "An earlier selftest has left") {
+	t.Log(output)
+	if exit != 0 || !strings.Contains(output, "An earlier selftest has left") {
 		t.Errorf("exit %d", exit)
 	}
 

@@ -90,7 +90,8 @@ func TestAClusterShrinksGrowsAndLosesAHost(t *testing.T) {
 
 // replaceHostOf removes the dead host of a server and a worker, and lets it come back after they were replaced.
 func (l *lab) replaceHostOf(spec, server, worker string) {
-	before, old := l.guests(), []conf{l.confOf(server), l.confOf(worker)}
+	before := l.guests()
+	old := []conf{l.confOf(server), l.confOf(worker)}
 	host := before[server].Host
 	l.fault("host-off", host)
 	l.mustSay(l.hlctl("hosts", "remove", host, "--no-ssh", "--yes"), 0, "the next apply creates "+server+" on pve")

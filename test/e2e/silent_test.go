@@ -174,7 +174,8 @@ func (l *lab) converge(spec string) applied {
 	l.t.Helper()
 	var a applied
 	for range 6 {
-		if a = l.apply(spec); a.exit == 0 {
+		a = l.apply(spec)
+		if a.exit == 0 {
 			return a
 		}
 		time.Sleep(500 * time.Millisecond)

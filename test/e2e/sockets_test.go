@@ -225,7 +225,8 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 		for _, s := range found {
 			try := answers
 			if what == "hl-controller" && s.net == "tcp" && strings.HasSuffix(s.address, ":8402") {
-				nets, try = append(nets, "enrol"), enrolsOnly
+				nets = append(nets, "enrol")
+				try = enrolsOnly
 			} else {
 				nets = append(nets, s.net)
 			}

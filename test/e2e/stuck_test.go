@@ -65,7 +65,9 @@ func TestAStuckServerIsMadeAnew(t *testing.T) {
 func (l *lab) unstick(spec string, b breaking, cluster *etcd, others []*clientv3.Client) {
 	l.t.Helper()
 	guest := fmt.Sprintf("k3s-%d", b.server)
-	before, uids, rest := l.portrait(guest), cluster.nodeUIDs(others[0]), l.still(l.others(guest)...)
+	before := l.portrait(guest)
+	uids := cluster.nodeUIDs(others[0])
+	rest := l.still(l.others(guest)...)
 	l.fault(b.fault, guest)
 	stop := watchQuorum(others...)
 	r := l.hlctl("apply", "-f", spec, "--yes")

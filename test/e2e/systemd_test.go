@@ -212,7 +212,8 @@ func (m *machine) awaitQM(a *applying, verb string) (pid int) {
 
 // restartWaitsForQM is the main job on one host, with systemctl restart while qm hangs.
 func (m *machine) restartWaitsForQM() {
-	t, s := m.s.t, m.s
+	t := m.s.t
+	s := m.s
 	// The simulated kvm changes some of what it inherits, as any Go program does, so it is
 	// noted before it is one.
 	m.root("cat >/root/attributes", attributes)
@@ -435,10 +436,12 @@ func (m *machine) staysDownWithoutCertificate() {
 
 // packageLife is an upgrade, the removal and the purge while all of it runs.
 func (m *machine) packageLife() {
-	t, s := m.s.t, m.s
+	t := m.s.t
+	s := m.s
 	kvm := m.kvm(201)
 	m.root("echo '# mine' >>/etc/homelab/agent.yaml")
-	agent, controller := m.unit("hl-agent")["MainPID"], m.unit("hl-controller")["MainPID"]
+	agent := m.unit("hl-agent")["MainPID"]
+	controller := m.unit("hl-controller")["MainPID"]
 	config := m.root("cat /etc/homelab/agent.yaml /etc/homelab/controller.yaml")
 	m.root("dpkg -i /root/1.1.deb </dev/null")
 	m.mustHave("hl-agent", "ActiveState=active", "Result=success", "NRestarts=0")

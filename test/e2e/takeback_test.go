@@ -50,7 +50,8 @@ func (l *lab) mustAnswer(guest, command, want string) {
 func renaming(old, name string) func(doc) {
 	return func(d doc) {
 		guests := at(d, "guests")
-		guests[name], at(guests, old)["was"] = guests[old], old
+		guests[name] = guests[old]
+		at(guests, old)["was"] = old
 		delete(guests, old)
 	}
 }
@@ -62,7 +63,8 @@ func TestTheGuestsOfAReinstalledHostAreTakenBack(t *testing.T) {
 	l := newLab(t, options{hosts: 3})
 	spec := l.hasty(l.spec)
 	l.mustApply(spec, 0)
-	members, before := l.members(), l.still(names(3)...)
+	members := l.members()
+	before := l.still(names(3)...)
 	l.reinstall("pve1", "pve2", "pve3")
 	l.awaitHealth(20*time.Second, "k3s-1", "unwell")
 	l.mustTell(l.settles(spec, names(3)...), "key was added")
@@ -90,7 +92,8 @@ func TestGuestsAreTakenBackAfterTheirRecordsAreLostOrOld(t *testing.T) {
 	})
 	l.mustApply(spec, 0)
 	l.inGuest("k3s-2", "echo family >/root/photos")
-	store, yesterday := l.path("controllers/controller-1/state/store"), l.path("yesterday")
+	store := l.path("controllers/controller-1/state/store")
+	yesterday := l.path("yesterday")
 	l.fault("controller-kill", "controller-1")
 	if err := os.CopyFS(yesterday, os.DirFS(store)); err != nil {
 		t.Fatal(err)

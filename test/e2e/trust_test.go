@@ -98,9 +98,11 @@ func TestCertificatesOfSixSecondsAreRenewedTwentyTimesUnderFourCallers(t *testin
 			}
 		})
 	}
-	agent, controller := map[string]bool{}, map[string]bool{}
+	agent := map[string]bool{}
+	controller := map[string]bool{}
 	l.eventually(4*time.Minute, "both to be renewed often enough", func() (bool, string) {
-		agent[l.serial("pve1")], controller[l.serial("controller-1")] = true, true
+		agent[l.serial("pve1")] = true
+		controller[l.serial("controller-1")] = true
 		return t.Failed() || min(len(agent), len(controller)) > renewals, ""
 	})
 	over.Store(true)

@@ -23,7 +23,8 @@ func TestOneCommandUpdatesThreeHostsAndSixGuests(t *testing.T) {
 	l.patience = 10 * time.Minute
 	hosts := []string{"pve1", "pve2", "pve3"}
 	spec := l.hasty(l.spec, func(d doc) {
-		at(d, "defaults")["verify"], at(d, "k3s")["verify"] = []string{"true"}, []string{"k3s kubectl get nodes"}
+		at(d, "defaults")["verify"] = []string{"true"}
+		at(d, "k3s")["verify"] = []string{"k3s kubectl get nodes"}
 		at(d, "defaults")["clone"] = "full" // so that openEtcd finds the files
 		for i, host := range hosts {
 			nic := doc{"network": "lan", "ip": fmt.Sprintf("%s.%d/24", l.net, 104+i)}
@@ -38,7 +39,9 @@ func TestOneCommandUpdatesThreeHostsAndSixGuests(t *testing.T) {
 
 	servers := l.openEtcd("k3s-1")
 	clients := []*clientv3.Client{servers.through(1), servers.through(2), servers.through(3)}
-	quorum, ledger, boots := watchQuorum(clients...), keepWriting(clients...), l.countBoots()
+	quorum := watchQuorum(clients...)
+	ledger := keepWriting(clients...)
+	boots := l.countBoots()
 	l.mustDo(0, "update", "--hosts")
 	l.mustHaveKept(quorum())
 	l.mustHoldWrites(servers.through(1), ledger())
@@ -53,7 +56,8 @@ func TestTheOnlyHostIsUpdatedWithTwoSpecs(t *testing.T) {
 	spec := l.hasty(l.spec)
 	trial := l.edited(spec, func(d doc) {
 		nic := doc{"network": "lan", "ip": l.net + ".120/24"}
-		d["name"], d["guests"] = "trial", doc{"try": doc{"host": "pve1", "vmid": 220, "networks": []doc{nic}, "k3s": doc{"role": "server"}}}
+		d["name"] = "trial"
+		d["guests"] = doc{"try": doc{"host": "pve1", "vmid": 220, "networks": []doc{nic}, "k3s": doc{"role": "server"}}}
 	})
 	l.mustApply(trial, 0)
 	l.mustDo(0, "apply", "-f", spec, "--new-spec", "homelab")
@@ -94,7 +98,8 @@ func TestAnUpdateOfHostsIsRefusedBeforeAnyChange(t *testing.T) {
 	} {
 		l.fault(c.fault, "pve3", strings.Fields(c.value)...)
 		a := l.byName("update", "--hosts")
-		if l.mustTouchNothing(a); a.exit == 0 {
+		l.mustTouchNothing(a)
+		if a.exit == 0 {
 			t.Errorf("%s: exit 0\n%s", c.fault, a)
 		}
 		l.mustTell(a, c.says)
@@ -156,7 +161,8 @@ func TestAFailedVerifyEndsARollingChange(t *testing.T) {
 		l.inGuest(guest, "cat /proc/sys/kernel/random/boot_id > /var/tmp/good")
 	}
 	larger := l.edited(spec, func(d doc) {
-		at(d, "defaults")["memory"], at(d, "defaults")["verify"] = "5GiB", []string{"grep -q -f /var/tmp/good /proc/sys/kernel/random/boot_id"}
+		at(d, "defaults")["memory"] = "5GiB"
+		at(d, "defaults")["verify"] = []string{"grep -q -f /var/tmp/good /proc/sys/kernel/random/boot_id"}
 	})
 	boots := l.countBoots()
 	l.mustTell(l.mustApply(larger, 3), "still after 2 s (timeouts.verify)")

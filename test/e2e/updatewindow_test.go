@@ -21,7 +21,8 @@ func TestAWindowUpdatesGuestsAndTellsOnce(t *testing.T) {
 	results := l.receiveNotifications("Updates of homelab")
 	spec := l.hasty(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
 	l.mustApply(spec, 0)
-	opened, closes := time.Now().UTC().Add(-time.Hour), time.Now().UTC().Add(time.Hour)
+	opened := time.Now().UTC().Add(-time.Hour)
+	closes := time.Now().UTC().Add(time.Hour)
 	nextWindow := func() {
 		t.Helper()
 		closes = closes.Add(time.Minute)

@@ -39,7 +39,8 @@ func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
 		lacks(t, kubelet)
 	}
 	s := newContainerSite(t, "shutdown.tar")
-	first, second := s.boot("first"), s.boot("second")
+	first := s.boot("first")
+	second := s.boot("second")
 	member := s.boot("member", "--bind-ro="+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
 	logged := func() string {
 		text, _ := os.ReadFile(s.path("shared", "log"))

@@ -71,8 +71,11 @@ func etcdSettings(c config, name string) *embed.Config {
 	s.AdvertiseClientUrls = []url.URL{client}
 	s.ListenClientHttpUrls = []url.URL{{Scheme: "https", Host: "127.0.0.1:2382"}}
 	s.ListenMetricsUrls = []url.URL{{Scheme: "http", Host: "127.0.0.1:2381"}}
-	s.ClientTLSInfo, s.PeerTLSInfo = etcdTLS, etcdTLS
-	s.TickMs, s.ElectionMs = 500, 5000 // as in k3s
+	s.ClientTLSInfo = etcdTLS
+	s.PeerTLSInfo = etcdTLS
+	// As in k3s.
+	s.TickMs = 500
+	s.ElectionMs = 5000
 	s.LogLevel = "error"
 	return s
 }
