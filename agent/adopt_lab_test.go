@@ -40,7 +40,7 @@ func TestAnAgentThatWasLockedOutGetsInThroughTheGuestAgent(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		sh, err := guest.Open(t.Context(), target, nil, nil, guest.Who{})
+		sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 		if err != nil {
 			return err
 		}

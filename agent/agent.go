@@ -1,6 +1,6 @@
 // Package agent is the daemon on a Proxmox host. It reports the host's state to controllers and
 // executes their steps. Package vm has the steps on VMs and images; package cluster has those in
-// guests and on the k3s cluster; package upkeep has updates and reboots. This package has the gRPC
+// guests and on the k3s cluster; package osupdate has updates and reboots. This package has the gRPC
 // service, request validation, the observation and the trusted certificates. The agent decides
 // nothing: the controller plans the steps and their order.
 package agent
@@ -117,7 +117,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		_ = proc.WaitUp(launch) // if the driver does not start, observations report that
 		return server.Run(base)
 	})
-	g.Go(func() error { return service.machines.Watch(ctx) })
+	g.Go(func() error { return service.updater.Watch(ctx) })
 	g.Go(func() error { return peers.Run(base) })
 	g.Go(func() error { return scrapes.Run(base) })
 	g.Go(func() error { return trust.follow(base, peers) })

@@ -20,7 +20,7 @@ func TestWhatAnUpgradeLacksIsSaidBeforeItBegins(t *testing.T) {
 	in := goodInside()
 	free := "9000000"
 	w.guestOS(func(c sshtest.Command) int {
-		if script, _ := guesttest.Script(c); script != k3s.RoomScript("") {
+		if script, _ := guesttest.Script(c); script != k3s.DiskSpaceScript("") {
 			return in.answer(c)
 		}
 		var s guesttest.Sections

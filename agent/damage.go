@@ -22,9 +22,9 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Files in the state folder.
@@ -43,12 +43,12 @@ var dispensable = []struct {
 }{
 	{fenceFile, func(_ string, data []byte) error { return protojson.Unmarshal(data, &homelabv1.Fence{}) }, "the next run writes it again"},
 	{controllersFile, checkJSON[[]knownController], "the agent finds the controllers by gossip"},
-	{"ssh_key", checkSSHKey, "the agent makes a new key; " + wayout.Apply.To("to give it to the guests").String()},
+	{"ssh_key", checkSSHKey, "the agent makes a new key; " + remediation.Apply.To("to give it to the guests").String()},
 	{"hostkeys/*", checkSSHKey, "the guest keeps its key, and the controller has recorded it"},
 	{"intents/*.json", func(name string, data []byte) error {
 		_, err := step.ParseIntent(name, data)
 		return err
-	}, "an interrupted creation or destruction of that VM is not undone; " + wayout.Plan.See().String()},
+	}, "an interrupted creation or destruction of that VM is not undone; " + remediation.Plan.See().String()},
 	{"driver/calls/*.run", checkJSON[struct{}], "Proxmox's lock still protects a VM on which that program works"},
 }
 
@@ -120,7 +120,7 @@ func openState(ctx context.Context, cfg Config, log *slog.Logger) (*trust, error
 
 func (c Config) needsEnrolment(file string, damage error) error {
 	return errdefs.Errorf(errdefs.ErrInvalid, "%s is damaged: %v\n  %v",
-		file, damage, wayout.AddHost.To("to replace it, where you run hlctl", "root@"+c.Advertise, "--replace"))
+		file, damage, remediation.AddHost.To("to replace it, where you run hlctl", "root@"+c.Advertise, "--replace"))
 }
 
 // checkPEM returns an error if a file has no PEM block, an incomplete one, or a certificate that cannot be read.

@@ -13,15 +13,15 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Enrol obtains this host's certificate. It is safe to repeat.
 func Enrol(ctx context.Context, q enrol.Request) error {
 	role := enrol.Daemon{
 		Role: pki.RoleAgent, Program: "hl-agent", State: defaultState,
-		WrongRoleHint: wayout.Textf("this host is an agent; %v", wayout.CreateToken.To("create a token for it with", "HOST")),
+		WrongRoleHint: remediation.Textf("this host is an agent; %v", remediation.CreateToken.To("create a token for it with", "HOST")),
 		LoadConfig: func(file string) (config.Daemon, error) {
 			cfg, err := LoadConfig(file)
 			return cfg.Daemon, err

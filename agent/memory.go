@@ -13,10 +13,10 @@ import (
 // returnEvery is how often free memory is returned to the operating system.
 const returnEvery = 20 * time.Second
 
-// StaySmall reduces the memory use of this process (an agent or a driver), to leave more for the
+// ReduceMemory reduces the memory use of this process (an agent or a driver), to leave more for the
 // guests. By default, Go keeps freed memory for reuse. The heap is small, so collecting it more
-// often costs less than a thousandth of a core. StaySmall does nothing if GOGC is set.
-func StaySmall() {
+// often costs less than a thousandth of a core. ReduceMemory does nothing if GOGC is set.
+func ReduceMemory() {
 	if os.Getenv("GOGC") != "" {
 		return
 	}

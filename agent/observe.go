@@ -50,7 +50,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.ReportsNetworks = true
 	o.TriesStorages = true
 	o.ReplacesCloudInit = true
-	o.Packages = s.machines.OfHost(o.GetBootId())
+	o.Packages = s.updater.OfHost(o.GetBootId())
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
 	if err != nil {
 		if ctx.Err() != nil {
@@ -128,7 +128,7 @@ func (s *Service) looks(ctx context.Context, reqs []*agentv1.LookRequest, seen *
 			if err := checkFields(req); err != nil {
 				l = s.cluster.Looker.Unseen(req, seen.GetVms()[i], err.Error())
 			} else {
-				l = s.cluster.Looker.Look(ctx, req, seen.GetVms()[i])
+				l = s.cluster.Looker.Inspect(ctx, req, seen.GetVms()[i])
 			}
 			if extra := s.cluster.Looker.ExtraBootTime(req.GetWant(), cpu); extra > 0 {
 				l.ExtraBootTime = durationpb.New(extra)

@@ -40,7 +40,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 	defer leave()
 	want := image.Digests{SHA256: req.GetSha256(), SHA512: req.GetSha512()}
 	folders := append(s.images.Folders(s.host.Observe(s.now())), s.images.Releases.Folders()...)
-	file, err := s.images.Store.Pass(want, req.GetOffset(), folders)
+	file, err := s.images.Store.OpenUpload(want, req.GetOffset(), folders)
 	if err != nil {
 		return err
 	}
@@ -106,12 +106,12 @@ type agents struct {
 }
 
 // Pull requests an image from another agent, on a new connection.
-func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.Pulled, error) {
+func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.PeerDownload, error) {
 	p, head, err := a.pull(ctx, peer, req)
 	if err != nil {
-		return image.Pulled{}, err
+		return image.PeerDownload{}, err
 	}
-	return image.Pulled{ReadCloser: p, Bytes: head.GetBytes(), Whole: head.GetWhole()}, nil
+	return image.PeerDownload{ReadCloser: p, Bytes: head.GetBytes(), Whole: head.GetWhole()}, nil
 }
 
 // PullSnapshot asks another agent for an etcd snapshot and its token.

@@ -145,9 +145,9 @@ type remembered struct {
 	text  string
 }
 
-func (r *remembered) Pull(context.Context, *agentv1.ImagePeer, *agentv1.PullRequest) (image.Pulled, error) {
+func (r *remembered) Pull(context.Context, *agentv1.ImagePeer, *agentv1.PullRequest) (image.PeerDownload, error) {
 	r.asked++
-	return image.Pulled{ReadCloser: readCloser{strings.NewReader(r.text)}, Bytes: int64(len(r.text)), Whole: true}, nil
+	return image.PeerDownload{ReadCloser: readCloser{strings.NewReader(r.text)}, Bytes: int64(len(r.text)), Whole: true}, nil
 }
 
 type readCloser struct{ *strings.Reader }

@@ -31,7 +31,7 @@ func TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum(t *testing.T) {
 	l.do(1, startStep)
 	l.do(1, bootStep)
 	// What an agent that was started after the power cut sees: it remembers nothing.
-	l.agents[0].cluster.Looker = &cluster.Looker{Guests: l.agents[0].guests, Now: time.Now}
+	l.agents[0].cluster.Looker = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
 	look := l.look(1)
 	if !fact.IsYes(look.GetBooted()) || fact.IsYes(look.GetK3S().GetServerActive()) {
 		t.Fatalf("booted %v, k3s %v", look.GetBooted(), look.GetK3S().GetServerActive())

@@ -135,7 +135,7 @@ func TestALookSaysHowSSHFailed(t *testing.T) {
 		t.Errorf("another hostname: %q %v", l.GetSshWhy(), l.GetBooted())
 	}
 	in.cloudInit = `{"status":"running"}`
-	w.svc.cluster.Looker = &cluster.Looker{Guests: w.svc.guests, Now: time.Now} // it was seen to be done already
+	w.svc.cluster.Looker = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // it was seen to be done already
 	if l := look(w.want()); l.GetSshWhy() != "" {
 		t.Errorf("cloud-init has not set it yet: %q", l.GetSshWhy())
 	}

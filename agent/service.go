@@ -17,8 +17,8 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
+	"github.com/homeiac/homelab/agent/osupdate"
 	"github.com/homeiac/homelab/agent/step"
-	"github.com/homeiac/homelab/agent/upkeep"
 	"github.com/homeiac/homelab/agent/vm"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -43,7 +43,7 @@ type Service struct {
 	images     *vm.Images
 	guests     *guest.Finder
 	cluster    *cluster.Steps
-	machines   *upkeep.Machines
+	updater    *osupdate.Updater
 	handlers   map[homelabv1.Action]step.Handler
 	trust      *trust // nil in tests
 	neighbours neighbours
@@ -78,9 +78,9 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	}
 	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
-	s.machines = upkeep.New(s.name, s.host, s.guests, s.now)
+	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
 	s.cluster = &cluster.Steps{
-		Fleet: fleet, Host: s.host, Guests: s.guests, Looker: &cluster.Looker{Guests: s.guests, Packages: s.machines.OfGuest, Now: s.now}, Files: s.images.Store,
+		Fleet: fleet, Host: s.host, Guests: s.guests, Looker: &cluster.Inspector{Guests: s.guests, Packages: s.updater.OfGuest, Now: s.now}, Files: s.images.Store,
 		Snapshots: &cluster.Snapshots{Dir: filepath.Join(cfg.State, "snapshots"), Host: s.name}, Now: s.now,
 		Releases: s.images.Releases, Arch: k3s.Arch(runtime.GOARCH), WrongHostKeyGrace: 15 * time.Second, SoakGrace: 5 * time.Second,
 	}
@@ -88,7 +88,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 		Fleet: fleet, Driver: d, Host: s.host, Guests: s.guests, Intents: intents, Images: s.images, Saved: filepath.Join(cfg.State, "saved"), Now: s.now,
 	})
 	maps.Copy(s.handlers, s.cluster.Handlers())
-	maps.Copy(s.handlers, s.machines.Handlers())
+	maps.Copy(s.handlers, s.updater.Handlers())
 	return s, nil
 }
 
@@ -185,7 +185,7 @@ func (s *Service) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*ag
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	return s.machines.Inspect(ctx, req)
+	return s.updater.Inspect(ctx, req)
 }
 
 // ListSnapshots lists the etcd snapshots stored on this host.

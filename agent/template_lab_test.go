@@ -53,7 +53,7 @@ func (l *lab) die(point string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	if err := h.Update(func(c *node.Config) { c.Trouble.Die = point }); err != nil {
+	if err := h.Update(func(c *node.Config) { c.Faults.Die = point }); err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -25,7 +25,7 @@ func (e *execution) showDryRun() {
 	case e.request.operation == nil, isShown(e.plan), notes.Skipped+notes.Refused+notes.Waiting > 0:
 		printer.ShowPlan(e.plan, "")
 	default:
-		story := show.NewStory(e.plan)
+		story := show.NewRunState(e.plan)
 		printer.ShowWarnings(story)
 		printer.ShowUnchanged(story)
 		fmt.Fprintln(e.env.Out, "Nothing to do.")

@@ -131,7 +131,7 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 			return nil, show.ApplyExit(out.decisive())
 		case err != nil:
 			out.close()
-			return nil, e.brokenOff(ctx, req.GetGoalId(), err, out.story)
+			return nil, e.brokenOff(ctx, req.GetGoalId(), err, out.state)
 		case resp.GetChangedPlan() != nil:
 			return resp.GetChangedPlan(), nil
 		}
@@ -161,10 +161,10 @@ func (e *execution) stopGoal(ctx context.Context, id string) error {
 }
 
 // brokenOff returns the error for a run whose end hlctl did not see. After Ctrl-C, it stops the goal first.
-func (e *execution) brokenOff(ctx context.Context, goalID string, err error, s *show.Story) error {
+func (e *execution) brokenOff(ctx context.Context, goalID string, err error, s *show.RunState) error {
 	const next = "  to continue, run the same command again"
 	left := "no step was running"
-	if at := s.AtWork(); len(at) > 0 {
+	if at := s.ActiveGuests(); len(at) > 0 {
 		left = "these steps finish on their hosts: " + strings.Join(at, ", ")
 	}
 	switch {

@@ -4,7 +4,7 @@ import "github.com/homeiac/homelab/cli/command"
 
 // guesses say what hlctl suggests for an unknown command. Commands that delete or revoke something are left out on
 // purpose.
-var guesses = command.Guesses{
+var guesses = command.Suggestions{
 	Reading: []string{
 		"audit", "backup", "backup get", "backup ls", "backup verify", "completion", "completion bash", "completion fish", "completion powershell", "completion zsh",
 		"dashboard", "dashboard sessions", "doctor", "guests", "guests ip", "guests logs", "guests show", "help", "hosts", "images", "import",

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func imagesFetchCommand(env *command.Env) *cobra.Command {
@@ -90,10 +90,10 @@ func wouldPrune(ctx context.Context, env *command.Env, q *request) error {
 	p := resp.GetPlan()
 	return env.Print(planJSON(p), func() {
 		if n := show.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
-			env.ShowPlan(p, env.Line(wayout.PruneImages))
+			env.ShowPlan(p, env.Line(remediation.PruneImages))
 			return
 		}
-		env.ShowUnchanged(show.NewStory(p))
+		env.ShowUnchanged(show.NewRunState(p))
 		fmt.Fprintln(env.Out, "Nothing to remove.")
 	})
 }

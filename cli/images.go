@@ -15,7 +15,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // imageDoc is one image file on one host in JSON; its fields are a contract.
@@ -109,7 +109,7 @@ func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *
 	case resp.GetFleet() == "":
 		fmt.Fprintln(env.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
 	default:
-		fmt.Fprintln(env.Out, "No host that answers has an image.  "+env.Line(wayout.FetchImages))
+		fmt.Fprintln(env.Out, "No host that answers has an image.  "+env.Line(remediation.FetchImages))
 	}
 	for _, h := range resp.GetHosts() {
 		// An online host that lists no images has none. A degraded host may be unable to read its storages.

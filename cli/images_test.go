@@ -158,7 +158,7 @@ func TestTransferIsALineNowAndThenInALog(t *testing.T) {
 	var out clitest.Buffer
 	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
 	p := fetchingImages()
-	s := show.NewStory(p)
+	s := show.NewRunState(p)
 	l := a.NewView(s)
 	defer l.Close()
 	for second := range 26 {
@@ -181,9 +181,9 @@ func TestTransferIsALineNowAndThenInALog(t *testing.T) {
 }
 
 func TestInterruptedFetchNamesTheImage(t *testing.T) {
-	s := show.NewStory(fetchingImages())
+	s := show.NewRunState(fetchingImages())
 	s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: "fetch/pve3/noble", Host: "pve3"}, clitest.Noon)
-	if got := s.AtWork(); !cmp.Equal(got, []string{"image noble on pve3 (fetching)"}) {
+	if got := s.ActiveGuests(); !cmp.Equal(got, []string{"image noble on pve3 (fetching)"}) {
 		t.Error(got)
 	}
 }
@@ -195,18 +195,18 @@ func TestInterruptedPruneNamesWhatIsLeftAtWork(t *testing.T) {
 		{Id: "prune/pve1/noble@0123456789ab", Action: homelabv1.Action_ACTION_PRUNE, Host: "pve1", Image: "noble", ImageSha256: "0123456789ab", Storage: "local"},
 		{Id: "prune/pve1/template@0123456789ab/9000", Action: homelabv1.Action_ACTION_PRUNE, Host: "pve1", Image: "noble", ImageSha256: "0123456789ab", Vmid: 9000},
 	}}
-	s := show.NewStory(p)
+	s := show.NewRunState(p)
 	tell := func(kind homelabv1.EventKind, step int) {
 		s.Event(&homelabv1.Event{Kind: kind, Step: p.GetSteps()[step].GetId(), Host: "pve1"}, clitest.Noon)
 	}
 	tell(homelabv1.EventKind_EVENT_KIND_STEP_STARTED, 0)
 	tell(homelabv1.EventKind_EVENT_KIND_STEP_STARTED, 1)
 	tell(homelabv1.EventKind_EVENT_KIND_STEP_DONE, 0)
-	if got := s.AtWork(); !cmp.Equal(got, []string{"image noble on pve1 (removing)"}) {
+	if got := s.ActiveGuests(); !cmp.Equal(got, []string{"image noble on pve1 (removing)"}) {
 		t.Error(got)
 	}
 	tell(homelabv1.EventKind_EVENT_KIND_STEP_DONE, 1)
-	if got := s.AtWork(); len(got) > 0 {
+	if got := s.ActiveGuests(); len(got) > 0 {
 		t.Error(got)
 	}
 }

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func numberOrNull[N int32 | int64](n N) *N {
@@ -42,7 +42,7 @@ type keptDoc struct {
 }
 
 func keptJSON(k *homelabv1.KeptDisk) keptDoc {
-	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), waysJSON(wayout.Of(k.GetWaysOut()))}
+	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), waysJSON(remediation.Of(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.

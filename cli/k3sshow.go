@@ -13,12 +13,12 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func showMembers(env *command.Env, docs []memberDoc) {
 	if len(docs) == 0 {
-		fmt.Fprintln(env.Out, "No member is known.  "+env.Line(wayout.K3sStatus))
+		fmt.Fprintln(env.Out, "No member is known.  "+env.Line(remediation.K3sStatus))
 		return
 	}
 	heading := []string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}

@@ -26,8 +26,8 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func kubeconfigCommand(env *command.Env) *cobra.Command {
@@ -78,7 +78,7 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 func readKubeconfig(text []byte) (map[string]any, error) {
 	config := map[string]any{}
 	if err := yaml.Unmarshal(text, &config); err != nil {
-		return nil, wayout.Errorf("the kubeconfig is not YAML; %v", wayout.Command("kubeconfig").To("to see it"))
+		return nil, remediation.Errorf("the kubeconfig is not YAML; %v", remediation.Command("kubeconfig").To("to see it"))
 	}
 	return config, nil
 }
@@ -113,7 +113,7 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	}
 	mine := map[string]any{}
 	if err := yaml.Unmarshal(old, &mine); err != nil {
-		return wayout.Errorf("%s is not YAML and was not changed; %v", file, wayout.Command("kubeconfig").To("use another file", ">", "FILE"))
+		return remediation.Errorf("%s is not YAML and was not changed; %v", file, remediation.Command("kubeconfig").To("use another file", ">", "FILE"))
 	}
 	other := namesAnotherCluster(mine, ours, name)
 	if err := mergeContext(mine, ours, name); err != nil {

@@ -18,7 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/planwords"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // planned is what the controller was asked last to plan.
@@ -120,9 +120,9 @@ func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
 	clitest.Wants(t, r.Run("status"), 0, "2026-11-29  hlctl help guests undo")
-	kept.WaysOut = wayout.Messages([]wayout.Way{wayout.Undo.To("to get it back", "web")})
+	kept.WaysOut = remediation.Messages([]remediation.Way{remediation.Undo.To("to get it back", "web")})
 	clitest.Wants(t, r.Run("status"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
-	kept.WaysOut = wayout.Messages([]wayout.Way{wayout.Apply.To("to create it").Then(wayout.Undo, "web")})
+	kept.WaysOut = remediation.Messages([]remediation.Way{remediation.Apply.To("to create it").Then(remediation.Undo, "web")})
 	clitest.Wants(t, r.Run("status"), 0, "see below", "to create it: hlctl apply")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
 }

@@ -14,7 +14,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // orphansDoc is the JSON output of hlctl orphans.
@@ -166,9 +166,9 @@ func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
 	switch {
 	case needed == len(resp.GetHolders())+len(resp.GetKept()):
 	case needed > 0:
-		fmt.Fprintln(env.Out, "\nTo delete one of the other VMs with its disks: "+env.Line(wayout.ClearOrphans, "VMID"))
+		fmt.Fprintln(env.Out, "\nTo delete one of the other VMs with its disks: "+env.Line(remediation.ClearOrphans, "VMID"))
 	default:
-		fmt.Fprintln(env.Out, "\nTo delete one of these VMs with its disks: "+env.Line(wayout.ClearOrphans, "VMID"))
+		fmt.Fprintln(env.Out, "\nTo delete one of these VMs with its disks: "+env.Line(remediation.ClearOrphans, "VMID"))
 	}
 }
 
@@ -188,7 +188,7 @@ func showHolders(env *command.Env, holders []*controllerv1.HolderStatus) {
 	fmt.Fprintln(env.Out)
 	var rows [][]terminal.Cell
 	for _, h := range holders {
-		text := "nothing; to delete it: " + env.Line(wayout.ClearOrphans)
+		text := "nothing; to delete it: " + env.Line(remediation.ClearOrphans)
 		if h.GetNeeded() {
 			text = "nothing, but a volume has its VMID"
 		}
@@ -235,7 +235,7 @@ func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 	}
 	env.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
-		fmt.Fprintf(env.Out, "\n%s certainly homelab's.   %s\n", terminal.Plural(ours, "volume is", "volumes are"), env.Line(wayout.ClearOrphans))
+		fmt.Fprintf(env.Out, "\n%s certainly homelab's.   %s\n", terminal.Plural(ours, "volume is", "volumes are"), env.Line(remediation.ClearOrphans))
 	}
 	if ours < len(orphans) {
 		fmt.Fprintln(env.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func pauseCommand(env *command.Env) *cobra.Command {
@@ -35,7 +35,7 @@ Like Ctrl-C, it ends a command that runs or waits. resume does not start that ag
 				fmt.Fprintln(env.Out, env.Wrap("Paused: "+resp.GetPaused(), 0))
 				for _, ended := range resp.GetEnded() {
 					fmt.Fprintln(env.Out, env.Wrap("Ended: "+ended.GetWhat()+". It does not go on after the pause.", 0))
-					for _, way := range wayout.Of(ended.GetWaysOut()) {
+					for _, way := range remediation.Of(ended.GetWaysOut()) {
 						fmt.Fprintln(env.Out, "  "+env.Wrap(way.String(), 2))
 					}
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func planCommand(env *command.Env) *cobra.Command {
@@ -66,7 +66,7 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 		showWarnings(env.Terminal, q.warnings) // empty if askPlan has shown them
 	}
 	p := resp.GetPlan()
-	next := wayout.Apply.To("")
+	next := remediation.Apply.To("")
 	if q.specName != "" {
 		next.Args = []string{"-f", q.specName}
 	}

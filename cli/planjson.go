@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/planwords"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // planDoc is a plan in JSON.
@@ -193,7 +193,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 	}
 	for _, n := range p.GetNotes() {
 		doc.Notes = append(doc.Notes, noteDoc{
-			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimeOrNull(terminal.Time(n.GetUntil())), waysJSON(wayout.Of(n.GetWaysOut())),
+			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimeOrNull(terminal.Time(n.GetUntil())), waysJSON(remediation.Of(n.GetWaysOut())),
 		})
 	}
 	effects := planwords.Of(p)

@@ -54,7 +54,7 @@ func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput
 		}
 	}
 	if ctx.Err() != nil {
-		return e.brokenOff(ctx, goalID, ctx.Err(), show.NewStory(nil))
+		return e.brokenOff(ctx, goalID, ctx.Err(), show.NewRunState(nil))
 	}
 	return errors.New("the controller is not back, or still waits; it goes on by itself when it can\n  to see what is left: hlctl status")
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func k3sRestoreCommand(env *command.Env) *cobra.Command {
@@ -17,7 +17,7 @@ func k3sRestoreCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore SNAPSHOT", Short: "Restore the cluster from an etcd snapshot", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return errors.New("name one snapshot; to see them: " + env.Line(wayout.Snapshots))
+				return errors.New("name one snapshot; to see them: " + env.Line(remediation.Snapshots))
 			}
 			return nil
 		},

@@ -32,11 +32,11 @@ type runOutput struct {
 	// run is the number of the current part, and rebooting is true from the start of a host's reboot until the next part has a plan.
 	run       int64
 	rebooting bool
-	story     *show.Story
+	state     *show.RunState
 	view      show.View
-	// isUpkeep is true for an update or a reboot. If it has several parts, upkeep shows them to people as one run.
-	isUpkeep bool
-	upkeep   *show.Upkeep
+	// isMaintenance is true for an update or a reboot. If it has several parts, maintenance shows them to people as one run.
+	isMaintenance bool
+	maintenance   *show.Maintenance
 }
 
 // overrides are those of all parts of a goal so far.
@@ -52,7 +52,7 @@ func (all *overrides) carryInto(sum *homelabv1.Summary) {
 
 func newRunOutput(e *execution) *runOutput {
 	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, overrides: &e.overrides}
-	o.isUpkeep = e.request.outlastsController
+	o.isMaintenance = e.request.outlastsController
 	if isShown(e.plan) {
 		o.shown = e.plan
 	}
@@ -63,15 +63,15 @@ func newRunOutput(e *execution) *runOutput {
 // follow starts to show the run of p.
 func (o *runOutput) follow(p *homelabv1.Plan) {
 	o.plan = p
-	o.story = show.NewStory(p)
-	o.story.Tried = o.tried
-	o.story.Shown = o.shown
-	o.story.Named = o.named
+	o.state = show.NewRunState(p)
+	o.state.Tried = o.tried
+	o.state.Shown = o.shown
+	o.state.Named = o.named
 	if !o.named {
-		o.story.Snapshot = o.options.snapshot
+		o.state.Snapshot = o.options.snapshot
 	}
-	if beginsParts := o.isUpkeep && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
-		o.upkeep = o.printer.NewUpkeep(p)
+	if beginsParts := o.isMaintenance && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
+		o.maintenance = o.printer.NewMaintenance(p)
 	}
 	o.openView()
 }
@@ -79,32 +79,32 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 // followRecord starts to show a part from the record of its run.
 func (o *runOutput) followRecord() {
 	o.summary = nil
-	o.story = show.NewRecordedStory()
+	o.state = show.NewRecordedStory()
 	o.openView()
 }
 
 func (o *runOutput) openView() {
-	if o.upkeep != nil {
-		o.view = o.upkeep.View(o.story)
+	if o.maintenance != nil {
+		o.view = o.maintenance.View(o.state)
 		return
 	}
-	o.view = o.printer.NewView(o.story)
+	o.view = o.printer.NewView(o.state)
 }
 
 // cutOff ends the current part, which may have no summary.
 func (o *runOutput) cutOff() {
 	o.close()
-	if o.upkeep != nil && o.summary == nil {
-		o.upkeep.Add(o.story, nil)
-		o.story = show.NewStory(nil)
+	if o.maintenance != nil && o.summary == nil {
+		o.maintenance.Add(o.state, nil)
+		o.state = show.NewRunState(nil)
 	}
 }
 
 // end ends the output, however the command has ended.
 func (o *runOutput) end() {
 	o.cutOff()
-	if o.upkeep != nil {
-		o.upkeep.ReportSoFar(*o.overrides)
+	if o.maintenance != nil {
+		o.maintenance.ReportSoFar(*o.overrides)
 	}
 }
 
@@ -126,20 +126,20 @@ func (o *runOutput) keepResult() {
 	}
 }
 
-func (o *runOutput) event(e *homelabv1.Event) { o.view.Event(e, o.story.Event(e, o.printer.Now())) }
+func (o *runOutput) event(e *homelabv1.Event) { o.view.Event(e, o.state.Event(e, o.printer.Now())) }
 
 // endPart shows the summary of a part. Of an update or a reboot, people get one report after the last.
 func (o *runOutput) endPart(sum *homelabv1.Summary) {
 	o.summary = sum
 	o.view.Close()
 	took := o.printer.Now().Sub(o.start)
-	if o.upkeep == nil {
+	if o.maintenance == nil {
 		o.view.Summary(sum, took)
 		return
 	}
-	o.upkeep.Add(o.story, sum)
+	o.maintenance.Add(o.state, sum)
 	if !sum.GetContinues() {
-		o.upkeep.Report(o.decisive(), *o.overrides, took)
+		o.maintenance.Report(o.decisive(), *o.overrides, took)
 	}
 }
 
@@ -183,7 +183,7 @@ func (o *runOutput) cutOffByReboot(err error) bool {
 // replan switches to the plan that the controller runs, and shows it if it is new.
 func (o *runOutput) replan(p *homelabv1.Plan) {
 	if o.plan != nil && p.GetDigest() == o.plan.GetDigest() {
-		o.story.Replan(p)
+		o.state.Replan(p)
 		return
 	}
 	o.view.Close()
@@ -221,14 +221,14 @@ func (o *runOutput) startNextPart() {
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showHeading(o.printer.Terminal, "\nThat did not help, so the repair goes on")
 		o.previewed = true
-		o.tried = o.story.FailedRepairs()
+		o.tried = o.state.FailedRepairs()
 	case len(ended.GetNext().GetRecreates()) == 1:
 		showHeading(o.printer.Terminal, "\nNext: the recreation of "+ended.GetNext().GetRecreates()[0])
 	default:
 		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}
 	o.summary = nil
-	if o.tried == nil && o.upkeep == nil { // the totals of a repair or an update cover all its parts
+	if o.tried == nil && o.maintenance == nil { // the totals of a repair or an update cover all its parts
 		o.start = o.printer.Now()
 	}
 	o.follow(nil)

@@ -112,9 +112,9 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 
 // sumText counts the steps of a run by their result.
 func sumText(s *homelabv1.Summary) string {
-	return strings.Join(show.Parts(
-		show.Part{N: int(s.GetDone()), Word: "done"}, show.Part{N: int(s.GetSkipped()), Word: "skipped"},
-		show.Part{N: int(s.GetRefused()), Word: "refused"}, show.Part{N: int(s.GetFailed()), Word: "failed"},
+	return strings.Join(show.FormatCounts(
+		show.LabelledCount{N: int(s.GetDone()), Word: "done"}, show.LabelledCount{N: int(s.GetSkipped()), Word: "skipped"},
+		show.LabelledCount{N: int(s.GetRefused()), Word: "refused"}, show.LabelledCount{N: int(s.GetFailed()), Word: "failed"},
 	), ", ")
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/clitest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -289,7 +289,7 @@ func sick() *controllerv1.StatusResponse {
 			g.Since = stamped(time.Minute)
 			g.Signal = "stopped"
 			g.StoppedOnPurpose = true
-			g.ToStart = wayout.Messages([]wayout.Way{wayout.Start.To("to start it", g.GetName())})
+			g.ToStart = remediation.Messages([]remediation.Way{remediation.Start.To("to start it", g.GetName())})
 			g.NodeName = ""
 			g.Role = homelabv1.Role_ROLE_UNSPECIFIED
 		}),

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/snapshot"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func snapshotRemoveCommand(env *command.Env) *cobra.Command {
@@ -23,7 +23,7 @@ func snapshotRemoveCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME...", Short: "Delete etcd snapshots", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return wayout.Errorf("name the snapshots to delete; %v", wayout.Snapshots.To("to see them"))
+				return remediation.Errorf("name the snapshots to delete; %v", remediation.Snapshots.To("to see them"))
 			}
 			return nil
 		},
@@ -102,9 +102,9 @@ func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (
 			return nil, nil, fmt.Errorf("nothing was done: %s means different snapshots; name one by its SHA-256\n  %s", name, strings.Join(found, "\n  "))
 		case len(found) == 1:
 		case len(list.GetUnknown()) > 0:
-			return nil, nil, wayout.Errorf("nothing was done: there is no snapshot %q on the hosts that answer (%d did not); %v", name, len(list.GetUnknown()), wayout.Snapshots.See())
+			return nil, nil, remediation.Errorf("nothing was done: there is no snapshot %q on the hosts that answer (%d did not); %v", name, len(list.GetUnknown()), remediation.Snapshots.See())
 		default:
-			return nil, nil, wayout.Errorf("nothing was done: there is no snapshot %q; %v", name, wayout.Snapshots.See())
+			return nil, nil, remediation.Errorf("nothing was done: there is no snapshot %q; %v", name, remediation.Snapshots.See())
 		}
 	}
 	for i, r := range rows {
@@ -172,6 +172,6 @@ func showRemoved(env *command.Env, resp *controllerv1.DeleteSnapshotsResponse, n
 		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" may still have a copy: "+n.GetText(), 2))
 	}
 	if len(resp.GetLeft()) > 0 {
-		fmt.Fprintf(term.Out, "  afterwards: %s\n", env.Line(wayout.Snapshot, append([]string{"rm"}, names...)...))
+		fmt.Fprintf(term.Out, "  afterwards: %s\n", env.Line(remediation.Snapshot, append([]string{"rm"}, names...)...))
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/snapshot"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // snapshotsDoc holds the etcd snapshots in JSON, and the hosts that could not be asked.
@@ -76,7 +76,7 @@ Exit code 0, whatever it shows.`,
 				showUnknown(env.Terminal, resp.GetUnknown())
 				rows := snapshot.Rows(resp.GetSnapshots(), resp.GetSpecs())
 				if len(rows) == 0 {
-					fmt.Fprintln(env.Out, "There are no snapshots yet.  "+env.Line(wayout.Snapshot))
+					fmt.Fprintln(env.Out, "There are no snapshots yet.  "+env.Line(remediation.Snapshot))
 				} else {
 					showSnapshots(env.Terminal, rows, snapshot.SeveralClusters(rows))
 				}

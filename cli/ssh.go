@@ -64,7 +64,7 @@ func runSSH(ctx context.Context, env *command.Env, guest string, args []string) 
 	if err != nil {
 		return err
 	}
-	config := fleet.Beside("hlctl.ssh_config")
+	config := fleet.SiblingPath("hlctl.ssh_config")
 	if _, err := os.Stat(config); err == nil {
 		argv = append(argv, "-F", config)
 	}

@@ -11,7 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // statusScreen prints one status for people.
@@ -73,7 +73,7 @@ func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
 	if c.GetNewerPatch() == "" {
 		return
 	}
-	text := "k3s has a newer patch. " + wayout.Upgrade.To("To install it", c.GetNewerPatch()).ForSpec(problem.NameAmongSeveral(s)).String()
+	text := "k3s has a newer patch. " + remediation.Upgrade.To("To install it", c.GetNewerPatch()).ForSpec(problem.NameAmongSeveral(s)).String()
 	if why := c.GetUpgradeObstacle(); why != "" {
 		text = sc.term.Wrap("k3s has a newer patch, "+c.GetNewerPatch()+". Not now: "+why, 0)
 	}
@@ -96,10 +96,10 @@ func (sc statusScreen) showKept() {
 
 func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
 	var back, below string
-	switch ways := wayout.Of(k.GetWaysOut()); {
+	switch ways := remediation.Of(k.GetWaysOut()); {
 	case len(ways) == 0:
 		back = "hlctl help guests undo"
-	case ways[0].IsPlain(wayout.Undo):
+	case ways[0].IsPlain(remediation.Undo):
 		back = ways[0].Line()
 	default:
 		back = "see below"
@@ -115,10 +115,10 @@ func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
 // adviceText words the planner's ways out. Without any, it points to the status.
 func adviceText(ways []*homelabv1.WayOut) string {
 	if len(ways) == 0 {
-		return wayout.Status.To("see").String()
+		return remediation.Status.To("see").String()
 	}
 	var lines []string
-	for _, w := range wayout.Of(ways) {
+	for _, w := range remediation.Of(ways) {
 		lines = append(lines, w.Explained().String())
 	}
 	return strings.Join(lines, "\n")

@@ -7,8 +7,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// upkeepExits is the end of the help of update and reboot.
-const upkeepExits = `
+// maintenanceExitCodes is the end of the help of update and reboot.
+const maintenanceExitCodes = `
 
 It shows the plan and asks first; --yes does not ask. It goes on if hlctl loses its
 connection, and after a restart of the controller. Ctrl-C stops it.
@@ -32,7 +32,7 @@ If a machine does not come back from its update, no other gets those versions.
 
 With --hosts, the hosts follow, one at a time. A host reboots only for a new kernel.
 Nothing is changed if any host has a repository that fails, a new major release, or
-Ceph.` + upkeepExits,
+Ceph.` + maintenanceExitCodes,
 		Example: "  hlctl update\n  hlctl update --hosts\n  hlctl update --hosts --dry-run\n  hlctl update k3s-3 pve2 --no-restart",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Names = args
@@ -63,7 +63,7 @@ that ran before, starts at boot, and is not back.
 The plan says what else goes down: Kubernetes, if it cannot do without the host;
 Proxmox's quorum; and VMs and containers that are in no Spec. It is refused if Proxmox
 would lose its quorum under HA, if the host serves the disks of VMs on other hosts,
-if it runs Ceph, or if its next kernel lacks a DKMS module.` + upkeepExits,
+if it runs Ceph, or if its next kernel lacks a DKMS module.` + maintenanceExitCodes,
 		Example: "  hlctl hosts reboot pve2\n  hlctl hosts reboot pve1 pve2 pve3 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // wayDoc is one way out in JSON. Each kind has only its own fields.
@@ -21,7 +21,7 @@ type wayDoc struct {
 	Next  *wayDoc  `json:"next,omitempty"`
 }
 
-func waysJSON(ways []wayout.Way) []wayDoc {
+func waysJSON(ways []remediation.Way) []wayDoc {
 	docs := []wayDoc{}
 	for _, w := range ways {
 		docs = append(docs, wayJSON(w))
@@ -29,7 +29,7 @@ func waysJSON(ways []wayout.Way) []wayDoc {
 	return docs
 }
 
-func wayJSON(w wayout.Way) wayDoc {
+func wayJSON(w remediation.Way) wayDoc {
 	doc := wayDoc{
 		Kind: human.Word(w.Kind, "WAY_KIND_"), Purpose: w.Purpose, Because: w.Because, Args: w.Argv(),
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value, Until: terminal.TimeOrNull(w.Until),

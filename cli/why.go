@@ -71,7 +71,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 		fmt.Fprintf(term.Out, "%s  %s  %s\n", t.Local().Format("15:04:05"), term.Paint(colour, fmt.Sprintf("%-8s", kind)), term.Wrap(text, indent))
 	}
 	for _, e := range resp.GetEntries() {
-		text := human.Seen(e.GetText())
+		text := human.Observation(e.GetText())
 		if e.GetRun() != 0 && !strings.Contains(text, fmt.Sprint("run ", e.GetRun())) && e.GetKind() == "planned" {
 			text += fmt.Sprintf(" (run %d)", e.GetRun())
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // step is one step from its id and the ids before it.
@@ -149,7 +149,7 @@ func fleet() *controllerv1.StatusResponse {
 	cold := server(5, 205, "k3s-cold", "pve1")
 	cold.Outdated = true
 	two.Outdated = true
-	two.ToRenew = wayout.Messages([]wayout.Way{wayout.Renew.To("to recreate it", two.GetName())})
+	two.ToRenew = remediation.Messages([]remediation.Way{remediation.Renew.To("to recreate it", two.GetName())})
 	cold.Power = homelabv1.Power_POWER_STOPPED
 	cold.Health = controllerv1.Health_HEALTH_STANDBY
 	cold.Addresses = nil
@@ -223,13 +223,13 @@ func mute() *controllerv1.StatusResponse {
 // advice is what the planner says about the problems that the tests give this fleet.
 func advice() map[string]*controllerv1.Advice {
 	all := map[string]*controllerv1.Advice{}
-	repair := []wayout.Way{wayout.Apply.To("to repair it"), wayout.Restart.To("to stop and start it", "k3s-2")}
-	for id, ways := range map[string][]wayout.Way{
-		"guest-hangs:k3s-2": repair, "k3s-down:k3s-2": repair, "guest-stopped:k3s-2": {wayout.Start.To("to start it", "k3s-2")},
-		"guest-absent:k3s-4": {wayout.Apply.To("to create what is missing")}, "images-outdated": {wayout.Renew.To("to recreate what is outdated")},
-		"host-drained:pve2": {wayout.Undrain.To("to start its guests", "pve2")},
+	repair := []remediation.Way{remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", "k3s-2")}
+	for id, ways := range map[string][]remediation.Way{
+		"guest-hangs:k3s-2": repair, "k3s-down:k3s-2": repair, "guest-stopped:k3s-2": {remediation.Start.To("to start it", "k3s-2")},
+		"guest-absent:k3s-4": {remediation.Apply.To("to create what is missing")}, "images-outdated": {remediation.Renew.To("to recreate what is outdated")},
+		"host-drained:pve2": {remediation.Undrain.To("to start its guests", "pve2")},
 	} {
-		all[id] = &controllerv1.Advice{WaysOut: wayout.Messages(ways)}
+		all[id] = &controllerv1.Advice{WaysOut: remediation.Messages(ways)}
 	}
 	return all
 }

@@ -8,14 +8,14 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func TestAnAgentsAdviceNamesTheSpecLiveAndStored(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	failures := map[string]error{
-		"trial-1": errdefs.Errorf(errdefs.ErrRefused, "no; %v", wayout.Plan.See()),
+		"trial-1": errdefs.Errorf(errdefs.ErrRefused, "no; %v", remediation.Plan.See()),
 		"trial-2": errdefs.Errorf(errdefs.ErrRefused, "its log says: hlctl destroy"),
 	}
 	f.fail = func(s *homelabv1.Step) error { return failures[s.GetGuest()] }
@@ -37,7 +37,7 @@ func TestAnAgentsAdviceNamesTheSpecLiveAndStored(t *testing.T) {
 	}
 
 	stream := must(c.client.Exec(t.Context(), &controllerv1.ExecRequest{Guest: "nobody", Argv: []string{"true"}}))
-	if _, err := stream.Recv(); len(wayout.In(err)) != 1 {
+	if _, err := stream.Recv(); len(remediation.In(err)) != 1 {
 		t.Errorf("a client gets no value with: %v", err)
 	}
 }

@@ -39,9 +39,9 @@ import (
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // shutdownGrace is how long an interrupted run may take to record its end when the controller shuts down.
@@ -182,13 +182,13 @@ func (c *Controller) inBackground(f func(life context.Context)) {
 
 // checked tells people and the heartbeat's service the result of a successful observation.
 func (c *Controller) checked(ctx context.Context, s *controllerv1.StatusResponse) {
-	c.notifier.Looked(ctx, c.Store.Notices, s)
+	c.notifier.Observed(ctx, c.Store.Notices, s)
 	c.heartbeat.Beat(c.Now())
 }
 
 // addFacts adds to a status what the controller knows of itself.
 func (c *Controller) addFacts(ctx context.Context, s *controllerv1.StatusResponse) (err error) {
-	if s.Ending, err = c.authority.Ending(ctx); err != nil {
+	if s.Ending, err = c.authority.ExpiringCertificates(ctx); err != nil {
 		return err
 	}
 	s.SilentControllers = c.silentControllers()
@@ -213,7 +213,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		Fleet: c.Name, Controller: c.cfg.Name, Log: c.Log, NoSync: c.noSync,
 	})
 	if _, damaged := errors.AsType[*store.DamagedError](err); damaged {
-		return wayout.Errorf("%w\n  %s", err, c.cfg.repairHint())
+		return remediation.Errorf("%w\n  %s", err, c.cfg.repairHint())
 	}
 	if err != nil {
 		return err

@@ -5,18 +5,18 @@ import (
 	"io/fs"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // repairHint is the way out of every damaged file of a controller: all of them come from the saved keys or a backup.
-func (c Config) repairHint() wayout.Way {
-	return wayout.Recover.To("to set it up again, on your machine", "root@"+c.Advertise)
+func (c Config) repairHint() remediation.Way {
+	return remediation.Recover.To("to set it up again, on your machine", "root@"+c.Advertise)
 }
 
 // explainFiles adds the way out to an error about the controller's keys or certificates.
 func (c Config) explainFiles(err error) error {
 	if errors.Is(err, errdefs.ErrInvalid) && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
-		return wayout.Errorf("%w\n  the file is damaged, or the configuration names the wrong one\n  %s", err, c.repairHint())
+		return remediation.Errorf("%w\n  the file is damaged, or the configuration names the wrong one\n  %s", err, c.repairHint())
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Enrol gets the certificate of an additional controller. The fleet's key and this controller's issuing CA must be
@@ -23,7 +23,7 @@ func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 	var cfg Config
 	role := enrol.Daemon{
 		Role: pki.RoleController, Program: "hl-controller",
-		WrongRoleHint: wayout.Textf("this host is a controller; %v", wayout.CreateToken.To("create a token for it with", "NAME", "--role", "controller")),
+		WrongRoleHint: remediation.Textf("this host is a controller; %v", remediation.CreateToken.To("create a token for it with", "NAME", "--role", "controller")),
 		State:         "/var/lib/hl-controller",
 		LoadConfig: func(file string) (_ config.Daemon, err error) {
 			cfg, err = LoadConfig(file)
@@ -48,7 +48,7 @@ func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 		Preflight: func() error {
 			for _, file := range []string{cfg.FleetKey, cfg.IssuingCA, cfg.IssuingKey} {
 				if _, err := os.Stat(file); err != nil {
-					return errdefs.Errorf(errdefs.ErrInvalid, "%w; %v", err, wayout.AddHost.To("to put it there", "--controller", "root@HOST"))
+					return errdefs.Errorf(errdefs.ErrInvalid, "%w; %v", err, remediation.AddHost.To("to put it there", "--controller", "root@HOST"))
 				}
 			}
 			return nil

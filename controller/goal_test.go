@@ -75,7 +75,7 @@ func (r *running) stopGoal(t *testing.T) bool {
 func (r *running) betweenParts(do func()) {
 	var once sync.Once
 	makePlan := r.planner.MakePlan
-	r.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+	r.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 		if runs, _ := r.Store.Runs.Latest(context.Background(), 2); len(runs) == 2 && runs[1].GetNextRun() != 0 {
 			once.Do(do)
 		}

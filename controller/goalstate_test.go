@@ -34,9 +34,9 @@ func TestAFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t
 	t.Parallel()
 	f, c := failedUpdate(t, append(fleettest.Spec(3), "heal: auto\n"...))
 	f.clock.advance(day)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.locked(func() { f.powerOff(f.agents["pve3"].vms[203]) })
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if runs := c.listed(t); runs[0].GetBy() != reconcile.ByHeal || runs[1].GetBy() != reconcile.BySnapshots {
 		t.Errorf("runs %v", runs)
 	}
@@ -58,7 +58,7 @@ func TestWindowsWaitUntilAFailedGoalIsDismissed(t *testing.T) {
 	c.resumeNow(t, "") // only ends the pause
 	c.mustStayIdle(t)
 	c.resumeNow(t, "")
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind("pve1")
 }
 
@@ -107,7 +107,7 @@ func TestOnlyAPersonsPauseEndsAnInterruptedUpdate(t *testing.T) {
 		resp := must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{KeepsGoals: keeps}))
 		c.mustStayIdle(t)
 		c.resumeNow(t, "")
-		c.upkeep(t)
+		c.reconcileOnce(t)
 		if (len(resp.GetEnded()) == 0) != keeps || (len(f.rebooted()) > 0) != keeps {
 			t.Errorf("keeps goals: %t; ended %v, rebooted %v", keeps, resp.GetEnded(), f.rebooted())
 		}

@@ -82,7 +82,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
-		c.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+		c.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 			if !want.HealOnly {
 				return plan.Make(want, seen, now)
 			}

@@ -15,7 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/mark"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const opRecreateOutdated = controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED
@@ -194,7 +194,7 @@ func TestAnImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
 		c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: edited, Operation: fetch, Yes: true}),
 		c.operate(t, opRecreateOutdated, ""),
 	} {
-		if ways := wayout.Of(o.plan.GetNotes()[0].GetWaysOut()); len(ways) == 0 || ways[0].Command != wayout.Apply {
+		if ways := remediation.Of(o.plan.GetNotes()[0].GetWaysOut()); len(ways) == 0 || ways[0].Command != remediation.Apply {
 			t.Errorf("the first way out is not the apply: %v", o.plan.GetNotes())
 		}
 	}

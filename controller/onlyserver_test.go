@@ -67,7 +67,7 @@ func TestTheOnlyServerIsRecreatedWhereverTheControllerIsKilled(t *testing.T) {
 			t.Parallel()
 			f, c, req := onlyServer(t)
 			c = f.killedAt(t, c, req, "after "+verb+"/pve1/k3s-1")
-			c.upkeep(t)
+			c.reconcileOnce(t)
 			f.mustBeRestored(t, c)
 		})
 	}
@@ -118,7 +118,7 @@ func TestTheOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 	f.fail = nil
 	f.steps = nil
 	c = f.killedAt(t, c, req, "after save/pve1/k3s-1") // in the second part
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if !f.ran("snapshot") {
 		t.Errorf("steps %v", f.steps)
 	}

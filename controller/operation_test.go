@@ -271,7 +271,7 @@ func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.apply(t.Context(), standalone(), "", true).did(t)
-	if err := c.Store.Guests.Forget(t.Context(), nil, "k3s-1"); err != nil {
+	if err := c.Store.Guests.Delete(t.Context(), nil, "k3s-1"); err != nil {
 		t.Fatal(err)
 	}
 	f.mu.Lock()

@@ -84,7 +84,7 @@ func TestAnotherBootIsNoFinishedTurn(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	f.locked(f.agents["pve1"].switchOn)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 	if m := must(c.Store.Maintenance.All(t.Context()))[records.HostMachine("pve1")]; m.State != records.UpdateDone {
 		t.Errorf("%+v", m)
@@ -146,7 +146,7 @@ func TestThreeMissedWindowsAndAHalfInstallationAreProblems(t *testing.T) {
 	})
 	for range 3 {
 		c.mustHaveProblem(t, "update-left-out:web-1", false)
-		c.upkeep(t)
+		c.reconcileOnce(t)
 		f.clock.advance(24 * time.Hour)
 	}
 	c.mustHaveProblem(t, "update-left-out:web-1", true)
@@ -172,7 +172,7 @@ func TestTheGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
 	f.offerKernel("pve1", "web-1")
 	c = f.killedAt(t, c, updateOfAll(), "after host_install/pve1")
 	f.locked(f.agents["pve1"].switchOn)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 	if len(f.rebooted()) > 0 || len(c.problems(t)) > 0 {
 		t.Errorf("rebooted %v, problems %v", f.rebooted(), c.problems(t))
@@ -185,7 +185,7 @@ func TestATurnThatHasSentItsRebootIsNotRepeated(t *testing.T) {
 	f.offerKernel("pve1")
 	c = f.killedAt(t, c, updateOf("pve1"), "after reboot/pve1")
 	f.locked(func() { f.agents["pve1"].system.offered = "6.14.9-1-pve" })
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if got := f.rebooted(); len(got) != 1 {
 		t.Errorf("rebooted %v", got)
 	}

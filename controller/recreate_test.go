@@ -151,7 +151,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	}
 	f.well(3, 3)
 	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
-	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s assess.Sighting) bool { return s.Signal == assess.SignalSilent }) {
+	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s assess.Symptom) bool { return s.Signal == assess.SignalSilent }) {
 		t.Errorf("what was seen of the one before is held against it: %v, %v", h["k3s-2"], err)
 	}
 }

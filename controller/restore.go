@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/durable"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // restore is a backup that hlctl recover has put into the state folder. The file stays there until its records are in the
@@ -33,7 +33,7 @@ func (c *Controller) importBackup(ctx context.Context) (*restore, error) {
 	}
 	defer f.Close()
 	if r.contents, err = backup.Read(f, c.Signer.Key, nil); err != nil {
-		return nil, wayout.Errorf("the backup %s: %w\n  %s", r.file, err, c.cfg.repairHint())
+		return nil, remediation.Errorf("the backup %s: %w\n  %s", r.file, err, c.cfg.repairHint())
 	}
 	if err := c.Store.Import(ctx, r.contents.Records); err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/problem"
 )
 
-// upkeep does what the controller does by itself after a check, and waits for its runs.
-func (r *running) upkeep(t *testing.T) {
+// reconcileOnce does what the controller does by itself after a check, and waits for its runs.
+func (r *running) reconcileOnce(t *testing.T) {
 	t.Helper()
 	for _, one := range must(r.Specs(t.Context())).Managed() {
 		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.Look(t.Context(), one.Complete, true, true)))
@@ -28,7 +28,7 @@ func (r *running) upkeep(t *testing.T) {
 func (r *running) mustStayIdle(t *testing.T) {
 	t.Helper()
 	before := r.listed(t)[0]
-	r.upkeep(t)
+	r.reconcileOnce(t)
 	if run := r.listed(t)[0]; run.GetRun() != before.GetRun() {
 		t.Errorf("it has started %v", run)
 	}
@@ -99,7 +99,7 @@ func TestARestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 				if ids := c.problems(t); !slices.Contains(ids, "goal-interrupted") {
 					t.Errorf("status does not show the goal: %v", ids)
 				}
-				c.upkeep(t)
+				c.reconcileOnce(t)
 				if ids := c.problems(t); len(ids) > 0 || !f.ran("restore") || len(f.members) != 3 {
 					t.Errorf("problems %v after %v; last run %v", ids, f.steps, c.listed(t)[0])
 				}
@@ -120,7 +120,7 @@ func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) 
 	f.powerOff(f.agents["pve2"].vms[202])
 	f.mu.Unlock()
 	runs := len(c.listed(t))
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if ids := c.problems(t); !slices.Contains(ids, "restore-unfinished") || slices.Contains(ids, "goal-interrupted") || len(c.listed(t)) != runs {
 		t.Fatalf("after Ctrl-C: problems %v, last run %v", ids, c.listed(t)[0])
 	}
@@ -139,7 +139,7 @@ func TestAResumedGoalDestroysNothingThatWasNotConfirmed(t *testing.T) {
 	f.mu.Lock()
 	f.powerOff(f.agents["pve3"].vms[203])
 	f.mu.Unlock()
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if run := c.listed(t)[0]; f.ran("destroy") || run.GetSummary().GetRefused() != 1 || slices.Contains(c.problems(t), "goal-interrupted") {
 		t.Errorf("%v: %v", run, f.steps)
 	}
@@ -150,7 +150,7 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	f, c, req := restorable(t)
 	c = f.killedAt(t, c, req, "before snapshot/pve1/k3s-1")
 	f.stop("pve3")
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if goal := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().GetGoal(); !strings.Contains(goal.GetWaits(), "pve3") {
 		t.Fatalf("goal %v", goal)
 	}
@@ -159,7 +159,7 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	}
 	f.start("pve3")
 	f.clock.advance(time.Hour) // the cluster was in use meanwhile
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if said := c.lastRunSaid(t); f.ran("halt") || !strings.Contains(said, "because it was confirmed") {
 		t.Errorf("%s: %v", said, f.steps)
 	}
@@ -181,13 +181,13 @@ func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {
 		f.powerOff(f.agents["pve4"].vms[204])
 	}
 	stop()
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if len(c.listed(t)) != 1 || !slices.Contains(c.problems(t), "spec-recovered") {
 		t.Fatalf("runs %v, problems %v", c.listed(t), c.problems(t))
 	}
 	c.apply(t.Context(), text, "", true).did(t)
 	stop()
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if c.listed(t)[0].GetBy() != reconcile.ByHeal || slices.Contains(c.problems(t), "spec-recovered") {
 		t.Errorf("last run %v, problems %v", c.listed(t)[0], c.problems(t))
 	}

@@ -143,7 +143,7 @@ func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
 		r.Store.Runs.Put(ctx, lock, run),
 		r.Store.Guests.Put(ctx, lock, own),
 		r.Store.Guests.Put(ctx, lock, other),
-		r.Store.Stories.Append(ctx, "k3s-1", store.StoryEntry{At: r.Now(), Kind: "failed", Text: failed}),
+		r.Store.GuestEvents.Append(ctx, "k3s-1", store.GuestEvent{At: r.Now(), Kind: "failed", Text: failed}),
 		r.Store.Events.Append(ctx, run.GetRun(), 1000, "test", []*homelabv1.Event{
 			{Kind: homelabv1.EventKind_EVENT_KIND_CALL, Call: &homelabv1.Call{Program: "guest", Args: []string{"verify", "login zebra-call"}}},
 			{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Text: why + "; it is tried again"},
@@ -179,7 +179,7 @@ func TestNoSecretOfTheSpecReachesAViewer(t *testing.T) {
 			return errdefs.Errorf(errdefs.ErrRefused, "login zebra-verify: exit 1\n  zebra-output") // as an older agent says it
 		}
 	})
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if said := c.lastRunSaid(t); !strings.Contains(said, "login zebra-verify") {
 		t.Fatalf("an admin is not told the command: %s", said)
 	}

@@ -17,8 +17,8 @@ import (
 
 // waits is a planner whose evidence against the first guest must last until what
 // ripe tells, then it plans as ever.
-func waits(ripe func(now time.Time) time.Time) func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan {
-	return func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+func waits(ripe func(now time.Time) time.Time) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
+	return func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 		if until := ripe(now); until.After(now) {
 			return &homelabv1.Plan{Digest: "waits", Notes: []*homelabv1.Note{{
 				Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-1", Host: "pve1", Text: "it is silent", Until: timestamppb.New(until),
@@ -29,7 +29,7 @@ func waits(ripe func(now time.Time) time.Time) func(assess.Want, assess.Seen, ti
 }
 
 // waitsInFirst returns a planner that waits in its first plans, however slow the machine is.
-func waitsInFirst(plans int32) func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan {
+func waitsInFirst(plans int32) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
 	var made atomic.Int32
 	return waits(func(now time.Time) time.Time {
 		if made.Add(1) > plans {
@@ -101,7 +101,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			var looks atomic.Int32
 			f.tune = func(c *Controller) {
 				c.engine.Timing.GuestBusy = 10 * time.Second // the third look ends it, however slow the machine
-				c.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+				c.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 					switch {
 					case looks.Load() == 0:
 						return plan.Make(want, seen, now)

@@ -39,7 +39,7 @@ func TestAGoalDoesNotGoOnWithAnotherVersionOfItsSpec(t *testing.T) {
 	g := *must(c.ChooseSpec(t.Context())).Goal
 	g.SpecDigest = "of an earlier version"
 	c.putGoal(t, g)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if said := c.lastRunSaid(t); !strings.Contains(said, "the Spec has changed") {
 		t.Error(said)
 	}
@@ -57,7 +57,7 @@ func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	c.reconciler.Wait()
 	f.mustBeBehind("pve1", "pve2")
 	f.clock.advance(time.Minute)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind("pve1")
 }
 
@@ -68,7 +68,7 @@ func TestAGoalOfARestoreThatWasInterruptedGoesOnAfterAPause(t *testing.T) {
 	c.pauseNow(t, "not now")
 	c.mustStayIdle(t)
 	c.resumeNow(t, "")
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if ids := c.problems(t); len(ids) > 0 || !f.ran("restore") {
 		t.Errorf("problems %v after %v", ids, f.steps)
 	}
@@ -78,7 +78,7 @@ func TestAGoalDoesNotGoOnADayLater(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	f.clock.advance(day + time.Minute)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind("pve1")
 	c.mustHaveProblem(t, "goal-failed", true)
 }
@@ -98,7 +98,7 @@ func TestAGoalGivesAHostItsTimeAgainWhenTheControllerStarts(t *testing.T) {
 	c = f.up()
 	c.mustStayIdle(t)
 	f.locked(f.agents["pve1"].switchOn)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 
@@ -122,7 +122,7 @@ func TestAGoalThatHasFailedIsNotSettledByHeal(t *testing.T) {
 	_, req := c.confirmed(t, []byte(renamed), nil)
 	c.ask(t.Context(), req)
 	f.locked(func() { f.powerOff(f.agents["pve2"].vms[212]) })
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if !f.ran("start") {
 		t.Fatalf("nothing was healed: %v", f.steps)
 	}
@@ -158,7 +158,7 @@ func TestAPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
 	g := pinned[goal.Goal](t, "update-hosts.json")
 	g.Since = c.Now().UTC()
 	c.putGoal(t, g)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 	if got := f.rebooted(); !slices.Equal(got, []string{"pve1", "pve2"}) || len(c.problems(t)) > 0 {
 		t.Errorf("rebooted %v, problems %v", got, c.problems(t))

@@ -38,7 +38,7 @@ func maintainable(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, 
 }
 
 // planAndWait plans, and lets up to five minutes pass if the plan waits.
-func (f *fakeFleet) planAndWait(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+func (f *fakeFleet) planAndWait(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	p := plan.Make(want, seen, now)
 	for _, n := range p.GetNotes() {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING && n.GetUntil() != nil {

@@ -18,7 +18,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // updateFault is what strikes an update.
@@ -167,7 +167,7 @@ func (u *struckUpdate) leaveAlone() {
 		if err := u.c.watcher.Check(u.t.Context()); err != nil {
 			u.t.Fatal(err)
 		}
-		u.c.upkeep(u.t)
+		u.c.reconcileOnce(u.t)
 	}
 }
 
@@ -221,7 +221,7 @@ func (u *struckUpdate) finish() string {
 		typed = append(typed, u.c.follow(u.t, u.c.firstAdvice(u.t))...)
 	}
 	if u.fault == personPauses { // nothing has failed, so nothing advises to go on
-		typed = append(typed, u.c.follow(u.t, wayout.Update.To("to go on", "--hosts"))...)
+		typed = append(typed, u.c.follow(u.t, remediation.Update.To("to go on", "--hosts"))...)
 	}
 	way := cmp.Or(strings.Join(typed, "; "), "none")
 	if left := slices.Concat(u.f.behind(), u.c.problems(u.t), u.cordoned()); len(left) > 0 {
@@ -271,7 +271,7 @@ func (u *struckUpdate) notified(word string) bool {
 }
 
 // firstAdvice returns the first way out of doctor's that changes something, or the zero Way.
-func (r *running) firstAdvice(t *testing.T) wayout.Way {
+func (r *running) firstAdvice(t *testing.T) remediation.Way {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
 		if !failsDoctor(p) {
@@ -283,12 +283,12 @@ func (r *running) firstAdvice(t *testing.T) wayout.Way {
 			}
 		}
 	}
-	return wayout.Way{}
+	return remediation.Way{}
 }
 
-func changingCommands(way wayout.Way) (commands []wayout.Way) {
+func changingCommands(way remediation.Way) (commands []remediation.Way) {
 	for w := &way; w != nil; w = w.Next {
-		if w.Kind == wayout.KindCommand && !w.Command.OnlyShows() {
+		if w.Kind == remediation.KindCommand && !w.Command.OnlyShows() {
 			commands = append(commands, *w)
 		}
 	}
@@ -296,7 +296,7 @@ func changingCommands(way wayout.Way) (commands []wayout.Way) {
 }
 
 // follow runs the commands of a way out with --yes, and returns them.
-func (r *running) follow(t *testing.T, way wayout.Way) (lines []string) {
+func (r *running) follow(t *testing.T, way remediation.Way) (lines []string) {
 	t.Helper()
 	for _, w := range changingCommands(way) {
 		line := w.Line()
@@ -310,18 +310,18 @@ func (r *running) follow(t *testing.T, way wayout.Way) (lines []string) {
 	return lines
 }
 
-func requestOf(t *testing.T, w wayout.Way) *controllerv1.ApplyRequest {
+func requestOf(t *testing.T, w remediation.Way) *controllerv1.ApplyRequest {
 	t.Helper()
 	req := updateOf(w.Names()...)
 	switch {
-	case w.IsPlain(wayout.Update):
-	case w.Command == wayout.Update && slices.Equal(w.Args[len(w.Names()):], []string{"--hosts"}):
+	case w.IsPlain(remediation.Update):
+	case w.Command == remediation.Update && slices.Equal(w.Args[len(w.Names()):], []string{"--hosts"}):
 		req.Operation.All = true
-	case w.IsPlain(wayout.RebootHost):
+	case w.IsPlain(remediation.RebootHost):
 		req.Operation.Kind = controllerv1.OperationKind_OPERATION_KIND_REBOOT
-	case w.IsPlain(wayout.Undrain):
+	case w.IsPlain(remediation.Undrain):
 		req.Operation = &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, Host: w.Args[0]}
-	case w.IsPlain(wayout.Apply):
+	case w.IsPlain(remediation.Apply):
 		req.Operation = nil
 	default:
 		t.Fatalf("this test cannot type: %s", w.Line())

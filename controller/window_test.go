@@ -22,7 +22,7 @@ func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
 	f, c := maintainable(t, withOpenWindow(webSpec()))
 	f.offerKernel("web-1")
 	f.failAt(homelabv1.Action_ACTION_INSTALL)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	if !f.ran("install") {
 		t.Fatalf("the window was not used: %v", f.steps)
 	}
@@ -35,7 +35,7 @@ func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
 	c.ask(t.Context(), updateOf()).did(t)
 	f.offerKernel("web-2")
 	f.clock.advance(day)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 
@@ -44,10 +44,10 @@ func TestNoTurnBeginsAfterTheWindowHasClosed(t *testing.T) {
 	f, c := maintainable(t, withOpenWindow(webSpec()))
 	f.offerKernel("web-1", "web-2")
 	f.before(homelabv1.Action_ACTION_INSTALL, func() { f.clock.advance(3 * time.Hour) })
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind("web-2")
 	f.clock.advance(21 * time.Hour)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 
@@ -63,7 +63,7 @@ func TestAWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind("web-1")
 }
 
@@ -77,7 +77,7 @@ func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
 	}
 	c.mustStayIdle(t)
 	c.apply(t.Context(), text, "", true)
-	c.upkeep(t)
+	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 

@@ -66,7 +66,7 @@ func (l *Lab) faultQMHang(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	return h.Update(func(c *node.Config) { c.Trouble.Hang = !off })
+	return h.Update(func(c *node.Config) { c.Faults.Hang = !off })
 }
 
 func (l *Lab) faultQMFail(target string, values []string) error {
@@ -84,11 +84,11 @@ func (l *Lab) faultQMFail(target string, values []string) error {
 	return h.Update(func(c *node.Config) {
 		switch {
 		case off:
-			c.Trouble.Fail = nil
+			c.Faults.Fail = nil
 		case verb == "":
-			c.Trouble.Fail = []string{"*"}
-		case !slices.Contains(c.Trouble.Fail, verb):
-			c.Trouble.Fail = append(c.Trouble.Fail, verb)
+			c.Faults.Fail = []string{"*"}
+		case !slices.Contains(c.Faults.Fail, verb):
+			c.Faults.Fail = append(c.Faults.Fail, verb)
 		}
 	})
 }
@@ -104,9 +104,9 @@ func (l *Lab) faultQMKill(target string, values []string) error {
 		return err
 	}
 	return h.Update(func(c *node.Config) {
-		c.Trouble.Die = "reassign " + point
+		c.Faults.Die = "reassign " + point
 		if off {
-			c.Trouble.Die = ""
+			c.Faults.Die = ""
 		}
 	})
 }
@@ -140,7 +140,7 @@ func (l *Lab) faultOtherCPU(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	return h.Update(func(c *node.Config) { c.Trouble.OtherCPU = !off })
+	return h.Update(func(c *node.Config) { c.Faults.OtherCPU = !off })
 }
 
 // clockFile holds how far a host's clock is ahead; its agent reads it.
@@ -161,7 +161,7 @@ func (l *Lab) faultClockSkew(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	if err := h.Update(func(c *node.Config) { c.Trouble.ClockSkew = skew }); err != nil {
+	if err := h.Update(func(c *node.Config) { c.Faults.ClockSkew = skew }); err != nil {
 		return err
 	}
 	return writeFile(l.clockFile(target), []byte(skew.String()+"\n"), 0o644)

@@ -301,8 +301,8 @@ func (b *bench) detection() {
 func TestBenchPlan(t *testing.T) {
 	for _, made := range []int{0, 5000, 10000} {
 		w := plantest.NewFleet(1000, 10000, made)
-		want := w.Want()
-		seen := w.Seen()
+		want := w.Desired()
+		seen := w.Observed()
 		debug.FreeOSMemory()
 		resetPeak(t)
 		base := resident(t, os.Getpid())

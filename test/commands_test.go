@@ -26,7 +26,7 @@ func commandFaults(f file) (all []string) {
 	ofDaemons := within(f.dir, []string{"agent", "controller", "internal"})
 	ast.Inspect(f.ast, func(n ast.Node) bool {
 		if ofDaemons && hasCommand(n) {
-			all = append(all, "has a command of hlctl in a string: use package wayout")
+			all = append(all, "has a command of hlctl in a string: use package remediation")
 		}
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
@@ -34,9 +34,9 @@ func commandFaults(f file) (all []string) {
 		}
 		switch name := calledName(call); {
 		case ofDaemons && (name == "fmt.Errorf" || name == "errors.New") && slices.ContainsFunc(call.Args, makesWay):
-			all = append(all, name+" drops the value of a way out: use wayout.Errorf")
+			all = append(all, name+" drops the value of a way out: use remediation.Errorf")
 		case strings.HasPrefix(name, "strings.") && len(call.Args) > 1 && hasCommand(call.Args[1]):
-			all = append(all, "searches a text for a command: use wayout.In")
+			all = append(all, "searches a text for a command: use remediation.In")
 		}
 		return true
 	})
@@ -55,7 +55,7 @@ func hasCommand(n ast.Node) bool {
 	return commands > 0
 }
 
-// calledName returns the chain of names in a call, such as wayout.Apply.To.
+// calledName returns the chain of names in a call, such as remediation.Apply.To.
 func calledName(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.CallExpr:
@@ -70,7 +70,7 @@ func calledName(e ast.Expr) string {
 
 func makesWay(e ast.Expr) bool {
 	name := calledName(e)
-	return strings.HasPrefix(name, "wayout.") && !strings.HasSuffix(name, ".Fact")
+	return strings.HasPrefix(name, "remediation.") && !strings.HasSuffix(name, ".Fact")
 }
 
 func TestAdviceIsAValue(t *testing.T) {
@@ -78,10 +78,10 @@ func TestAdviceIsAValue(t *testing.T) {
 		dir, expr string
 		ok        bool
 	}{
-		{"agent", `wayout.Errorf("no; %v", wayout.Plan.See())`, true},
+		{"agent", `remediation.Errorf("no; %v", remediation.Plan.See())`, true},
 		{"cli", `errors.New("no; see: hlctl plan")`, true},
 		{"agent/vm", `errors.New("no; see: hlctl plan")`, false},
-		{"controller", `fmt.Errorf("no; %v", wayout.Plan.See())`, false},
+		{"controller", `fmt.Errorf("no; %v", remediation.Plan.See())`, false},
 		{"cli", `strings.Contains(text, "hlctl ")`, false},
 	} {
 		f, err := parseSource(token.NewFileSet(), c.dir+"/a.go", []byte("package a\nvar _ = "+c.expr))

@@ -30,7 +30,7 @@ var mains = []string{
 // pure packages decide on values alone: no files, network, clocks, cancellation.
 var pure = []string{
 	"controller/plan", "controller/plan/assess", "controller/plan/assess/cluster", "controller/plan/decide", "controller/plan/rollout", "controller/plan/steps",
-	"controller/plan/account", "controller/plan/block", "controller/plan/change", "controller/plan/inventory", "controller/records", "controller/records/correct", "controller/status", "controller/goal",
+	"controller/plan/capacity", "controller/plan/blocker", "controller/plan/change", "controller/plan/inventory", "controller/records", "controller/records/correct", "controller/status", "controller/goal",
 	"agent/driver/proxmox/args", "internal/cloudinit", "internal/cloudinit/schema", "internal/cloudinit/yamlnode",
 	"internal/bridge", "internal/catalogue", "internal/diskslot", "internal/fencing", "internal/hardware", "internal/human", "internal/k3s", "internal/loss", "internal/mark", "internal/packages", "internal/problem", "internal/pveparse", "internal/sh", "internal/snapshot", "internal/space", "internal/spec", "internal/storagerule", "internal/verifytext", "internal/window", "internal/workload", "internal/yamlsyntax",
 }

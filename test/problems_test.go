@@ -274,7 +274,7 @@ func inNotifications(t *testing.T, s *fleetStatus) string {
 	n.Log = slog.New(slog.DiscardHandler)
 	n.Now = time.Now
 	n.Go = func(f func(context.Context)) { sending.Go(func() { f(t.Context()) }) }
-	n.Looked(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
+	n.Observed(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
 	sending.Wait()
 	var all []string
 	for len(sent) > 0 {

@@ -90,7 +90,7 @@ func TestTheStagesOfThePlanner(t *testing.T) {
 		{planner + "/decide", imports(planner + "/rollout"), false},
 		{planner + "/decide", messages + "var s = v1.Step{}", false},
 		{planner + "/decide", k3s + "var n = k3s.Quorum(3)", false},
-		{planner + "/block", imports(planner + "/assess"), false},
+		{planner + "/blocker", imports(planner + "/assess"), false},
 		{planner, imports("controller/fleet"), false},
 		{"controller/engine", imports(planner + "/decide"), false},
 		{"controller", k3s + "var n = k3s.Tolerance(3, 2)", false},

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // boot waits until the guest has booted: it runs, SSH or its guest agent
@@ -120,7 +120,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	case err != nil:
 		return "", err
 	case guest.IsOff(vm):
-		return "", errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s; %v", vm.GetVmid(), guest.PowerText(vm), wayout.Start.To("to start it", id.GetGuest()))
+		return "", errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s; %v", vm.GetVmid(), guest.PowerText(vm), remediation.Start.To("to start it", id.GetGuest()))
 	}
 	b.vm = vm
 	t, err := s.Guests.Target(b.want, vm)
@@ -129,13 +129,13 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	}
 	t.HandshakeTimeout = slowCheckLimit // a booting guest is slow, and this step waits for it anyway
 	if b.sh != nil {
-		if sh, err := guest.Open(ctx, t, nil, nil, guest.Who{}); err == nil {
+		if sh, err := guest.Open(ctx, t, nil, nil, guest.Identity{}); err == nil {
 			b.drop()
 			b.sh = sh
 		}
 		return "", nil
 	}
-	sh, err := guest.Open(ctx, t, s.Guests.Agent(vm), id, guest.Who{})
+	sh, err := guest.Open(ctx, t, s.Guests.Agent(vm), id, guest.Identity{})
 	ssh := err
 	if err == nil {
 		ssh = sh.SSHError()
@@ -248,10 +248,10 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 			b.takeBack(ctx, e)
 			return false, "connecting again", nil
 		}
-		v := guest.Judge(b.want, p)
+		v := guest.CheckBoot(b.want, p)
 		switch {
 		case v.Cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, wayout.Recreate.To("correct the cause, then", b.want.GetIdentity().GetGuest()), b.log(ctx))
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, remediation.Recreate.To("correct the cause, then", b.want.GetIdentity().GetGuest()), b.log(ctx))
 		case v.Wrong != "":
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}

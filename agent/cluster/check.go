@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // check verifies that this member can get the wanted k3s, before any member is changed. The host
@@ -56,8 +56,8 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if room.Free < need {
-		faults = append(faults, wayout.Errorf("%s has %s free at %s, and the new k3s needs %s\n%v",
-			in.guestName(), human.Size(room.Free), room.At, human.Size(need), wayout.InGuest(in.guestName(), "remove images that no pod uses", "sudo k3s crictl rmi --prune")))
+		faults = append(faults, remediation.Errorf("%s has %s free at %s, and the new k3s needs %s\n%v",
+			in.guestName(), human.Size(room.Free), room.At, human.Size(need), remediation.InGuest(in.guestName(), "remove images that no pod uses", "sudo k3s crictl rmi --prune")))
 	}
 	release.supplied = release.binary().sha256 != ""
 	if len(faults) == 0 && !req.GetReinstalls() {

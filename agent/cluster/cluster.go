@@ -21,7 +21,7 @@ type Steps struct {
 	Fleet     string
 	Host      *host.Host
 	Guests    *guest.Finder
-	Looker    *Looker
+	Looker    *Inspector
 	Files     *image.Store // supplies the k3s install script and binary
 	Releases  image.Releases
 	Arch      k3s.Arch // of this host, and so of the files in Releases

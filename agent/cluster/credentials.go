@@ -90,7 +90,7 @@ func (s *Steps) openServer(ctx context.Context, req *agentv1.CredentialsRequest)
 	sh, err := guest.Open(ctx, guest.Target{
 		User: user, Addresses: []string{address}, Port: port,
 		HostKeys: []string{req.GetExternalHostKey()}, Key: s.Guests.Keys.Agent(),
-	}, nil, nil, guest.Who{})
+	}, nil, nil, guest.Identity{})
 	var refused *guest.SSHError
 	switch {
 	case errors.As(err, &refused) && refused.Why == guest.Auth:

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A restart of k3s does not free a full etcd. k3s defragments and disarms at its start, but only the API server
@@ -81,7 +81,7 @@ func mayPause(v *homelabv1.EtcdView, full bool) error {
 		}
 	}
 	if ok, why := k3s.CanPause(voters, healthy, full); !ok {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, wayout.K3sMembers.See())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, remediation.K3sMembers.See())
 	}
 	return nil
 }
@@ -104,13 +104,13 @@ func (m *etcdMember) compact(ctx context.Context, e step.Emit) error {
 
 // checkRoomForCopy returns an error if the guest's disk cannot hold the new database beside the old one.
 func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
-	room, err := k3s.ParseRoom(check(ctx, sh, k3s.RoomScript(""), time.Minute))
+	room, err := k3s.ParseDiskSpace(check(ctx, sh, k3s.DiskSpaceScript(""), time.Minute))
 	switch {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	case room.Free < bytes:
 		return errdefs.Errorf(errdefs.ErrRefused, "the new database needs %s, and %s has %s free\n%v",
-			human.Size(bytes), room.At, human.Size(room.Free), wayout.Apply.To("give the guest a larger disk in the Spec, then"))
+			human.Size(bytes), room.At, human.Size(room.Free), remediation.Apply.To("give the guest a larger disk in the Spec, then"))
 	}
 	return nil
 }
@@ -170,12 +170,12 @@ func (m *etcdMember) fullest(ctx context.Context, sh *guest.Shell) (name string,
 }
 
 // spaceAdvice says why a member has little room after a defragmentation, and what to do.
-func spaceAdvice(member string, s *homelabv1.EtcdSpace) wayout.Text {
+func spaceAdvice(member string, s *homelabv1.EtcdSpace) remediation.Text {
 	if !k3s.NearQuota(s.GetUsedBytes(), s.GetQuotaBytes()) {
-		return wayout.Textf("member %s was not defragmented, and has %s of %s\nk3s does that when it starts: restart k3s on its machine",
+		return remediation.Textf("member %s was not defragmented, and has %s of %s\nk3s does that when it starts: restart k3s on its machine",
 			member, human.Size(s.GetBytes()), human.Size(s.GetQuotaBytes()))
 	}
-	return wayout.Textf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
+	return remediation.Textf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
 }
 
 // disarmNoSpace ends the alarm NOSPACE of every member, and reports whether there was one. It leaves CORRUPT raised.

@@ -32,7 +32,7 @@ type eviction struct {
 }
 
 // run returns the pods that stay, and why.
-func (ev *eviction) run(ctx context.Context) (staying workload.Staying, why string, err error) {
+func (ev *eviction) run(ctx context.Context) (staying workload.RemainingPods, why string, err error) {
 	if err := ev.moveReplicas(ctx); err != nil {
 		return staying, "", err
 	}
@@ -93,7 +93,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 	away := ev.req.GetOutage().GetNodes()
 	began := time.Now()
 	var first *workload.Cluster // before the first eviction
-	var pace workload.Pace
+	var pace workload.EvictionPlan
 	err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (finding, error) {
 		c, err := ev.api.read(ctx, moved)
 		if err != nil {
@@ -102,7 +102,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 		if first != nil {
 			moved = slices.DeleteFunc(moved, func(w *homelabv1.Workload) bool { return c.Returned(w, away, first) })
 		}
-		pace = c.Pace(moved, away)
+		pace = c.PlanEvictions(moved, away)
 		if !c.Cordoned(away) {
 			return finding{}, errdefs.Errorf(errdefs.ErrRefused, "a Node that goes down still takes pods")
 		}
@@ -124,7 +124,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 }
 
 // follow evicts the pods that go ahead. One that a webhook keeps is left to kubectl drain in the end, which reports it.
-func (ev *eviction) follow(ctx context.Context, pace workload.Pace) finding {
+func (ev *eviction) follow(ctx context.Context, pace workload.EvictionPlan) finding {
 	found := finding{done: pace.Done(), underWay: workload.AnyStarting(pace.Await)}
 	for _, p := range pace.Evict {
 		err := ev.api.change(ctx, "evict", p.Path(), k3s.EvictScript(p.Metadata.Namespace, p.Metadata.Name, p.Metadata.UID))
@@ -143,13 +143,13 @@ func (ev *eviction) follow(ctx context.Context, pace workload.Pace) finding {
 
 // evictAll repeats kubectl drain until the pods are gone, or the time is over. It returns those that stay, and why. It returns an
 // error if they are unknown.
-func (ev *eviction) evictAll(ctx context.Context) (staying workload.Staying, why string, err error) {
+func (ev *eviction) evictAll(ctx context.Context) (staying workload.RemainingPods, why string, err error) {
 	node := ev.req.GetMember().GetNode()
 	var first *workload.Cluster // a pod that comes after it tolerates the cordon, and so would its successor
 	err = ev.repeat(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, left time.Duration) (finding, error) {
 		failure := ev.api.change(ctx, "drain", node, k3s.DrainScript(node, min(left, longestAttempt).Round(time.Second)))
 		if failure == nil {
-			staying = workload.Staying{}
+			staying = workload.RemainingPods{}
 			return finding{done: true}, nil
 		}
 		c, err := ev.api.read(ctx, nil)
@@ -159,7 +159,7 @@ func (ev *eviction) evictAll(ctx context.Context) (staying workload.Staying, why
 		if first == nil {
 			first = c
 		}
-		staying = c.Staying(node, first)
+		staying = c.RemainingPods(node, first)
 		why = staying.String()
 		if len(staying.Others) > 0 {
 			why += " (" + failure.Error() + ")"

@@ -11,8 +11,8 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // halt stops and disables k3s in the guest, and verifies that it has stopped. In a cluster of two
@@ -49,7 +49,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			return nil, err
 		case !stopped.Stopped:
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s did not stop: %s; %v",
-				role.Unit(), stopped.Reason, wayout.InGuest(req.GetStep().GetGuest(), "to see why", "sudo systemctl status "+role.Unit()))
+				role.Unit(), stopped.Reason, remediation.InGuest(req.GetStep().GetGuest(), "to see why", "sudo systemctl status "+role.Unit()))
 		}
 	}
 	if err := releaseVIP(ctx, sh, e); err != nil {
@@ -67,7 +67,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	}
 	if len(left) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s is still active or enabled; %v",
-			left[0].Unit(), wayout.InGuest(req.GetStep().GetGuest(), "to see why", "sudo systemctl status "+left[0].Unit()))
+			left[0].Unit(), remediation.InGuest(req.GetStep().GetGuest(), "to see why", "sudo systemctl status "+left[0].Unit()))
 	}
 	return step.Done(true, "stopped and disabled k3s"), nil
 }
@@ -139,7 +139,7 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if len(running) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is active or enabled, so it is not removed; %v",
-			running[0].Unit(), wayout.Remove.To("first remove the guest from the cluster", req.GetStep().GetGuest()))
+			running[0].Unit(), remediation.Remove.To("first remove the guest from the cluster", req.GetStep().GetGuest()))
 	}
 	if err := pods.Of(in.sh, e, "cleaning").EndAll(ctx); err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func notRemoved(guestName string, c k3s.Stopped) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "k3s is stopped, but not removed: %s\n%v",
-		c.Reason, wayout.InGuest(guestName, "unmount that, then run the same command again", "umount --lazy "+sh.Typed(c.Mounted)))
+		c.Reason, remediation.InGuest(guestName, "unmount that, then run the same command again", "umount --lazy "+sh.Typed(c.Mounted)))
 }
 
 // wipe runs the existing uninstall scripts and verifies the result.
@@ -184,7 +184,7 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 	roles := l.roles
 	if len(roles) == 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "it has data of k3s, but no uninstall script to remove it; %v",
-			wayout.InGuest(s.guestName(), "to see the data", "sudo ls /var/lib/rancher/k3s"))
+			remediation.InGuest(s.guestName(), "to see the data", "sudo ls /var/lib/rancher/k3s"))
 	}
 	for _, role := range roles {
 		s.progress("removing k3s with " + role.Uninstall())
@@ -226,7 +226,7 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 			what = append(what, "its data")
 		}
 		return errdefs.Errorf(errdefs.ErrUnavailable, "these files of k3s remain: %s; %v",
-			strings.Join(what, ", "), wayout.InGuest(s.guestName(), "to see them", "sudo ls -R /etc/rancher /var/lib/rancher/k3s"))
+			strings.Join(what, ", "), remediation.InGuest(s.guestName(), "to see them", "sudo ls -R /etc/rancher /var/lib/rancher/k3s"))
 	}
 	return nil
 }

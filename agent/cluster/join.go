@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // joining makes one guest a member: it finds out what the guest has of k3s, and then installs, repairs or only waits.
@@ -73,7 +73,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 	}
 	in := j.returning
 	j.health.keepsVersion = j.returning
-	if v := guest.Judge(j.want, p); j.returning {
+	if v := guest.CheckBoot(j.want, p); j.returning {
 		if v.Booted {
 			err = j.updateAddresses(ctx, p)
 		}
@@ -231,7 +231,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 			return false, err
 		}
 		return false, errdefs.Errorf(errdefs.ErrRefused, "it has k3s in another role than %s; %v",
-			j.role, wayout.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
+			j.role, remediation.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
 	}
 	if !present {
 		return false, nil
@@ -277,7 +277,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 			return false, err
 		}
 		return false, errdefs.Errorf(errdefs.ErrRefused, "it has an older k3s (%s) from an earlier installation; %v",
-			orNone(p.Version.Value), wayout.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
+			orNone(p.Version.Value), remediation.Remove.To("remove that first, which keeps the volumes of its pods", j.guestName()))
 	}
 	if active(p, j.role) {
 		return j.awaitRecovery(ctx)

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Timeouts of requests to the cluster.
@@ -66,7 +66,7 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 			continue
 		case n.UID != ref.GetNodeUid():
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "Node %s is not the one in the plan (uid %s, not %s), so it is not changed; %v",
-				n.Name, n.UID, cmp.Or(ref.GetNodeUid(), "none"), wayout.K3sStatus.See().Then(wayout.Plan))
+				n.Name, n.UID, cmp.Or(ref.GetNodeUid(), "none"), remediation.K3sStatus.See().Then(remediation.Plan))
 		}
 		return &n, nil
 	}
@@ -104,11 +104,11 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 			notAsPlanned := ref.GetEtcdName() != "" && m.GetName() != ref.GetEtcdName()
 			if !at || ofOtherNode || notAsPlanned {
 				return b, errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is %s at %s, not that of Node %s at %s, so it is not removed; %v",
-					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "), wayout.K3sMembers.See())
+					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "), remediation.K3sMembers.See())
 			}
 		case name, at && m.GetName() == "":
 			return b, errdefs.Errorf(errdefs.ErrRefused, "etcd has another member of Node %s since the plan was made: %s, %s; %v",
-				ref.GetNode(), m.GetId(), orUnnamed(m), wayout.K3sMembers.See().Then(wayout.Plan))
+				ref.GetNode(), m.GetId(), orUnnamed(m), remediation.K3sMembers.See().Then(remediation.Plan))
 		}
 		if !m.GetLearner() {
 			b.voters++
@@ -125,9 +125,9 @@ func mayStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
 	b, err := findMembership(v, ref)
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):
-		return fact.Unknown(wayout.TextOf(err).Fact())
+		return fact.Unknown(remediation.TextOf(err).Fact())
 	case err != nil:
-		return fact.No(wayout.TextOf(err).Fact())
+		return fact.No(remediation.TextOf(err).Fact())
 	case b.leaving == nil || b.leaving.GetLearner():
 		return fact.Yes("it has no vote")
 	}
@@ -164,20 +164,20 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())
 	case goes != nil && fact.IsYes(goes.GetHealthy()):
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s (%s) still runs and would join again; stop its k3s first; %v",
-			goes.GetId(), orUnnamed(goes), wayout.K3sMembers.See())
+			goes.GetId(), orUnnamed(goes), remediation.K3sMembers.See())
 	case goes != nil && !goes.GetLearner():
 		ok, why := k3s.CanLose(voters, healthy, false)
 		if !ok {
-			return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, wayout.K3sMembers.See())
+			return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, remediation.K3sMembers.See())
 		}
 		reason = why
 	case k3s.Tolerance(voters, healthy) < 0:
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%d voters, %d healthy: quorum needs %d; %v",
-			voters, healthy, k3s.Quorum(voters), wayout.K3sMembers.See())
+			voters, healthy, k3s.Quorum(voters), remediation.K3sMembers.See())
 	}
 	if healthy < int(ref.GetNeeded()) {
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "without Node %s, the number of healthy voters is %d, and %d are needed; %v",
-			ref.GetNode(), healthy, ref.GetNeeded(), wayout.K3sMembers.See())
+			ref.GetNode(), healthy, ref.GetNeeded(), remediation.K3sMembers.See())
 	}
 	return goes, reason, nil
 }
@@ -224,7 +224,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
 		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether Node %s was removed (%v); %v",
-				node.Name, cmp.Or(err, lookErr, errStillThere), wayout.K3sStatus.See())
+				node.Name, cmp.Or(err, lookErr, errStillThere), remediation.K3sStatus.See())
 		}
 		removed = append(removed, "Node "+node.Name)
 		// Deleting the Node usually deletes its password too.
@@ -294,13 +294,13 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 		case m.GetId() == v.GetSelfId():
 			self = m
 		case other != nil || m.GetLearner() || !fact.IsYes(m.GetHealthy()):
-			return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", wayout.K3sMembers.See().FollowedBy(wayout.Manual("then run it again")))
+			return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", remediation.K3sMembers.See().FollowedBy(remediation.Manual("then run it again")))
 		default:
 			other = m
 		}
 	}
 	if self != nil && other == nil {
-		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "it is the only server of its cluster, so it cannot leave; %v", wayout.K3sMembers.See())
+		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "it is the only server of its cluster, so it cannot leave; %v", remediation.K3sMembers.See())
 	}
 	return self, other, nil
 }
@@ -356,7 +356,7 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 		v := m.view(ctx)
 		there := slices.ContainsFunc(v.GetMembers(), func(one *homelabv1.EtcdMember) bool { return one.GetId() == goes.GetId() })
 		if !fact.IsYes(v.GetKnown()) || there {
-			return "", errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member %s: %w; %v", orUnnamed(goes), err, wayout.K3sMembers.See())
+			return "", errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member %s: %w; %v", orUnnamed(goes), err, remediation.K3sMembers.See())
 		}
 	}
 	return fmt.Sprintf("etcd member %s%s", orUnnamed(goes), reason), nil
@@ -371,7 +371,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 	}
 	for _, one := range list.Members {
 		if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.EtcdMemberOf(one.Name, ref.GetNode()) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, wayout.K3sMembers.See())
+			return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, remediation.K3sMembers.See())
 		}
 	}
 	node, err := nodeOf(ctx, sh, ref)
@@ -379,7 +379,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 		return err
 	}
 	if node != nil {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "Node %s still exists; %v", node.Name, wayout.K3sStatus.See())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "Node %s still exists; %v", node.Name, remediation.K3sStatus.See())
 	}
 	secret, err := secretOf(ctx, sh, ref.GetNode())
 	if err != nil {
@@ -387,7 +387,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 	}
 	if secret != nil && !req.GetKeepsPasswords() {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the password of Node %s is still there; %v",
-			ref.GetNode(), wayout.InGuest(req.GetThrough().GetIdentity().GetGuest(), "to see it", "sudo k3s kubectl -n kube-system get secret "+k3s.NodePasswordSecret(ref.GetNode())))
+			ref.GetNode(), remediation.InGuest(req.GetThrough().GetIdentity().GetGuest(), "to see it", "sudo k3s kubectl -n kube-system get secret "+k3s.NodePasswordSecret(ref.GetNode())))
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Targe
 	if last != nil && last.target == target && time.Since(last.at) < loginAge && last.sh.Conn().Alive() {
 		return last.sh, nil
 	}
-	sh, err := guest.Open(ctx, t, nil, nil, guest.Who{})
+	sh, err := guest.Open(ctx, t, nil, nil, guest.Identity{})
 	if err != nil {
 		l.replace(id, nil)
 		return nil, err

@@ -21,11 +21,11 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Looker inspects guests for an observation, and remembers what it learns about them.
-type Looker struct {
+// Inspector inspects guests for an observation, and remembers what it learns about them.
+type Inspector struct {
 	Guests *guest.Finder
 	// Packages returns a guest's pending updates as last read in that boot, or nil. It may use sh later to read them.
 	// Without it, a look has none.
@@ -40,7 +40,7 @@ type Looker struct {
 // ExtraBootTime returns how much longer than its boot timeout the guest may take. The boot step
 // waits that long. The controller gets the value too, so that it does not reset a guest that may
 // still be booting.
-func (l *Looker) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
+func (l *Inspector) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
 	return longerBoot(want, cpu, l.memory.get(want.GetIdentity()).boot)
 }
 
@@ -58,13 +58,13 @@ func lookTime(ctx context.Context, check time.Duration) time.Duration {
 }
 
 // Unseen returns a GuestLook in which everything is unknown, for the given reason.
-func (l *Looker) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
+func (l *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
 	look := l.begin(req, vm)
 	look.Ssh = fact.Unknown(reason)
 	return unseen(look, req, reason)
 }
 
-func (l *Looker) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+func (l *Inspector) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	return &homelabv1.GuestLook{Identity: req.GetWant().GetIdentity(), At: timestamppb.New(l.Now()), GuestAgent: vm.GetGuestAgent()}
 }
 
@@ -83,9 +83,9 @@ func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *ho
 	return l
 }
 
-// Look inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. Each script through the guest
-// agent starts a process on the host, so Look asks it only to distinguish an outdated record from another machine.
-func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+// Inspect inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. Each script through the guest
+// agent starts a process on the host, so Inspect asks it only to distinguish an outdated record from another machine.
+func (l *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
 	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, l.memory.get(want.GetIdentity()).limit()))
 	defer cancel()
@@ -106,7 +106,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	return seen
 }
 
-func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
+func (l *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
 	want := req.GetWant()
 	seen := l.begin(req, vm)
 	known := l.memory.get(want.GetIdentity())
@@ -118,7 +118,7 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 	if err != nil {
 		seen.SshWhy = sshWhy(err)
 		if seen.GetSshWhy() == string(guest.Auth) && want.GetIdentity().GetGeneration() == 0 {
-			seen.Ssh.Reason += "; " + wayout.Adopt.To("to allow this agent to log in", want.GetIdentity().GetGuest()).String()
+			seen.Ssh.Reason += "; " + remediation.Adopt.To("to allow this agent to log in", want.GetIdentity().GetGuest()).String()
 		}
 		seen.Addresses = vm.GetAddresses()
 		return unseen(seen, req, err.Error())
@@ -237,7 +237,7 @@ func lookAtFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookReques
 	})
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if found, err := mount.Look(ctx, sh, folders); err == nil {
+	if found, err := mount.Inspect(ctx, sh, folders); err == nil {
 		seen.FoldersWithFiles = found.WithFiles
 		seen.MovingFolders = found.Moving
 	}
@@ -331,7 +331,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 	if name := guest.Hostname(want); finished && p.Hostname.Known && name != "" && p.Hostname.Value != name {
 		l.SshWhy = anotherMachine
 	}
-	v := guest.Judge(want, p)
+	v := guest.CheckBoot(want, p)
 	switch {
 	case v.Booted:
 		l.Booted = fact.Yes("")

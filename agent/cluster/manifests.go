@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // placedManifests reads the manifests that we placed on a server.
@@ -97,7 +97,7 @@ func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest) 
 	}
 	if len(unnamed) > 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "its new manifests would delete %s, which the plan did not name; nothing was changed; %v",
-			strings.Join(unnamed, ", "), wayout.Plan.See())
+			strings.Join(unnamed, ", "), remediation.Plan.See())
 	}
 	if err := labelObjects(ctx, u.session, "protect", k3s.ProtectScript, placed.Names(l.Moved)); err != nil {
 		return err

@@ -63,7 +63,7 @@ func TestABusyOrSlowGuestMayBootLonger(t *testing.T) {
 }
 
 func TestAGuestThatBootedSlowlyMayBootLonger(t *testing.T) {
-	var l Looker
+	var l Inspector
 	want := &homelabv1.GuestWant{Identity: &homelabv1.Identity{Uuid: "1"}}
 	if got := l.ExtraBootTime(want, 0); got != 0 {
 		t.Errorf("usually %s", got)

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // admit lets a guest join under its Node's name: it deletes the name's password Secret, unless that matches the guest's password.
@@ -79,10 +79,10 @@ func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunReq
 			return false, "its old password cannot be deleted while the admission webhook " + webhook + " is down", nil
 		},
 		Overdue: func(string) error {
-			pass := wayout.Exec.To("to let requests pass while it is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.Typed(pastWebhook(ctx, shell, webhook)))
+			pass := remediation.Exec.To("to let requests pass while it is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.Typed(pastWebhook(ctx, shell, webhook)))
 			return errdefs.Errorf(errdefs.ErrRefused, "the old password of Node %s cannot be deleted, because the admission webhook %s does not answer\n"+
 				"%v\nonce its pods run again, set its failurePolicy back to Fail in the same way",
-				node, webhook, pass.Then(wayout.Apply))
+				node, webhook, pass.Then(remediation.Apply))
 		},
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A file of the host's release reaches a guest in two stages. It is copied to k3s.StagedPath and verified there, which
@@ -197,6 +197,6 @@ func (r *releaseCopier) checkDownload(ctx context.Context) (fault, err error) {
 	if room, err := r.room(ctx, url); err != nil || !room.Missing {
 		return nil, err
 	}
-	return wayout.Errorf("%s cannot download k3s %s: %s does not answer, or does not have this release\n%v",
-		r.guestName(), r.k3s.GetVersion(), url, wayout.InGuest(r.guestName(), "see", "curl -LI "+url)), nil
+	return remediation.Errorf("%s cannot download k3s %s: %s does not answer, or does not have this release\n%v",
+		r.guestName(), r.k3s.GetVersion(), url, remediation.InGuest(r.guestName(), "see", "curl -LI "+url)), nil
 }

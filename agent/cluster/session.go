@@ -62,12 +62,12 @@ func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
 }
 
 // room returns the guest's free space, and whether it can download url.
-func (s *session) room(ctx context.Context, url string) (k3s.Room, error) {
-	res, err := s.sh.Run(ctx, k3s.Proxy(s.want.GetProxy()).Export()+k3s.RoomScript(url), nil)
+func (s *session) room(ctx context.Context, url string) (k3s.DiskSpace, error) {
+	res, err := s.sh.Run(ctx, k3s.Proxy(s.want.GetProxy()).Export()+k3s.DiskSpaceScript(url), nil)
 	if err != nil {
-		return k3s.Room{}, err
+		return k3s.DiskSpace{}, err
 	}
-	room, err := k3s.ParseRoom(res.Stdout)
+	room, err := k3s.ParseDiskSpace(res.Stdout)
 	if err != nil {
 		return room, errdefs.Errorf(errdefs.ErrUnavailable, "free space of %s: %w", s.guestName(), err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // snapshot saves an etcd snapshot and the server token in this host's state folder. It changes
@@ -31,7 +31,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return s.copySnapshot(ctx, req, e)
 	}
 	if name != "" && s.Snapshots.find(name) != nil {
-		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, wayout.Snapshots.See())
+		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, remediation.Snapshots.See())
 	}
 	sh, m, closeBoth, err := s.openMember(ctx, through)
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/durable"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Heal writes damaged descriptions again, from the data of their snapshots. It logs each snapshot that has a damaged
 // file, and deletes nothing.
 func (k *Snapshots) Heal(log *slog.Logger) error {
-	useless := "this copy cannot be restored, but another host may have one; " + wayout.Snapshot.To("to take a new one").String()
+	useless := "this copy cannot be restored, but another host may have one; " + remediation.Snapshot.To("to take a new one").String()
 	files, _ := fs.Glob(os.DirFS(k.Dir), "*.json") // the pattern is valid
 	for _, file := range files {
 		name := strings.TrimSuffix(file, ".json")

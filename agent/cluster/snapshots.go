@@ -24,7 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // keptSnapshots is how many snapshots of a cluster a host keeps if the request sets no number.
@@ -124,7 +124,7 @@ func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 
 // get returns an intact local copy of a snapshot. It copies the snapshot from a peer if necessary.
 func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*agentv1.ImagePeer, most int) (*homelabv1.Snapshot, error) {
-	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; %v", want.GetName(), k.Host, wayout.Snapshots.See())
+	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; %v", want.GetName(), k.Host, remediation.Snapshots.See())
 	if have := k.find(want.GetSha256()); have != nil {
 		if _, err = k.usable(have); err == nil {
 			return have, nil
@@ -150,7 +150,7 @@ func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*
 // checkNameFree returns ErrExists if a different snapshot has the name of want.
 func (k *Snapshots) checkNameFree(want *homelabv1.Snapshot) error {
 	if other := k.find(want.GetName()); other != nil && other.GetSha256() != want.GetSha256() {
-		return errdefs.Errorf(errdefs.ErrExists, "there is another snapshot %s on host %s; %v", want.GetName(), k.Host, wayout.Snapshots.See())
+		return errdefs.Errorf(errdefs.ErrExists, "there is another snapshot %s on host %s; %v", want.GetName(), k.Host, remediation.Snapshots.See())
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // soakCheckLimit is the timeout of one health check during a soak.
@@ -67,7 +67,7 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 			healthySince = time.Time{}
 			unhealthySince = now
 		case overdue:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; %v", why, wayout.Why.See(c.guestName()))
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; %v", why, remediation.Why.See(c.guestName()))
 		}
 		return false, why, nil
 	}, Overdue: func(text string) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // "k3s token rotate" changes the token in etcd, and in k3s's token file on the server where it
@@ -27,8 +27,8 @@ func (m *etcdMember) tokenID(ctx context.Context) string {
 	return k3s.TokenIDOfKey(string(r.Kvs[0].Key))
 }
 
-var errTokenRotated = wayout.Errorf("the cluster's token was rotated, and no server that answers has the new one\n"+
-	"it is in %s on the server where k3s token rotate ran; %v", k3s.ServerToken, wayout.K3sStatus.To("to see which servers answer"))
+var errTokenRotated = remediation.Errorf("the cluster's token was rotated, and no server that answers has the new one\n"+
+	"it is in %s on the server where k3s token rotate ran; %v", k3s.ServerToken, remediation.K3sStatus.To("to see which servers answer"))
 
 // currentToken returns the token with the given id: the token from the controller, or else the
 // server's own. An empty id matches any token.

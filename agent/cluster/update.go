@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // update brings a member's k3s to the wanted version and settings. It keeps the previous
@@ -42,7 +42,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if !p.ServerData.Value && !p.AgentData.Value {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "it has no k3s to update; %v", wayout.Join.To("to join it", u.guestName()))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "it has no k3s to update; %v", remediation.Join.To("to join it", u.guestName()))
 	}
 	if err := u.checkCluster(ctx, u.k3s.GetCaHash()); err != nil {
 		return nil, err

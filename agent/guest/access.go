@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // GainAccess reads a guest's System into l, and authorizes this agent's SSH key in the guest if the login fails. It
@@ -21,13 +21,13 @@ import (
 func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
 	id := want.GetIdentity()
 	agent := f.Agent(vm)
-	again := wayout.Adopt.To("then", id.GetGuest())
+	again := remediation.Adopt.To("then", id.GetGuest())
 	if agent == nil {
-		return "", wayout.Errorf("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it; %v", again)
+		return "", remediation.Errorf("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it; %v", again)
 	}
 	s, err := ReadSystem(ctx, agent, id)
 	if err != nil {
-		return "", wayout.Errorf("it cannot be checked: guest agent: %w; %v", err, again)
+		return "", remediation.Errorf("it cannot be checked: guest agent: %w; %v", err, again)
 	}
 	l.HostKeys = s.HostKeys
 	l.MachineId = s.MachineID
@@ -37,7 +37,7 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 		l.DiskGeneration = s.DiskGeneration
 	}
 	if len(s.HostKeys) == 0 {
-		return "", wayout.Errorf("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it; %v", again)
+		return "", remediation.Errorf("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it; %v", again)
 	}
 	if f.logsIn(ctx, vm, Corrected(want, l)) == nil {
 		return "this agent can log in over SSH", nil
@@ -102,7 +102,7 @@ func (f *Finder) logsIn(ctx context.Context, vm *homelabv1.VirtualMachine, want 
 	if err != nil {
 		return err
 	}
-	sh, err := Open(ctx, t, nil, nil, Who{})
+	sh, err := Open(ctx, t, nil, nil, Identity{})
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Verdict reports whether a guest has booted. Exactly one of Booted, Waiting and Wrong is set.
-type Verdict struct {
+// BootStatus reports whether a guest has booted. Exactly one of Booted, Waiting and Wrong is set.
+type BootStatus struct {
 	Booted bool
 	// Waiting describes what has not happened yet.
 	Waiting string
@@ -44,55 +44,55 @@ func Hostname(want *homelabv1.GuestWant) string {
 	return want.GetNodeName()
 }
 
-// Judge decides from a probe whether a guest has booted: cloud-init has finished, the hostname is
+// CheckBoot decides from a probe whether a guest has booted: cloud-init has finished, the hostname is
 // the node name, and the addresses are as expected. cloud-init sets the hostname and addresses, so
 // they count only after it has finished.
-func Judge(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
+func CheckBoot(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	switch {
 	case Finished(want, p):
 	case !p.CloudInit.Known:
-		return Verdict{Waiting: "the state of cloud-init is unknown: " + p.CloudInit.Reason}
+		return BootStatus{Waiting: "the state of cloud-init is unknown: " + p.CloudInit.Reason}
 	case p.CloudInit.Value.Failed():
-		return Verdict{Wrong: "cloud-init failed: " + cloudInitText(p.CloudInit.Value), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
+		return BootStatus{Wrong: "cloud-init failed: " + cloudInitText(p.CloudInit.Value), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
 	case p.CloudInit.Value.Absent():
-		return Verdict{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}
+		return BootStatus{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}
 	default:
 		// cloud-init itself may wait minutes for the network, so report network problems too.
 		text := "cloud-init is " + cloudInitText(p.CloudInit.Value)
 		if v := judgeNics(want, p); v.Wrong+v.Waiting != "" {
 			text += "; " + v.Wrong + v.Waiting
 		}
-		return Verdict{Waiting: text}
+		return BootStatus{Waiting: text}
 	}
 	switch {
 	case !p.Hostname.Known:
-		return Verdict{Waiting: "its hostname is unknown: " + p.Hostname.Reason}
+		return BootStatus{Waiting: "its hostname is unknown: " + p.Hostname.Reason}
 	case Hostname(want) != "" && p.Hostname.Value != Hostname(want):
 		text := fmt.Sprintf("its hostname is %s and should be %s", p.Hostname.Value, want.GetNodeName())
 		if p.CloudInit.Value.Status == "disabled" {
 			text += ": cloud-init is disabled in it"
 		}
-		return Verdict{Wrong: text, Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
+		return BootStatus{Wrong: text, Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
 	case !p.Addresses.Known:
-		return Verdict{Waiting: "its addresses are unknown: " + p.Addresses.Reason}
+		return BootStatus{Waiting: "its addresses are unknown: " + p.Addresses.Reason}
 	}
-	if v := judgeNics(want, p); v != (Verdict{}) {
+	if v := judgeNics(want, p); v != (BootStatus{}) {
 		return v
 	}
-	return Verdict{Booted: true}
+	return BootStatus{Booted: true}
 }
 
-// judgeNics checks all interfaces, and returns the zero Verdict if they are correct.
-func judgeNics(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
+// judgeNics checks all interfaces, and returns the zero BootStatus if they are correct.
+func judgeNics(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	if !p.Addresses.Known {
-		return Verdict{}
+		return BootStatus{}
 	}
 	for _, nic := range want.GetHardware().GetNics() {
-		if v := judgeNic(nic, p.Addresses.Value); v != (Verdict{}) {
+		if v := judgeNic(nic, p.Addresses.Value); v != (BootStatus{}) {
 			return v
 		}
 	}
-	return Verdict{}
+	return BootStatus{}
 }
 
 func cloudInitText(c k3s.CloudInit) string {
@@ -105,13 +105,13 @@ func cloudInitText(c k3s.CloudInit) string {
 	return text
 }
 
-// judgeNic checks one interface, and returns the zero Verdict if it is correct. An interface whose
+// judgeNic checks one interface, and returns the zero BootStatus if it is correct. An interface whose
 // address is changing may have the old or the new address.
-func judgeNic(nic *homelabv1.Nic, all []k3s.Address) Verdict {
+func judgeNic(nic *homelabv1.Nic, all []k3s.Address) BootStatus {
 	v := judgeAddress(nic, nic.GetAddress(), all)
-	if next := nic.GetNextAddress(); next != "" && v != (Verdict{}) {
-		if judgeAddress(nic, strings.TrimPrefix(next, dhcp), all) == (Verdict{}) {
-			return Verdict{}
+	if next := nic.GetNextAddress(); next != "" && v != (BootStatus{}) {
+		if judgeAddress(nic, strings.TrimPrefix(next, dhcp), all) == (BootStatus{}) {
+			return BootStatus{}
 		}
 	}
 	return v
@@ -120,7 +120,7 @@ func judgeNic(nic *homelabv1.Nic, all []k3s.Address) Verdict {
 // dhcp is the value of Nic.next_address for an interface without a static address.
 const dhcp = "dhcp"
 
-func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict {
+func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) BootStatus {
 	var got []netip.Prefix
 	for _, a := range all {
 		if a.MAC == "" || strings.EqualFold(a.MAC, nic.GetMac()) {
@@ -139,27 +139,27 @@ func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict
 		want, err := netip.ParsePrefix(address)
 		switch {
 		case err != nil:
-			return Verdict{Wrong: fmt.Sprintf("the address %q of network %s is invalid", address, nic.GetNetwork())}
+			return BootStatus{Wrong: fmt.Sprintf("the address %q of network %s is invalid", address, nic.GetNetwork())}
 		case slices.ContainsFunc(got, func(p netip.Prefix) bool { return p.Addr() == want.Addr() }):
-			return Verdict{}
+			return BootStatus{}
 		case len(got) == 0:
-			return Verdict{Waiting: fmt.Sprintf("it has no address yet on network %s, and the Spec says %s", nic.GetNetwork(), want.Addr())}
+			return BootStatus{Waiting: fmt.Sprintf("it has no address yet on network %s, and the Spec says %s", nic.GetNetwork(), want.Addr())}
 		}
-		return Verdict{Wrong: fmt.Sprintf("its address on network %s is %s, but the Spec says %s", nic.GetNetwork(), has, want.Addr()), Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
+		return BootStatus{Wrong: fmt.Sprintf("its address on network %s is %s, but the Spec says %s", nic.GetNetwork(), has, want.Addr()), Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
 	}
 	if nic.GetSubnet() == "" {
-		return Verdict{}
+		return BootStatus{}
 	}
 	subnet, err := netip.ParsePrefix(nic.GetSubnet())
 	switch {
 	case err != nil:
-		return Verdict{Wrong: fmt.Sprintf("the subnet %q of network %s is invalid", nic.GetSubnet(), nic.GetNetwork())}
+		return BootStatus{Wrong: fmt.Sprintf("the subnet %q of network %s is invalid", nic.GetSubnet(), nic.GetNetwork())}
 	case slices.ContainsFunc(got, func(p netip.Prefix) bool { return subnet.Contains(p.Addr()) }):
-		return Verdict{}
+		return BootStatus{}
 	case !slices.ContainsFunc(got, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }):
-		return Verdict{Waiting: fmt.Sprintf("it has no address yet on network %s (DHCP)", nic.GetNetwork())}
+		return BootStatus{Waiting: fmt.Sprintf("it has no address yet on network %s (DHCP)", nic.GetNetwork())}
 	}
-	return Verdict{Wrong: fmt.Sprintf("on network %s it has %s, outside of the subnet %s", nic.GetNetwork(), has, subnet), Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
+	return BootStatus{Wrong: fmt.Sprintf("on network %s it has %s, outside of the subnet %s", nic.GetNetwork(), has, subnet), Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
 }
 
 // Addresses returns the guest's addresses without prefix length, in the order of its wanted

@@ -40,45 +40,45 @@ func TestJudge(t *testing.T) {
 		name string
 		nic  *homelabv1.Nic
 		turn func(*k3s.Probe)
-		want guest.Verdict
+		want guest.BootStatus
 	}{
-		{"static", static(), func(*k3s.Probe) {}, guest.Verdict{Booted: true}},
-		{"DHCP", dhcp(), func(*k3s.Probe) {}, guest.Verdict{Booted: true}},
+		{"static", static(), func(*k3s.Probe) {}, guest.BootStatus{Booted: true}},
+		{"DHCP", dhcp(), func(*k3s.Probe) {}, guest.BootStatus{Booted: true}},
 		{"degraded is done", static(), func(p *k3s.Probe) {
 			p.CloudInit = reading(k3s.CloudInit{Status: "done", Errors: []string{"x"}})
-		}, guest.Verdict{Booted: true}},
+		}, guest.BootStatus{Booted: true}},
 		{"cloud-init runs", static(), func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "running"}) },
-			guest.Verdict{Waiting: "cloud-init is running"}},
+			guest.BootStatus{Waiting: "cloud-init is running"}},
 		{"cloud-init waits for the network", dhcp(), func(p *k3s.Probe) {
 			p.CloudInit, p.Addresses = reading(k3s.CloudInit{Status: "running"}), reading([]k3s.Address{})
-		}, guest.Verdict{Waiting: "cloud-init is running; it has no address yet on network lan (DHCP)"}},
+		}, guest.BootStatus{Waiting: "cloud-init is running; it has no address yet on network lan (DHCP)"}},
 		{"cloud-init not to be asked", static(), func(p *k3s.Probe) { p.CloudInit = k3s.Reading[k3s.CloudInit]{Reason: "no such command"} },
-			guest.Verdict{Waiting: "the state of cloud-init is unknown: no such command"}},
+			guest.BootStatus{Waiting: "the state of cloud-init is unknown: no such command"}},
 		{"cloud-init ended at an earlier boot", static(), func(p *k3s.Probe) {
 			p.CloudInit = reading(k3s.CloudInit{Status: "running", DoneInEarlierBoot: true})
-		}, guest.Verdict{Booted: true}},
+		}, guest.BootStatus{Booted: true}},
 		{"no cloud-init in the image", static(), func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "absent"}) },
-			guest.Verdict{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}},
+			guest.BootStatus{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}},
 		{"cloud-init failed", static(), func(p *k3s.Probe) {
 			p.CloudInit = reading(k3s.CloudInit{Status: "error", Errors: []string{"no package"}})
 		},
-			guest.Verdict{Wrong: "cloud-init failed: error; no package", Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}},
+			guest.BootStatus{Wrong: "cloud-init failed: error; no package", Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}},
 		{"another hostname", static(), func(p *k3s.Probe) { p.Hostname = reading("ubuntu") },
-			guest.Verdict{Wrong: "its hostname is ubuntu and should be k3s-1", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
+			guest.BootStatus{Wrong: "its hostname is ubuntu and should be k3s-1", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
 		{"another static address", static(), func(p *k3s.Probe) { at(p, "192.168.4.7/24") },
-			guest.Verdict{Wrong: "its address on network lan is 192.168.4.7, but the Spec says 192.168.4.212", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
+			guest.BootStatus{Wrong: "its address on network lan is 192.168.4.7, but the Spec says 192.168.4.212", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
 		{"an address of the WAN", dhcp(), func(p *k3s.Probe) { at(p, "192.168.1.7/24") },
-			guest.Verdict{Wrong: "on network lan it has 192.168.1.7, outside of the subnet 192.168.4.0/24", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
+			guest.BootStatus{Wrong: "on network lan it has 192.168.1.7, outside of the subnet 192.168.4.0/24", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}},
 		{"no lease yet", dhcp(), func(p *k3s.Probe) { p.Addresses = reading([]k3s.Address{}) },
-			guest.Verdict{Waiting: "it has no address yet on network lan (DHCP)"}},
+			guest.BootStatus{Waiting: "it has no address yet on network lan (DHCP)"}},
 		{"an address of another interface does not count", dhcp(), func(p *k3s.Probe) {
 			p.Addresses = reading([]k3s.Address{{Interface: "eth1", MAC: "BC:24:11:00:00:02", Prefix: netip.MustParsePrefix("192.168.4.9/24")}})
-		}, guest.Verdict{Waiting: "it has no address yet on network lan (DHCP)"}},
+		}, guest.BootStatus{Waiting: "it has no address yet on network lan (DHCP)"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := booted()
 			tc.turn(&p)
-			if got := guest.Judge(wanting(tc.nic), p); got != tc.want {
+			if got := guest.CheckBoot(wanting(tc.nic), p); got != tc.want {
 				t.Errorf("got %+v, want %+v", got, tc.want)
 			}
 		})
@@ -96,7 +96,7 @@ func TestAnAdoptedVMKeepsItsHostname(t *testing.T) {
 		want := wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
 		want.Identity = &homelabv1.Identity{Generation: c.generation}
 		want.DiskUuid = c.disk
-		if v := guest.Judge(want, p); v.Booted != c.booted {
+		if v := guest.CheckBoot(want, p); v.Booted != c.booted {
 			t.Errorf("%+v: %+v", c, v)
 		}
 	}

@@ -17,7 +17,7 @@ func TestWhatIsProbablyWrongIsSaidAsSoonAsItIsKnown(t *testing.T) {
 		nic    *homelabv1.Nic
 		agent  homelabv1.Truth
 		told   []string
-		why    guest.Why
+		why    guest.FailureKind
 		waited time.Duration
 		cpu    float64
 		want   string

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Finder finds the VMs of guests on this host, and opens shells in the guests.
@@ -99,13 +99,13 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	}
 	if IsOff(vm) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %s is %s; %v",
-			want.GetIdentity().GetGuest(), PowerText(vm), wayout.Start.To("to start it", want.GetIdentity().GetGuest()))
+			want.GetIdentity().GetGuest(), PowerText(vm), remediation.Start.To("to start it", want.GetIdentity().GetGuest()))
 	}
 	t, err := f.Target(want, vm)
 	if err != nil {
 		return nil, err
 	}
-	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Who{Hostname: Hostname(want), MachineID: want.GetMachineId()})
+	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Identity{Hostname: Hostname(want), MachineID: want.GetMachineId()})
 	if err != nil {
 		return nil, fmt.Errorf("guest %s: %w", want.GetIdentity().GetGuest(), err)
 	}

@@ -36,8 +36,8 @@ type Shell struct {
 	id     *homelabv1.Identity
 }
 
-// Who is the identity that a guest must report. Empty fields are not compared.
-type Who struct {
+// Identity is the identity that a guest must report. Empty fields are not compared.
+type Identity struct {
 	Hostname  string
 	MachineID string
 }
@@ -47,7 +47,7 @@ type Who struct {
 // whose channel always leads to the right VM; SSHError then reports the problem. Either way, Open
 // returns ErrDenied if the hostname or machine-id differs from who. If both ways fail, the error
 // includes both causes.
-func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, who Who) (*Shell, error) {
+func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, who Identity) (*Shell, error) {
 	s := &Shell{agent: agent, id: id}
 	conn, err := Dial(ctx, t)
 	if err == nil {
@@ -78,8 +78,8 @@ func OpenAgent(agent Execer, id *homelabv1.Identity) *Shell {
 }
 
 // recognise compares the guest's hostname and machine-id with who.
-func (s *Shell) recognise(ctx context.Context, who Who) error {
-	if who == (Who{}) {
+func (s *Shell) recognise(ctx context.Context, who Identity) error {
+	if who == (Identity{}) {
 		return nil
 	}
 	res, err := s.Run(ctx, "cat /proc/sys/kernel/hostname /etc/machine-id", nil)
@@ -93,7 +93,7 @@ func (s *Shell) recognise(ctx context.Context, who Who) error {
 	return who.check(words[0], words[1])
 }
 
-func (w Who) check(hostname, machineID string) error {
+func (w Identity) check(hostname, machineID string) error {
 	switch {
 	case w.Hostname != "" && hostname != w.Hostname:
 		return errdefs.Errorf(errdefs.ErrDenied, "another machine answers: its hostname is %s and should be %s", hostname, w.Hostname)
@@ -106,8 +106,8 @@ func (w Who) check(hostname, machineID string) error {
 // Conn returns the SSH connection, or nil if the shell uses the guest agent.
 func (s *Shell) Conn() *Conn { return s.conn }
 
-// Way returns "ssh" or "guest agent", for messages.
-func (s *Shell) Way() string {
+// Transport returns "ssh" or "guest agent", for messages.
+func (s *Shell) Transport() string {
 	if s.conn != nil {
 		return "ssh"
 	}

@@ -23,34 +23,34 @@ import (
 	"github.com/homeiac/homelab/internal/sshexec"
 )
 
-// Why classifies a failed SSH connection to a guest.
-type Why string
+// FailureKind classifies a failed SSH connection to a guest.
+type FailureKind string
 
 // The kinds of SSH failure.
 const (
 	// Refused means that the machine answers, but nothing listens on the port.
-	Refused Why = "refused"
+	Refused FailureKind = "refused"
 	// Filtered means that the connection attempt got no answer at all.
-	Filtered Why = "filtered"
+	Filtered FailureKind = "filtered"
 	// Unreachable means that there is no route to the address.
-	Unreachable Why = "unreachable"
+	Unreachable FailureKind = "unreachable"
 	// Timeout means that the connection was accepted, but the handshake timed out.
-	Timeout Why = "timeout"
+	Timeout FailureKind = "timeout"
 	// Auth means that the guest rejects this agent's key.
-	Auth Why = "auth"
+	Auth FailureKind = "auth"
 	// WrongHostKey means that another machine answers at the guest's address.
-	WrongHostKey Why = "host key"
+	WrongHostKey FailureKind = "host key"
 	// NoAddress means that no address of the guest is known.
-	NoAddress Why = "no address"
+	NoAddress FailureKind = "no address"
 	// NoHostKey means that no host key is known, so the guest cannot be authenticated.
-	NoHostKey Why = "no host key known"
+	NoHostKey FailureKind = "no host key known"
 	// Broken means that the peer does not speak SSH, or closed the connection.
-	Broken Why = "broken"
+	Broken FailureKind = "broken"
 )
 
 // SSHError is a failed attempt to reach a guest over SSH.
 type SSHError struct {
-	Why     Why
+	Why     FailureKind
 	Address string // host:port, empty when none was tried
 	Err     error
 }
@@ -135,7 +135,7 @@ func Dial(ctx context.Context, t Target) (*Conn, error) {
 }
 
 // rank orders failures by how informative they are.
-var rank = map[Why]int{Unreachable: 0, Filtered: 1, Refused: 2, Broken: 3, Timeout: 4, WrongHostKey: 5, Auth: 6}
+var rank = map[FailureKind]int{Unreachable: 0, Filtered: 1, Refused: 2, Broken: 3, Timeout: 4, WrongHostKey: 5, Auth: 6}
 
 func parseKeys(lines []string) ([]ssh.PublicKey, error) {
 	keys := make([]ssh.PublicKey, 0, len(lines))
@@ -205,7 +205,7 @@ func keyAlgorithms(kind string) []string {
 	return []string{kind}
 }
 
-func whyNoConnection(err error) Why {
+func whyNoConnection(err error) FailureKind {
 	var ne net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -218,7 +218,7 @@ func whyNoConnection(err error) Why {
 	return Broken
 }
 
-func whyNoHandshake(ctx context.Context, err error) Why {
+func whyNoHandshake(ctx context.Context, err error) FailureKind {
 	switch {
 	case errors.Is(err, errWrongKey), strings.Contains(err.Error(), "no common algorithm for host key"):
 		return WrongHostKey

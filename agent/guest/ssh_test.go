@@ -35,7 +35,7 @@ func server(t *testing.T) (*sshtest.Server, guest.Target) {
 func TestWhyAGuestIsNotReached(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		want guest.Why
+		want guest.FailureKind
 		kind errdefs.Kind
 		turn func(*sshtest.Server, *guest.Target)
 	}{
@@ -130,7 +130,7 @@ func TestScriptsRunAsRootAndKeepInputOutputAndExitCode(t *testing.T) {
 		_, _ = io.WriteString(c.Stderr, "oops\n")
 		return 7
 	}
-	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Who{})
+	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestScriptsRunAsRootAndKeepInputOutputAndExitCode(t *testing.T) {
 
 func TestArgumentsReachACommandAsTheyAre(t *testing.T) {
 	s, target := server(t)
-	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Who{})
+	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestAHungCommandEndsWithItsContext(t *testing.T) {
 		<-hang
 		return 0
 	}
-	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Who{})
+	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestAHungCommandEndsWithItsContext(t *testing.T) {
 
 func TestACommandThatAHungGuestDoesNotBeginEndsWithItsContext(t *testing.T) {
 	s, target := server(t)
-	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Who{})
+	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,12 +230,12 @@ func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
 		}
 		return &driverv1.ExecResponse{Stdout: append([]byte("k3s-1\nabc\n"), req.GetStdin()...)}, nil
 	}}
-	sh, err := guest.Open(t.Context(), target, a, id, guest.Who{Hostname: "k3s-1", MachineID: "abc"})
+	sh, err := guest.Open(t.Context(), target, a, id, guest.Identity{Hostname: "k3s-1", MachineID: "abc"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sh.Way() != "guest agent" || sh.SSHError() == nil || sh.Conn() != nil {
-		t.Errorf("way %s, ssh %v", sh.Way(), sh.SSHError())
+	if sh.Transport() != "guest agent" || sh.SSHError() == nil || sh.Conn() != nil {
+		t.Errorf("way %s, ssh %v", sh.Transport(), sh.SSHError())
 	}
 	if _, err := sh.Run(t.Context(), "x", bytes.NewReader(make([]byte, 2<<20))); !errors.Is(err, errdefs.ErrUnsupported) {
 		t.Errorf("2 MiB through the guest agent: %v", err)
@@ -243,7 +243,7 @@ func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
 	a.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "QEMU guest agent is not running")
 	}
-	_, err = guest.Open(t.Context(), target, a, id, guest.Who{})
+	_, err = guest.Open(t.Context(), target, a, id, guest.Identity{})
 	if err == nil || !strings.Contains(err.Error(), "refused") || !strings.Contains(err.Error(), "guest agent: QEMU guest agent is not running") {
 		t.Errorf("the error must tell both ways: %v", err)
 	}
@@ -254,21 +254,21 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 		s, target := server(t)
 		s.Run = func(c sshtest.Command) int { t.Errorf("ran %s", c.Line); return 0 }
 		target.HostKeys = []string{sshtest.Line(sshtest.NewKey(t).PublicKey())}
-		if _, err := guest.Open(t.Context(), target, nil, nil, guest.Who{}); !errors.Is(err, errdefs.ErrDenied) {
+		if _, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{}); !errors.Is(err, errdefs.ErrDenied) {
 			t.Errorf("got %v", err)
 		}
 		// The guest agent is the VM's own: it is the way in then, and tells who it is.
 		a := &agent{exec: func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 			return &driverv1.ExecResponse{Stdout: []byte("k3s-1\nabc\n")}, nil
 		}}
-		sh, err := guest.Open(t.Context(), target, a, nil, guest.Who{Hostname: "k3s-1", MachineID: "abc"})
+		sh, err := guest.Open(t.Context(), target, a, nil, guest.Identity{Hostname: "k3s-1", MachineID: "abc"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if sh.Way() != "guest agent" || !errors.Is(sh.SSHError(), errdefs.ErrDenied) {
-			t.Errorf("way %s, ssh %v", sh.Way(), sh.SSHError())
+		if sh.Transport() != "guest agent" || !errors.Is(sh.SSHError(), errdefs.ErrDenied) {
+			t.Errorf("way %s, ssh %v", sh.Transport(), sh.SSHError())
 		}
-		for _, who := range []guest.Who{{Hostname: "k3s-2"}, {MachineID: "other"}} {
+		for _, who := range []guest.Identity{{Hostname: "k3s-2"}, {MachineID: "other"}} {
 			if _, err := guest.Open(t.Context(), target, a, nil, who); !errors.Is(err, errdefs.ErrDenied) || !strings.Contains(err.Error(), "another machine") {
 				t.Errorf("%v: got %v", who, err)
 			}
@@ -276,11 +276,11 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 		a.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "QEMU guest agent is not running")
 		}
-		if _, err := guest.Open(t.Context(), target, a, nil, guest.Who{}); errdefs.KindOf(err) != errdefs.ErrDenied || !strings.Contains(err.Error(), "is not running") {
+		if _, err := guest.Open(t.Context(), target, a, nil, guest.Identity{}); errdefs.KindOf(err) != errdefs.ErrDenied || !strings.Contains(err.Error(), "is not running") {
 			t.Errorf("both ways shut: %v", err)
 		}
 	})
-	for name, who := range map[string]guest.Who{"hostname": {Hostname: "k3s-2"}, "machine-id": {MachineID: "other"}} {
+	for name, who := range map[string]guest.Identity{"hostname": {Hostname: "k3s-2"}, "machine-id": {MachineID: "other"}} {
 		t.Run(name, func(t *testing.T) {
 			s, target := server(t)
 			s.Run = func(c sshtest.Command) int {

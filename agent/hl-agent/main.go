@@ -20,7 +20,7 @@ import (
 )
 
 func main() {
-	agent.StaySmall()
+	agent.ReduceMemory()
 	cmd := daemon.Command("hl-agent", "The homelab agent on a Proxmox host", "/etc/homelab/agent.yaml", run)
 	cmd.AddCommand(driverCommand(), enrolCommand(), portsCommand())
 	daemon.Main(cmd)

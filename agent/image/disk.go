@@ -26,7 +26,7 @@ func IsOfTemplate(src *homelabv1.ImageSource) bool {
 
 // fromDisk has the disk copied into the part, and verifies that like a download.
 func (f *fetch) fromDisk(ctx context.Context) (Image, error) {
-	room, err := f.allowed(Seen{Head: Head{VirtualBytes: f.Disk.Bytes}})
+	room, err := f.allowed(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
 	if err != nil {
 		return Image{}, err
 	}

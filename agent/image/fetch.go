@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// Seen is what is known about a file from its first bytes.
-type Seen struct {
+// FileInfo is what is known about a file from its first bytes.
+type FileInfo struct {
 	Head
 	// Bytes is the published size, or 0 if unknown. Done is the number of bytes received.
 	Bytes, Done int64
@@ -45,7 +45,7 @@ type Job struct {
 	Refresh bool
 	// Check inspects the file's first bytes, and returns its maximum size in bytes. A negative
 	// size, or a nil Check, means the free space on the file system. An error ends the fetch.
-	Check func(Seen) (allowed int64, err error)
+	Check func(FileInfo) (allowed int64, err error)
 	// Progress receives frequent progress updates. It may be nil.
 	Progress func(Progress)
 	// Wrong is called with the reason when a peer has sent wrong data, so that the peer is not
@@ -264,7 +264,7 @@ func SourceFault(src *homelabv1.ImageSource, err error) bool {
 }
 
 // allowed returns the maximum size of the file in bytes.
-func (f *fetch) allowed(seen Seen) (int64, error) {
+func (f *fetch) allowed(seen FileInfo) (int64, error) {
 	if f.Check == nil {
 		free, err := freeIn(f.To)
 		if err != nil || seen.Bytes-seen.Done <= free {
@@ -296,7 +296,7 @@ func (f *fetch) judge() (Image, string, error) {
 		return Image{}, "", err
 	}
 	// Check the size again: only now is the content of a compressed file known for certain.
-	if _, err := f.allowed(Seen{Head: head, Bytes: size, Done: size}); err != nil {
+	if _, err := f.allowed(FileInfo{Head: head, Bytes: size, Done: size}); err != nil {
 		return Image{}, "", err
 	}
 	img, err := f.keep(got, head, size)

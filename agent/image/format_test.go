@@ -249,11 +249,11 @@ func TestACompressedFileIsProvedOnceAndNothingOfItKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.s.Prove(t.Context(), img, 1<<20); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "more than 1 MiB") {
+	if _, err := g.s.VerifyUnpack(t.Context(), img, 1<<20); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "more than 1 MiB") {
 		t.Errorf("a disk that is too large: %v", err)
 	}
 	for range 2 { // also when it was proved already
-		img, err = g.s.Prove(t.Context(), img, 4<<20)
+		img, err = g.s.VerifyUnpack(t.Context(), img, 4<<20)
 		if err != nil || img.Record.Virtual != 2<<20 || !img.Record.Proved {
 			t.Errorf("got %+v, %v", img.Record, err)
 		}
@@ -269,7 +269,7 @@ func TestACompressedFileIsProvedOnceAndNothingOfItKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.s.Prove(t.Context(), cut, 4<<20); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "cannot be unpacked") {
+	if _, err := g.s.VerifyUnpack(t.Context(), cut, 4<<20); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "cannot be unpacked") {
 		t.Errorf("a file that is cut off: %v", err)
 	}
 }

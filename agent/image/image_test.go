@@ -51,7 +51,7 @@ func quiet(int64, int64) {}
 func fetch(ctx context.Context, s *image.Store, src *homelabv1.ImageSource, to image.Folder, free int64, told func(n, total int64)) (image.Image, bool, error) {
 	job := image.Job{Source: src, To: to, WAN: true, Progress: func(t image.Progress) { told(t.Done, t.Total) }}
 	if free >= 0 {
-		job.Check = func(seen image.Seen) (int64, error) {
+		job.Check = func(seen image.FileInfo) (int64, error) {
 			if seen.Bytes > free {
 				return 0, errdefs.Errorf(errdefs.ErrRefused, "it needs %d bytes, storage local has %d free", seen.Bytes, free)
 			}

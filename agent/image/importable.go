@@ -174,10 +174,10 @@ func unpackInto(ctx context.Context, to *os.File, z io.Reader, room int64) (int6
 	}
 }
 
-// Prove unpacks a compressed image once and discards the output, to verify that it unpacks and to
+// VerifyUnpack unpacks a compressed image once and discards the output, to verify that it unpacks and to
 // learn its size. It returns ErrRefused if unpacking fails, or as soon as a raw disk exceeds most
 // bytes. It does nothing for an uncompressed image.
-func (s *Store) Prove(ctx context.Context, img Image, most int64) (Image, error) {
+func (s *Store) VerifyUnpack(ctx context.Context, img Image, most int64) (Image, error) {
 	r := img.Record
 	if r.Compression == "" || r.Proved {
 		return img, nil
@@ -215,9 +215,9 @@ func (s *Store) Prove(ctx context.Context, img Image, most int64) (Image, error)
 	return img, nil
 }
 
-// Where returns the host paths of the files with that SHA-256, including abandoned parts. The same
+// Paths returns the host paths of the files with that SHA-256, including abandoned parts. The same
 // content can exist twice, as a disk image and as an ISO file.
-func (s *Store) Where(sha256 string, in Folder) []string {
+func (s *Store) Paths(sha256 string, in Folder) []string {
 	var paths []string
 	for _, r := range records(in) {
 		if r.SHA256 == sha256 {

@@ -21,12 +21,12 @@ type Peer interface {
 	Name() string
 	// Pull streams the file with that digest from offset on, until ctx ends. The data is untrusted
 	// until the digest of the whole file matches.
-	Pull(ctx context.Context, want Digests, offset int64) (Pulled, error)
+	Pull(ctx context.Context, want Digests, offset int64) (PeerDownload, error)
 }
 
-// Pulled is a file that a peer is sending. Read returns io.EOF only after the peer has sent the
+// PeerDownload is a file that a peer is sending. Read returns io.EOF only after the peer has sent the
 // file to its end.
-type Pulled struct {
+type PeerDownload struct {
 	io.ReadCloser
 	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64

@@ -40,27 +40,27 @@ func (h *host) offsets() []int64 {
 	return slices.Clone(h.asked)
 }
 
-func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (image.Pulled, error) {
+func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (image.PeerDownload, error) {
 	h.mu.Lock()
 	h.asked = append(h.asked, offset)
 	h.mu.Unlock()
 	if h.asks != nil {
 		h.asks()
 	}
-	file, err := h.g.s.Pass(want, offset, []image.Folder{h.g.to})
+	file, err := h.g.s.OpenUpload(want, offset, []image.Folder{h.g.to})
 	if err != nil {
-		return image.Pulled{}, err
+		return image.PeerDownload{}, err
 	}
 	r, w := io.Pipe()
 	go func() {
 		defer file.Close()
 		_ = w.CloseWithError(h.pass(ctx, file, offset, w))
 	}()
-	return image.Pulled{ReadCloser: r, Bytes: file.Bytes, Whole: file.Whole}, nil
+	return image.PeerDownload{ReadCloser: r, Bytes: file.Bytes, Whole: file.Whole}, nil
 }
 
 // pass sends the file from an offset on, as far as the host lives.
-func (h *host) pass(ctx context.Context, file *image.Passing, at int64, to io.Writer) error {
+func (h *host) pass(ctx context.Context, file *image.Upload, at int64, to io.Writer) error {
 	for {
 		b := make([]byte, 64<<10)
 		n, err := file.Next(ctx, b)
@@ -349,19 +349,19 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 	pve2 := holder(t, "pve2", content)
 	folders := []image.Folder{pve2.g.to}
 	for _, want := range []image.Digests{{}, {SHA256: "noble"}, {SHA256: "../../etc/passwd"}, {SHA256: strings.ToUpper(sum(content))}} {
-		if _, err := pve2.g.s.Pass(want, 0, folders); !errors.Is(err, errdefs.ErrInvalid) {
+		if _, err := pve2.g.s.OpenUpload(want, 0, folders); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("%v: %v", want, err)
 		}
 	}
-	if _, err := pve2.g.s.Pass(image.Digests{SHA256: strings.Repeat("0", 64)}, 0, folders); !errors.Is(err, errdefs.ErrNotFound) {
+	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: strings.Repeat("0", 64)}, 0, folders); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := pve2.g.s.Pass(image.Digests{SHA256: sum(content)}, megs+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
+	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sum(content)}, megs+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("got %v", err)
 	}
-	var at []*image.Passing
+	var at []*image.Upload
 	for {
-		p, err := pve2.g.s.Pass(image.Digests{SHA256: sum(content)}, 0, folders)
+		p, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sum(content)}, 0, folders)
 		if err != nil {
 			pve2.g.is(err, errdefs.ErrBusy)
 			break
@@ -478,7 +478,7 @@ func TestWhoAsksBeforeTheSourceAnsweredIsToldHowLargeTheFileIs(t *testing.T) {
 		fetched <- err
 	}()
 	<-asked
-	file, err := g.s.Pass(image.Digests{SHA256: sum(content)}, 0, []image.Folder{g.to})
+	file, err := g.s.OpenUpload(image.Digests{SHA256: sum(content)}, 0, []image.Folder{g.to})
 	if err != nil {
 		t.Fatal(err)
 	}

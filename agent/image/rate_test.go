@@ -16,7 +16,7 @@ func TestAHostSendsNoFasterThanItMay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// A transfer at work takes another rate up.
 		pve2.g.s.SetRate(1 << 20)
-		file, err := pve2.g.s.Pass(image.Digests{SHA256: sum(content)}, 0, []image.Folder{pve2.g.to})
+		file, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sum(content)}, 0, []image.Folder{pve2.g.to})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,8 +12,8 @@ import (
 // maxPulls is the maximum number of pulls served at once.
 const maxPulls = 8
 
-// Passing is a file that is being sent to another host.
-type Passing struct {
+// Upload is a file that is being sent to another host.
+type Upload struct {
 	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64
 	// Whole is true if this host has the complete, verified file.
@@ -27,10 +27,10 @@ type Passing struct {
 	at    int64
 }
 
-// Pass opens the file with that digest, complete or still being fetched, to send it from offset on.
+// OpenUpload opens the file with that digest, complete or still being fetched, to send it from offset on.
 // The caller must close the result. Pass returns ErrNotFound if there is no such file, and ErrBusy
 // if too many pulls are running.
-func (s *Store) Pass(want Digests, offset int64, folders []Folder) (*Passing, error) {
+func (s *Store) OpenUpload(want Digests, offset int64, folders []Folder) (*Upload, error) {
 	if err := want.check(); err != nil || !want.Known() {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "a file is asked for by its SHA-256 or SHA-512 in lower-case hex")
 	}
@@ -53,8 +53,8 @@ func (s *Store) Pass(want Digests, offset int64, folders []Folder) (*Passing, er
 	return out, err
 }
 
-func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Passing, error) {
-	out := &Passing{s: s, at: offset}
+func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Upload, error) {
+	out := &Upload{s: s, at: offset}
 	// Look for the part first: a part can become a complete file meanwhile, but not the reverse.
 	if p := s.partOf(want); p != nil {
 		p.mu.Lock()
@@ -108,7 +108,7 @@ func (s *Store) partOf(want Digests) *part {
 
 // Ready waits until the file's size is known, or data arrives from a source that states no size.
 // Otherwise a host that asks right at the start would never learn the size. Ready fails like Next.
-func (t *Passing) Ready(ctx context.Context) error {
+func (t *Upload) Ready(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (t *Passing) Ready(ctx context.Context) error {
 
 // Next reads the next bytes into buf, and waits for them if the file is still being fetched. It
 // returns io.EOF at the end, or ErrUnavailable if that fetch failed.
-func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
+func (t *Upload) Next(ctx context.Context, buf []byte) (int, error) {
 	n := int64(len(buf))
 	if t.p != nil {
 		ready, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout)
@@ -149,7 +149,7 @@ func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 }
 
 // Close closes the file and frees its pull slot.
-func (t *Passing) Close() {
+func (t *Upload) Close() {
 	_ = t.f.Close()
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxAttemptsWithoutProgress is the maximum number of consecutive attempts without progress for one source.
@@ -37,7 +37,7 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 		why.add(Masked(address), err)
 	}
 	kind := why.kind()
-	var hint wayout.Text
+	var hint remediation.Text
 	for _, one := range why {
 		var wrong *wrongDigest
 		if errors.As(one.err, &wrong) {
@@ -54,16 +54,16 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 }
 
 // hint returns what helps when the source's file has another digest, if anything does.
-func (f *fetch) hint() wayout.Text {
+func (f *fetch) hint() remediation.Text {
 	digestGiven := f.Source.GetSha256() != "" || f.Source.GetSha512() != ""
 	switch {
 	case f.proof == verificationSpec, IsK3s(f.Source):
-		return wayout.Text{}
+		return remediation.Text{}
 	case f.proof == homelabv1.Verification_VERIFICATION_LIST && (f.Refresh || !digestGiven): // the list was read just now
-		return wayout.Textf("\n  the file does not match its published list of checksums. Wait until its publisher has updated both, or correct images.%s.checksums in the Spec",
+		return remediation.Textf("\n  the file does not match its published list of checksums. Wait until its publisher has updated both, or correct images.%s.checksums in the Spec",
 			f.Source.GetName())
 	}
-	return wayout.Textf("\n  its source has a new file; %v", wayout.FetchImages.To("to use that", f.Source.GetName(), "--newest"))
+	return remediation.Textf("\n  its source has a new file; %v", remediation.FetchImages.To("to use that", f.Source.GetName(), "--newest"))
 }
 
 // wrongDigest is the error for a download with an unexpected digest.
@@ -274,7 +274,7 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 	if err != nil {
 		return nil, 0, err
 	}
-	limit, err := f.allowed(Seen{Head: h, Bytes: total, Done: done})
+	limit, err := f.allowed(FileInfo{Head: h, Bytes: total, Done: done})
 	if err != nil {
 		return nil, 0, err
 	}

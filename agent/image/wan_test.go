@@ -455,10 +455,10 @@ func TestWhatIsLeftOfAFetchIsRemovedWithTheDigest(t *testing.T) {
 	src := from(serve(t, s))
 	src.Sha256 = sum(content)
 	g.cutOff(src, s)
-	if got := g.s.Where(sum(noise(megs, 2)), g.to); len(got) > 0 {
+	if got := g.s.Paths(sum(noise(megs, 2)), g.to); len(got) > 0 {
 		t.Errorf("of another digest: %v", got)
 	}
-	if got := g.s.Where(sum(content), g.to); len(got) != 1 || filepath.Dir(got[0]) != g.to.Host {
+	if got := g.s.Paths(sum(content), g.to); len(got) != 1 || filepath.Dir(got[0]) != g.to.Host {
 		t.Errorf("where: %v", got)
 	}
 	for range 2 {
@@ -551,8 +551,8 @@ func TestWhatIsKnownIsRefusedBeforeTheBodyIsRead(t *testing.T) {
 	g := newGround(t)
 	s := wan.Of(wan.Synthetic{Seed: 1, Size: 1 << 30}, 1<<30)
 	src := from(serve(t, s))
-	var seen image.Seen
-	_, _, _, err := g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Check: func(s image.Seen) (int64, error) {
+	var seen image.FileInfo
+	_, _, _, err := g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Check: func(s image.FileInfo) (int64, error) {
 		seen = s
 		return 0, errdefs.Errorf(errdefs.ErrRefused, "no room for it")
 	}})

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/diskslot"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // zeroEnds is what sha256sum prints for 2 MiB of zeros.
@@ -55,23 +55,23 @@ func (d disk) empty() bool {
 const byHand = "\nto mount it yourself, remove its key mount from the Spec"
 
 // diskRefusal returns why the disk is neither formatted nor mounted, or no text.
-func (d disk) diskRefusal(guest string) wayout.Text {
-	format := wayout.Textf("\n%v", wayout.InGuest(guest, "if it has no data of yours", "mkfs.ext4 -F "+diskslot.Device(d.slot)))
+func (d disk) diskRefusal(guest string) remediation.Text {
+	format := remediation.Textf("\n%v", remediation.InGuest(guest, "if it has no data of yours", "mkfs.ext4 -F "+diskslot.Device(d.slot)))
 	switch {
 	case d.device == "":
-		return wayout.Textf("the guest has no %s\n%v", diskslot.Device(d.slot), wayout.Restart.To("remove the disk's options serial and wwn, or", guest))
+		return remediation.Textf("the guest has no %s\n%v", diskslot.Device(d.slot), remediation.Restart.To("remove the disk's options serial and wwn, or", guest))
 	case d.empty():
 	case d.partitions != "":
-		return wayout.Textf("it has a partition table%s", byHand)
+		return remediation.Textf("it has a partition table%s", byHand)
 	case d.blkid == blkidNothing:
-		return wayout.Textf("it has no file system, but it cannot be read or is not blank%s", format)
+		return remediation.Textf("it has no file system, but it cannot be read or is not blank%s", format)
 	case d.blkid != blkidFound || d.fileSystem == "":
-		return wayout.Textf("its content is unknown, because blkid ended with %s\n%v",
-			d.blkid, wayout.InGuest(guest, "to see why", "blkid -p "+diskslot.Device(d.slot)))
+		return remediation.Textf("its content is unknown, because blkid ended with %s\n%v",
+			d.blkid, remediation.InGuest(guest, "to see why", "blkid -p "+diskslot.Device(d.slot)))
 	case !slices.Contains(fileSystems, d.fileSystem):
-		return wayout.Textf("it holds %q, not ext4, xfs or btrfs%s", d.fileSystem, byHand)
+		return remediation.Textf("it holds %q, not ext4, xfs or btrfs%s", d.fileSystem, byHand)
 	}
-	return wayout.Text{}
+	return remediation.Text{}
 }
 
 // mounted is a file system that is mounted now.
@@ -96,7 +96,7 @@ func (g guestState) deviceAt(folder string) string {
 
 // folderRefusal returns why the disk cannot be mounted at its folder, or no text. vacated is true if the folder is in a disk
 // that is unmounted first, so that its content is not known yet.
-func (g guestState) folderRefusal(d disk, vacated bool) wayout.Text {
+func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 	elsewhere := slices.IndexFunc(g.now, func(m mounted) bool { return m.device == d.device })
 	other := g.table.find(func(e entry) bool {
 		return e.slot() == "" && (e.folder == d.folder) != (e.device == diskslot.Device(d.slot))
@@ -104,30 +104,30 @@ func (g guestState) folderRefusal(d disk, vacated bool) wayout.Text {
 	switch at := g.deviceAt(d.folder); {
 	case at == d.device:
 	case elsewhere >= 0 && g.table.of(d.slot).folder == "":
-		return wayout.Textf("the guest has it mounted at %q\nwrite that folder into the Spec, or unmount it and remove its line from /etc/fstab", g.now[elsewhere].folder)
+		return remediation.Textf("the guest has it mounted at %q\nwrite that folder into the Spec, or unmount it and remove its line from /etc/fstab", g.now[elsewhere].folder)
 	case other.folder != "":
-		return wayout.Textf("/etc/fstab mounts %q at %q\nremove that line in the guest", other.device, other.folder)
+		return remediation.Textf("/etc/fstab mounts %q at %q\nremove that line in the guest", other.device, other.folder)
 	case vacated:
 	case at != "":
-		return wayout.Textf("%q is mounted there\nunmount it, or choose another folder", at)
+		return remediation.Textf("%q is mounted there\nunmount it, or choose another folder", at)
 	case d.realFolder != d.folder:
-		return wayout.Textf("the folder is a link to %q\nwrite that into the Spec", d.realFolder)
+		return remediation.Textf("the folder is a link to %q\nwrite that into the Spec", d.realFolder)
 	case d.hasContent && g.table.of(d.slot).folder != "":
 		return bothHaveFiles(g.name, d)
 	case d.hasContent:
-		return wayout.Textf("the folder has files, which the disk would hide\nthe next plan moves them onto the disk; if it does not, upgrade the controller")
+		return remediation.Textf("the folder has files, which the disk would hide\nthe next plan moves them onto the disk; if it does not, upgrade the controller")
 	}
-	return wayout.Text{}
+	return remediation.Text{}
 }
 
 // bothHaveFiles is the refusal of a disk that is not empty, for a folder that has files. Its way out puts those where no
 // removal of k3s deletes them.
-func bothHaveFiles(guest string, d disk) wayout.Text {
+func bothHaveFiles(guest string, d disk) remediation.Text {
 	aside := d.folder + ".old"
 	if within(d.folder, "/var/lib/rancher") {
 		aside = "/var/lib/k3s-storage.old"
 	}
-	return wayout.Textf("both the folder and the disk have files\n"+
+	return remediation.Textf("both the folder and the disk have files\n"+
 		"to keep the folder's there: give the mount to a new disk in another slot, and this one another folder\n%v",
-		wayout.Exec.To("to have the disk's there instead, stop what uses the folder and set its files aside", guest, "--", "mv", "-T", d.folder, aside))
+		remediation.Exec.To("to have the disk's there instead, stop what uses the folder and set its files aside", guest, "--", "mv", "-T", d.folder, aside))
 }

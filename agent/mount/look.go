@@ -32,18 +32,18 @@ type record struct {
 	Removing bool `json:"removing,omitempty"`
 }
 
-// Seen is what Look found.
-type Seen struct {
+// Inspection is what Inspect found.
+type Inspection struct {
 	// WithFiles are the folders that have files, and are no mount points.
 	WithFiles []string
 	// Moving has the folder of each slot whose move has begun and not ended.
 	Moving map[string]string
 }
 
-// Look checks folders at which disks are to be mounted. It changes nothing.
-func Look(ctx context.Context, shell Shell, folders []string) (Seen, error) {
+// Inspect checks folders at which disks are to be mounted. It changes nothing.
+func Inspect(ctx context.Context, shell Shell, folders []string) (Inspection, error) {
 	records, withFiles, err := (&job{shell: shell}).look(ctx, folders)
-	seen := Seen{WithFiles: withFiles, Moving: map[string]string{}}
+	seen := Inspection{WithFiles: withFiles, Moving: map[string]string{}}
 	for slot, r := range records {
 		seen.Moving[slot] = r.Folder
 	}

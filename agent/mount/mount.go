@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var (
@@ -202,15 +202,15 @@ func (j *job) inspectDisk(ctx context.Context, slot, folder string) (disk, error
 	return parseDisk(slot, folder, out), err
 }
 
-func (j *job) refusal(d disk, vacated bool) wayout.Text {
+func (j *job) refusal(d disk, vacated bool) remediation.Text {
 	if why := d.diskRefusal(j.name); why.Exists() {
 		return why
 	}
 	return j.folderRefusal(d, vacated)
 }
 
-func notMounted(d disk, why wayout.Text) error {
-	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\n%v", d.slot, d.folder, why, wayout.Apply.To("then"))
+func notMounted(d disk, why remediation.Text) error {
+	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\n%v", d.slot, d.folder, why, remediation.Apply.To("then"))
 }
 
 // format gives a disk that is provably empty a file system, and returns it with that.
@@ -241,9 +241,9 @@ func (j *job) unmount(ctx context.Context) error {
 			j.now = slices.DeleteFunc(j.now, func(m mounted) bool { return m.folder == e.folder })
 			j.did("unmounted %s", e.folder)
 		case needed:
-			return errdefs.Errorf(errdefs.ErrRefused, "%w\n%v", res.Check("unmount "+e.folder), wayout.Apply.To("stop the programs that use it, then"))
+			return errdefs.Errorf(errdefs.ErrRefused, "%w\n%v", res.Check("unmount "+e.folder), remediation.Apply.To("stop the programs that use it, then"))
 		default:
-			j.did("%s is in use, so %v", e.folder, wayout.Restart.To("it stays mounted until", j.name))
+			j.did("%s is in use, so %v", e.folder, remediation.Restart.To("it stays mounted until", j.name))
 		}
 	}
 	return nil
@@ -265,7 +265,7 @@ func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
 	_, err = j.run(ctx, "mount "+d.slot, sh.WithArgs(mountScript, device, d.folder, d.fileSystem, options, strconv.FormatBool(formats)), nil)
 	// systemd repeats a failed mount whenever k3s tries to start, and may have been faster.
 	if err != nil && (j.readState(ctx) != nil || j.deviceAt(d.folder) != d.device) {
-		return d, wayout.Errorf("%w\n%v", err, wayout.InGuest(j.name, "to see why", "journalctl -k -n 20"))
+		return d, remediation.Errorf("%w\n%v", err, remediation.InGuest(j.name, "to see why", "journalctl -k -n 20"))
 	}
 	if formats {
 		j.did("formatted the empty %s with ext4, and mounted it at %s", d.slot, d.folder)

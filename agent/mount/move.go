@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A move copies the files of a folder onto an empty disk, and mounts that there. The originals stay where they are.
@@ -155,13 +155,13 @@ func (j *job) onDisk(ctx context.Context, verb string, d disk, r record, more ..
 	}
 	if res.Exit != 0 || len(complaints) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the move of %s onto %s failed at %q with exit code %d, and no file is lost:\n%s\n%v",
-			r.Folder, r.Slot, verb, res.Exit, strings.Join(complaints[:min(len(complaints), 3)], "\n"), wayout.Apply.To("correct that, then"))
+			r.Folder, r.Slot, verb, res.Exit, strings.Join(complaints[:min(len(complaints), 3)], "\n"), remediation.Apply.To("correct that, then"))
 	}
 	return values, nil
 }
 
-func notMoved(r record, why wayout.Text) error {
-	return errdefs.Errorf(errdefs.ErrRefused, "the files of %s are not moved onto %s: %s\n%v", r.Folder, r.Slot, why, wayout.Apply.To("then"))
+func notMoved(r record, why remediation.Text) error {
+	return errdefs.Errorf(errdefs.ErrRefused, "the files of %s are not moved onto %s: %s\n%v", r.Folder, r.Slot, why, remediation.Apply.To("then"))
 }
 
 // putVolumesBack returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
@@ -178,7 +178,7 @@ func (j *job) prepare(ctx context.Context, r *record) (disk, error) {
 		return d, notMoved(*r, why)
 	}
 	if j.deviceAt(r.Folder) != "" || j.table.of(r.Slot).folder != "" {
-		return d, notMoved(*r, wayout.Text{Words: "the disk has been mounted since the plan was made"})
+		return d, notMoved(*r, remediation.Text{Words: "the disk has been mounted since the plan was made"})
 	}
 	if r.Folder == k3s.StorageDir {
 		if _, err := j.run(ctx, "bring back the volumes of pods", sh.WithArgs(putVolumesBack, r.Folder), nil); err != nil {
@@ -190,7 +190,7 @@ func (j *job) prepare(ctx context.Context, r *record) (disk, error) {
 		return d, err
 	}
 	if len(u.obstacles) > 0 {
-		return d, notMoved(*r, wayout.Text{Words: inUse(u.obstacles)})
+		return d, notMoved(*r, remediation.Text{Words: inUse(u.obstacles)})
 	}
 	if d, err = j.format(ctx, d); err != nil {
 		return d, err
@@ -211,7 +211,7 @@ func (j *job) prepare(ctx context.Context, r *record) (disk, error) {
 }
 
 // roomRefusal judges the result of measure.
-func (j *job) roomRefusal(d disk, measured map[string]string) wayout.Text {
+func (j *job) roomRefusal(d disk, measured map[string]string) remediation.Text {
 	if measured["files"] != "" {
 		return bothHaveFiles(j.name, d)
 	}
@@ -232,15 +232,15 @@ func (j *job) roomRefusal(d disk, measured map[string]string) wayout.Text {
 	larger := fmt.Sprintf("\ngive the disk a larger size in guests.%s.dataDisks", j.name)
 	switch storage, thin := j.req.Thin[d.slot]; {
 	case !readable:
-		return wayout.Textf("it is unknown whether they fit\n%v", wayout.InGuest(j.name, "to see why", "du -sx "+d.folder))
+		return remediation.Textf("it is unknown whether they fit\n%v", remediation.InGuest(j.name, "to see why", "du -sx "+d.folder))
 	case used > free:
-		return wayout.Textf("they take %s, and the disk has room for %s%s", human.Size(used), human.Less(free, used), larger)
+		return remediation.Textf("they take %s, and the disk has room for %s%s", human.Size(used), human.SizeBelow(free, used), larger)
 	case inodes > 0 && files > freeInodes:
-		return wayout.Textf("they are %d, and the disk has room for %d%s", files, freeInodes, larger)
+		return remediation.Textf("they are %d, and the disk has room for %d%s", files, freeInodes, larger)
 	case thin && used > storage.FreeBytes:
-		return wayout.Textf("their copy takes %s, and storage %s has %s free\nmake room there", human.Size(used), storage.Name, human.Less(storage.FreeBytes, used))
+		return remediation.Textf("their copy takes %s, and storage %s has %s free\nmake room there", human.Size(used), storage.Name, human.SizeBelow(storage.FreeBytes, used))
 	}
-	return wayout.Text{}
+	return remediation.Text{}
 }
 
 func (j *job) move(ctx context.Context, r *record) error {
@@ -267,7 +267,7 @@ func (j *job) move(ctx context.Context, r *record) error {
 
 // copy leaves a verified copy of the folder at the root of the disk.
 func (j *job) copy(ctx context.Context, d disk, r *record) error {
-	differs := notMoved(*r, wayout.Text{Words: "their copy differs from them, so they stay where they are\nstop what writes to the folder, such as a timer or a cron job"})
+	differs := notMoved(*r, remediation.Text{Words: "their copy differs from them, so they stay where they are\nstop what writes to the folder, such as a timer or a cron job"})
 	r.Copying = true
 	if err := j.save(ctx, *r); err != nil {
 		return err

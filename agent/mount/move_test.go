@@ -178,7 +178,7 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 				g.reboot()
 				same(fmt.Sprint("after a boot at point ", point), want)
 			}
-			if seen, _ := Look(t.Context(), g, []string{photos}); len(seen.WithFiles)+len(seen.Moving) == 0 {
+			if seen, _ := Inspect(t.Context(), g, []string{photos}); len(seen.WithFiles)+len(seen.Moving) == 0 {
 				t.Fatalf("point %d: no plan would go on", point)
 			}
 			_, err = g.move()

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 //go:embed users.sh
@@ -204,7 +204,7 @@ func (j *job) checkUnused(ctx context.Context, r record) error {
 	}
 	by := slices.Concat(u.obstacles, u.services, u.podBinds)
 	if err == nil && len(by) > 0 {
-		return notMoved(r, wayout.Text{Words: inUse(by)})
+		return notMoved(r, remediation.Text{Words: inUse(by)})
 	}
 	return err
 }
@@ -225,7 +225,7 @@ func (j *job) startUsers(ctx context.Context, r *record) error {
 		}
 		if res.Exit != 0 {
 			j.result.Warnings = append(j.result.Warnings, fmt.Sprintf("%s did not start again; %v",
-				unit, wayout.InGuest(j.name, "to see why", "systemctl status "+unit)))
+				unit, remediation.InGuest(j.name, "to see why", "systemctl status "+unit)))
 		}
 	}
 	r.Stopped = nil

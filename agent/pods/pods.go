@@ -48,9 +48,9 @@ func (m Member) NotePriorities(ctx context.Context) {
 	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without a note, the pods' volumes decide the order
 }
 
-// OutlastShutdown reports whether an application asks for more time than the kubelet gives it at a shutdown. It notes the
+// ExceedsShutdownGrace reports whether an application asks for more time than the kubelet gives it at a shutdown. It notes the
 // priorities first.
-func (m Member) OutlastShutdown(ctx context.Context) bool {
+func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
 	defer cancel()
 	m.NotePriorities(ctx)

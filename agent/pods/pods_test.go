@@ -116,12 +116,12 @@ func TestSignalsAreTheLastResort(t *testing.T) {
 
 func TestOnlyASlowApplicationOutlastsAShutdown(t *testing.T) {
 	g := newGuest(priorities)
-	if !g.member().OutlastShutdown(t.Context()) {
+	if !g.member().ExceedsShutdownGrace(t.Context()) {
 		t.Error("the database asks for half an hour")
 	}
 	delete(g.running, "db")
 	delete(g.running, "proxy")
-	if g.member().OutlastShutdown(t.Context()) {
+	if g.member().ExceedsShutdownGrace(t.Context()) {
 		t.Error("only a critical pod asks for more than the default")
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Program is the name of the program in a call event.
@@ -67,7 +67,7 @@ func (e Emit) Warn(text string) {
 
 // Warnf is like Warn, and keeps the ways out among its arguments.
 func (e Emit) Warnf(format string, args ...any) {
-	text, ways := wayout.Textf(format, args...).Fields()
+	text, ways := remediation.Textf(format, args...).Fields()
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text, WaysOut: ways})
 }
 

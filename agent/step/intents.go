@@ -16,7 +16,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/durable"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Intents records the creates and destroys that were started but not seen to finish, in one file
@@ -97,7 +97,7 @@ func (s *Intents) Failed(vmid int32, why error) error {
 	if i == nil {
 		return nil
 	}
-	i.Failure = wayout.TextOf(why).Fact()
+	i.Failure = remediation.TextOf(why).Fact()
 	return s.Write(i)
 }
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // sayEvery is the maximum interval between the progress events of a wait.
@@ -95,8 +95,8 @@ func (w Waiting) end(ctx context.Context, began time.Time, said string) error {
 
 // Overduef returns an OverdueError that keeps the ways out among its arguments.
 func Overduef(format string, args ...any) error {
-	text := wayout.Textf(format, args...)
-	return wayout.Worded(OverdueError(text.Words), text.Ways)
+	text := remediation.Textf(format, args...)
+	return remediation.Worded(OverdueError(text.Words), text.Ways)
 }
 
 // OverdueError is the error of a wait that timed out. It wraps context.DeadlineExceeded and

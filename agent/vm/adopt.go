@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // adopt takes over an existing VM. It writes the mark into the VM's description and adds this agent's SSH key to the
@@ -99,7 +99,7 @@ func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want
 	case id.GetGeneration() > 0:
 		return "it does not run, so it is checked when it is started", nil
 	}
-	return "it does not run, so it cannot be checked; start it; " + wayout.Adopt.To("then", id.GetGuest()).String(), nil
+	return "it does not run, so it cannot be checked; start it; " + remediation.Adopt.To("then", id.GetGuest()).String(), nil
 }
 
 // ciUser returns the cloud-init user from a VM's configuration.

@@ -9,7 +9,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Proxmox cannot send a cloud-init drive between all types of storage, but can generate it anywhere. So the VM moves with
@@ -38,7 +38,7 @@ func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e
 		err = s.setCloudInit(ctx, id, false, e)
 	}
 	if err != nil {
-		e.Warnf("its cloud-init drive is still empty: %v\n%v", err, wayout.Restart.To("to try again", id.GetGuest()))
+		e.Warnf("its cloud-init drive is still empty: %v\n%v", err, remediation.Restart.To("to try again", id.GetGuest()))
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/loss"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // blocksDestroy reports whether the open intent at a VM's VMID, if there is one, must be rolled back before the VM is destroyed.
@@ -119,7 +119,7 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 		return err
 	}
 	if vm.GetHalfBuilt() {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-created, so it is not destroyed; %v", vm.GetVmid(), wayout.Apply.To("to clean it up"))
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-created, so it is not destroyed; %v", vm.GetVmid(), remediation.Apply.To("to clean it up"))
 	}
 	if vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s; only a stopped VM is destroyed", vm.GetVmid(), guest.PowerText(vm))
@@ -138,9 +138,9 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 // checkLoss refuses to destroy a VM that holds more than the plan listed. It ignores the disks in
 // the slots in moved, which leave the VM first.
 func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...string) error {
-	if more := loss.Beyond(listed, loss.Of(vm, moved...)); more != "" {
+	if more := loss.Unlisted(listed, loss.Of(vm, moved...)); more != "" {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not destroyed, because it holds what the plan did not name: %s; %v",
-			vm.GetVmid(), more, wayout.Manual("for a new plan, run the same hlctl command again"))
+			vm.GetVmid(), more, remediation.Manual("for a new plan, run the same hlctl command again"))
 	}
 	return nil
 }
@@ -302,7 +302,7 @@ func (s *destruction) checkImage(ctx context.Context, o *homelabv1.Observation, 
 		return nil //nolint:nilerr // a template may serve instead, and checkCreatable says when none does
 	}
 	disk := want.GetHardware().GetSystemDisk().GetSizeBytes()
-	img, err = s.images.Store.Prove(ctx, img, disk)
+	img, err = s.images.Store.VerifyUnpack(ctx, img, disk)
 	if err == nil && img.Record.Virtual > disk {
 		err = errdefs.Errorf(errdefs.ErrRefused, "its disk has %s", human.Size(img.Record.Virtual))
 	}

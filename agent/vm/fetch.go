@@ -60,7 +60,7 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 
 // transfer brings the step's file into a folder, and returns it with the names of its senders.
 func (s *Images) transfer(
-	ctx context.Context, req *agentv1.RunRequest, folder image.Folder, check func(image.Seen) (int64, error), e step.Emit,
+	ctx context.Context, req *agentv1.RunRequest, folder image.Folder, check func(image.FileInfo) (int64, error), e step.Emit,
 ) (img image.Image, from string, err error) {
 	src := req.GetImage()
 	digest := src.GetSha256() + src.GetSha512()
@@ -132,7 +132,7 @@ func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.E
 }
 
 // roomForK3s returns the maximum size of a file of k3s. The file must not fill the root file system, which Proxmox needs.
-func (s *Images) roomForK3s(seen image.Seen) (int64, error) {
+func (s *Images) roomForK3s(seen image.FileInfo) (int64, error) {
 	used, all, ok := s.Host.RootSpace()
 	if !ok || !s.Host.OnRoot(string(s.Releases)) {
 		return -1, nil
@@ -237,7 +237,7 @@ type onePeer struct {
 
 func (p onePeer) Name() string { return p.peer.GetHost() }
 
-func (p onePeer) Pull(ctx context.Context, want image.Digests, offset int64) (image.Pulled, error) {
+func (p onePeer) Pull(ctx context.Context, want image.Digests, offset int64) (image.PeerDownload, error) {
 	return p.images.Pull(ctx, p.peer, &agentv1.PullRequest{Sha256: want.SHA256, Sha512: want.SHA512, Offset: offset})
 }
 

@@ -26,7 +26,7 @@ type Images struct {
 	Releases image.Releases
 	Now      func() time.Time
 	// Pull fetches an image file from another host. If it is nil, no peers are used.
-	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.Pulled, error)
+	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.PeerDownload, error)
 
 	badPeers badPeers
 }
@@ -57,7 +57,7 @@ func (s *Images) remove(req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResu
 	if err != nil {
 		return nil, err
 	}
-	paths := s.Store.Where(src.GetSha256(), folder)
+	paths := s.Store.Paths(src.GetSha256(), folder)
 	if len(paths) == 0 {
 		return step.Done(false, "image %s is no longer on storage %s", src.GetName(), folder.Storage), nil
 	}

@@ -17,7 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // beginDestroy writes the intent for a destroy. It records the VMID's volumes that are outside the
@@ -90,7 +90,7 @@ func (s *intentKeeper) checkGone(ctx context.Context, intent *homelabv1.Intent) 
 		return err
 	}
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d no longer exists, but its volumes %s do; %v",
-		intent.GetIdentity().GetVmid(), strings.Join(left, ", "), wayout.Apply.To("to remove them"))
+		intent.GetIdentity().GetVmid(), strings.Join(left, ", "), remediation.Apply.To("to remove them"))
 }
 
 // finishDestroy completes an interrupted destroy by freeing the VM's remaining volumes by name. It
@@ -106,7 +106,7 @@ func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Inte
 		// qm removes the configuration last.
 	case vm != nil && guest.CheckIdentity(vm, id) == nil:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is complete, so it is not removed; %v",
-			id.GetVmid(), wayout.Plan.To("to see what apply does with it"))
+			id.GetVmid(), remediation.Plan.To("to see what apply does with it"))
 	case vm != nil && !fact.IsYes(vm.GetReadable()):
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the configuration of VM %d cannot be read: %s", id.GetVmid(), vm.GetReadable().GetReason())
 	case vm != nil:

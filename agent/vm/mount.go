@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mount changes the mounts of the data disks that the step names, or moves the files of their folders onto them.
@@ -89,7 +89,7 @@ func mountRequest(req *agentv1.RunRequest, vm *homelabv1.VirtualMachine) (mount.
 		case !ok, c.GetTo() != "" && !diskslot.MountPath.MatchString(c.GetTo()), c.GetTo() == "" && len(req.GetStep().GetMoves()) > 0:
 			return r, errdefs.Errorf(errdefs.ErrInvalid, "%s %q is not a mount of a data disk", c.GetSetting(), c.GetTo())
 		case c.GetTo() != "" && !slices.ContainsFunc(vm.GetDisks(), func(d *homelabv1.Disk) bool { return d.GetSlot() == slot }):
-			return r, errdefs.Errorf(errdefs.ErrRefused, "VM %d has no disk of its own in %s; %v", vm.GetVmid(), slot, wayout.Apply.To("to add it"))
+			return r, errdefs.Errorf(errdefs.ErrRefused, "VM %d has no disk of its own in %s; %v", vm.GetVmid(), slot, remediation.Apply.To("to add it"))
 		}
 		r.Folders[slot] = c.GetTo()
 	}

@@ -59,7 +59,7 @@ func fitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	case o.GetMemoryBytes() == 0:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the host's memory is unknown")
 	case hw.GetMemoryBytes() > o.GetMemoryBytes():
-		return errdefs.Errorf(errdefs.ErrRefused, "memory: %s needed, the host has %s", human.Size(hw.GetMemoryBytes()), human.Less(o.GetMemoryBytes(), hw.GetMemoryBytes()))
+		return errdefs.Errorf(errdefs.ErrRefused, "memory: %s needed, the host has %s", human.Size(hw.GetMemoryBytes()), human.SizeBelow(o.GetMemoryBytes(), hw.GetMemoryBytes()))
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agent
 		}
 	}
 	if fact.IsYes(st.GetSpaceKnown()) && need > free {
-		return errdefs.Errorf(errdefs.ErrRefused, "storage %s: %s needed, %s available", st.GetName(), human.Size(need), human.Less(free, need))
+		return errdefs.Errorf(errdefs.ErrRefused, "storage %s: %s needed, %s available", st.GetName(), human.Size(need), human.SizeBelow(free, need))
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func texts(needs []need) string {
 
 // check verifies that there is space for an image before it is fetched, and returns the image's
 // maximum size in bytes (negative if there is no known limit). It does no I/O.
-func (r room) check(seen image.Seen) (int64, error) {
+func (r room) check(seen image.FileInfo) (int64, error) {
 	if err := fits(seen.VirtualBytes, r.req); err != nil {
 		return 0, err
 	}

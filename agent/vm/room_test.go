@@ -24,28 +24,28 @@ func TestTheRoomForAnImageAndWhatIsMadeOfIt(t *testing.T) {
 	qcow2 := image.Head{Format: "qcow2", VirtualBytes: 4 * gib}
 	packed := image.Head{Format: "raw", Compression: "zst", VirtualBytes: 4 * gib, UnpackedBytes: 4 * gib}
 	for name, tc := range map[string]struct {
-		seen    image.Seen
+		seen    image.FileInfo
 		needs   []*agentv1.StorageNeed
 		disk    int64
 		root    [2]int64
 		allowed int64
 		why     string
 	}{
-		"it fits":                        {seen: image.Seen{Head: qcow2, Bytes: gib}, allowed: 10 * gib},
-		"a part of it is there":          {seen: image.Seen{Head: qcow2, Bytes: 11 * gib, Done: 2 * gib}, allowed: 12 * gib},
-		"too large":                      {seen: image.Seen{Head: qcow2, Bytes: 11 * gib}, why: "storage local has 10 GiB free (10737418240 bytes), and 11 GiB"},
-		"with its unpacked copy":         {seen: image.Seen{Head: packed, Bytes: 7 * gib}, why: "its unpacked copy 4 GiB"},
-		"with guests on the same":        {seen: image.Seen{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 10 * gib, What: "2 guests"}}, why: "the image 1 GiB, 2 guests 10 GiB"},
-		"with guests on another":         {seen: image.Seen{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "lvm", Bytes: 10 * gib, What: "a template"}}, why: "storage lvm has 5 GiB free"},
-		"of unknown size":                {seen: image.Seen{Head: qcow2}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 4 * gib, What: "a guest"}}, allowed: 6 * gib},
-		"a disk too small":               {seen: image.Seen{Head: qcow2, Bytes: gib}, disk: 2 * gib, why: "its disk has 4 GiB, and a guest of it has only disk: 2 GiB"},
-		"a disk that is large enough":    {seen: image.Seen{Head: qcow2, Bytes: gib}, disk: 4 * gib, allowed: 10 * gib},
-		"the root file system gets full": {seen: image.Seen{Head: qcow2, Bytes: 2 * gib}, root: [2]int64{18 * gib, 20 * gib}, why: "would be 100 % full (at most 95 %)"},
+		"it fits":                        {seen: image.FileInfo{Head: qcow2, Bytes: gib}, allowed: 10 * gib},
+		"a part of it is there":          {seen: image.FileInfo{Head: qcow2, Bytes: 11 * gib, Done: 2 * gib}, allowed: 12 * gib},
+		"too large":                      {seen: image.FileInfo{Head: qcow2, Bytes: 11 * gib}, why: "storage local has 10 GiB free (10737418240 bytes), and 11 GiB"},
+		"with its unpacked copy":         {seen: image.FileInfo{Head: packed, Bytes: 7 * gib}, why: "its unpacked copy 4 GiB"},
+		"with guests on the same":        {seen: image.FileInfo{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 10 * gib, What: "2 guests"}}, why: "the image 1 GiB, 2 guests 10 GiB"},
+		"with guests on another":         {seen: image.FileInfo{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "lvm", Bytes: 10 * gib, What: "a template"}}, why: "storage lvm has 5 GiB free"},
+		"of unknown size":                {seen: image.FileInfo{Head: qcow2}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 4 * gib, What: "a guest"}}, allowed: 6 * gib},
+		"a disk too small":               {seen: image.FileInfo{Head: qcow2, Bytes: gib}, disk: 2 * gib, why: "its disk has 4 GiB, and a guest of it has only disk: 2 GiB"},
+		"a disk that is large enough":    {seen: image.FileInfo{Head: qcow2, Bytes: gib}, disk: 4 * gib, allowed: 10 * gib},
+		"the root file system gets full": {seen: image.FileInfo{Head: qcow2, Bytes: 2 * gib}, root: [2]int64{18 * gib, 20 * gib}, why: "would be 100 % full (at most 95 %)"},
 		"a guest fills the root file system": {
-			seen: image.Seen{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 8 * gib, What: "a guest"}},
+			seen: image.FileInfo{Head: qcow2, Bytes: gib}, needs: []*agentv1.StorageNeed{{Storage: "local", Bytes: 8 * gib, What: "a guest"}},
 			root: [2]int64{91 * gib, 100 * gib}, why: "would be 96 % full (at most 95 %): 5 GiB needed: the image 1 GiB, a guest 4 GiB",
 		},
-		"and so it is bounded": {seen: image.Seen{Head: qcow2}, root: [2]int64{90 * gib, 100 * gib}, allowed: 5 * gib},
+		"and so it is bounded": {seen: image.FileInfo{Head: qcow2}, root: [2]int64{90 * gib, 100 * gib}, allowed: 5 * gib},
 	} {
 		r := room{
 			req:      &agentv1.RunRequest{ImagesStorage: "local", Needs: tc.needs, DiskBytes: tc.disk},

@@ -117,7 +117,7 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	script := k3s.GracefulStopScript
 	if want.GetK3S() {
 		guest.AddStartHooks(ctx, sh, "", e)
-		if member.OutlastShutdown(ctx) {
+		if member.ExceedsShutdownGrace(ctx) {
 			script = k3s.StopUnitsScript
 		}
 	}

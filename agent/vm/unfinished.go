@@ -14,7 +14,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // beginCreate writes the intent for a create, before any part of the VM exists. It keeps an open
@@ -92,7 +92,7 @@ func (s *intentKeeper) createFailed(ctx context.Context, id *homelabv1.Identity,
 	MarkHalfBuilt(s.intents, seen)
 	for _, vm := range seen.GetVms() {
 		if vm.GetVmid() == id.GetVmid() && vm.GetHalfBuilt() && len(vm.GetTasks()) == 0 {
-			return wayout.Errorf("%v; %v", wayout.TextOf(failed), wayout.Apply.To("to clean up and try again"))
+			return remediation.Errorf("%v; %v", remediation.TextOf(failed), remediation.Apply.To("to clean up and try again"))
 		}
 	}
 	return failed
@@ -182,7 +182,7 @@ func (s *intentKeeper) removedByHand(ctx context.Context, intent *homelabv1.Inte
 	}
 	for _, v := range now.GetVolumes() {
 		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
-			left += "; " + v.GetVolid() + " is not removed (" + wayout.Orphans.See().String() + ")"
+			left += "; " + v.GetVolid() + " is not removed (" + remediation.Orphans.See().String() + ")"
 		}
 	}
 	return left, true, nil

@@ -102,8 +102,8 @@ func (cl *Client) LoadContext() (Context, error) {
 // Name returns the name of the context.
 func (c Context) Name() string { return c.name }
 
-// Beside returns the path of a file in the folder of the configuration.
-func (c Context) Beside(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
+// SiblingPath returns the path of a file in the folder of the configuration.
+func (c Context) SiblingPath(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
 
 // BesideFile resolves a path that appears in a file. ~ and $HOME are the user's home, and a relative path starts
 // at the file's folder.
@@ -201,7 +201,7 @@ func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, e
 	if len(doc.Content) == 0 {
 		return false, errors.New("it is empty")
 	}
-	list := Under(Under(Under(doc.Content[0], "contexts"), c.name), "controllers")
+	list := EnsureKey(EnsureKey(EnsureKey(doc.Content[0], "contexts"), c.name), "controllers")
 	if list.Kind != yaml.SequenceNode {
 		return false, fmt.Errorf("contexts.%s.controllers is not a list", c.name)
 	}
@@ -216,8 +216,8 @@ func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, e
 	return true, durable.Rewrite(c.Where, data)
 }
 
-// Under returns the value of a key in a YAML mapping. It adds the key if it is missing.
-func Under(m *yaml.Node, key string) *yaml.Node {
+// EnsureKey returns the value of a key in a YAML mapping. It adds the key if it is missing.
+func EnsureKey(m *yaml.Node, key string) *yaml.Node {
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		if m.Content[i].Value == key {
 			return m.Content[i+1]

@@ -50,7 +50,7 @@ func (c Context) KeepRevocations(creds *rpc.Credentials) error {
 
 // RevocationsFile returns the path of the saved revocation list.
 func (c Context) RevocationsFile(creds *rpc.Credentials) string {
-	return c.Beside("revocations-" + creds.Identity().Fleet + ".pem")
+	return c.SiblingPath("revocations-" + creds.Identity().Fleet + ".pem")
 }
 
 // renewHint says how the holder gets a new certificate. The holder of a folder from hlctl trust add has no root key.

@@ -23,7 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Noon is when the tests take place.
@@ -356,7 +356,7 @@ func (f *Fake) Pause(_ context.Context, req *controllerv1.PauseRequest) (*contro
 	if req.GetReason() != "" {
 		f.Paused = req.GetReason() + " (" + f.Paused + ")"
 	}
-	f.Paused += "; " + wayout.EndPause.String()
+	f.Paused += "; " + remediation.EndPause.String()
 	return &controllerv1.PauseResponse{Paused: f.Paused}, nil
 }
 

@@ -17,10 +17,10 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/tracing"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Env is the environment of a command: where it prints, and the controllers that it calls.
@@ -29,7 +29,7 @@ type Env struct {
 	*client.Client
 	// Groups are the overview in the help of hlctl itself.
 	Groups  []Group
-	Guesses Guesses
+	Guesses Suggestions
 	started bool // the command has begun to run, so an error is not a usage error
 	span    tracing.Span
 }
@@ -43,7 +43,7 @@ func New(t *terminal.Terminal) *Env {
 func (env *Env) Prepare(root *cobra.Command) {
 	root.SilenceUsage = true
 	root.SilenceErrors = true
-	root.DisableSuggestions = true // those of cobra know no risk; see Guesses
+	root.DisableSuggestions = true // those of cobra know no risk; see Suggestions
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
 	root.SetErr(env.ErrOut)
@@ -90,7 +90,7 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 // message returns the text to print for an error, or "" if the command has printed everything.
 func (env *Env) message(cmd *cobra.Command, err error) string {
 	var faults *faultsError
-	text := strings.TrimSpace(wayout.ForSpec(err, env.Spec).Error())
+	text := strings.TrimSpace(remediation.ForSpec(err, env.Spec).Error())
 	switch {
 	case errors.As(err, &faults):
 		return faults.Error()
@@ -143,6 +143,6 @@ func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.St
 }
 
 // Line returns what to type for another command that is about the same Spec as this one.
-func (env *Env) Line(c wayout.Command, args ...string) string {
+func (env *Env) Line(c remediation.Command, args ...string) string {
 	return c.To("", args...).ForSpec(env.Spec).Line()
 }

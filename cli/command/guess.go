@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Guesses say what to suggest for an unknown command. All commands are written without the program's name. A command
+// Suggestions say what to suggest for an unknown command. All commands are written without the program's name. A command
 // that is in neither list is never suggested, so that a new one that deletes is safe by default.
-type Guesses struct {
+type Suggestions struct {
 	// Reading commands change nothing. Changing commands change something, but are not for deleting.
 	Reading, Changing []string
 	// OtherWords has, for a command line to suggest, what users of other tools type instead.
@@ -23,7 +23,7 @@ var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
 var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
 
 // misuse returns the message for a usage error of a command.
-func (g Guesses) misuse(cmd *cobra.Command, text string) string {
+func (g Suggestions) misuse(cmd *cobra.Command, text string) string {
 	help := []string{cmd.CommandPath() + " --help"}
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		word := strings.ToLower(m[1])
@@ -45,7 +45,7 @@ func (g Guesses) misuse(cmd *cobra.Command, text string) string {
 
 // meant returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
 // says so, or is one slip away from it and means nothing else.
-func (g Guesses) meant(cmd *cobra.Command, word string) []string {
+func (g Suggestions) meant(cmd *cobra.Command, word string) []string {
 	lines := g.otherWordFor(strings.TrimSpace(pathOf(cmd) + " " + word))
 	if len(lines) == 0 {
 		lines = g.sameWord(cmd, word)
@@ -62,7 +62,7 @@ func (g Guesses) meant(cmd *cobra.Command, word string) []string {
 	return lines
 }
 
-func (g Guesses) otherWordFor(typed string) (lines []string) {
+func (g Suggestions) otherWordFor(typed string) (lines []string) {
 	for line, words := range g.OtherWords {
 		if slices.Contains(words, typed) {
 			lines = append(lines, line)
@@ -74,7 +74,7 @@ func (g Guesses) otherWordFor(typed string) (lines []string) {
 
 // sameWord returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
 // that changes would change something else than the user has named.
-func (g Guesses) sameWord(cmd *cobra.Command, word string) []string {
+func (g Suggestions) sameWord(cmd *cobra.Command, word string) []string {
 	named := commandsNamed(cmd, word)
 	if i := slices.IndexFunc(named, func(c *cobra.Command) bool { return c.Parent() == cmd }); i >= 0 {
 		named = named[i : i+1] // it was typed with capitals
@@ -90,7 +90,7 @@ func (g Guesses) sameWord(cmd *cobra.Command, word string) []string {
 }
 
 // nearWord returns the subcommands that are spelled most like the word.
-func (g Guesses) nearWord(cmd *cobra.Command, word string) []string {
+func (g Suggestions) nearWord(cmd *cobra.Command, word string) []string {
 	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(g.otherWordFor(word)) > 0
 	beginsReading := slices.ContainsFunc(g.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
 	for slips := range min(3, len(word)) {

@@ -103,8 +103,8 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 	c := &Cluster{Local: local, Hidden: hidden}
 	for i, h := range hosts {
 		if errs[i] != nil {
-			c.Skipped = append(c.Skipped, Skipped{Plain(nodes[i].Name), errs[i]})
-			errs[i] = fmt.Errorf("%s: %w", Plain(nodes[i].Name), errs[i])
+			c.Skipped = append(c.Skipped, Skipped{Sanitize(nodes[i].Name), errs[i]})
+			errs[i] = fmt.Errorf("%s: %w", Sanitize(nodes[i].Name), errs[i])
 			continue
 		}
 		h.hide(hidden)
@@ -120,13 +120,13 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 func (o outputs) members(h *Host) error {
 	h.Name = strings.ToLower(h.NodeName)
 	if !nameForm.MatchString(h.NodeName) || !spec.IsName(h.Name) {
-		return fmt.Errorf("its node is named %q, which the Spec does not allow", Plain(h.NodeName))
+		return fmt.Errorf("its node is named %q, which the Spec does not allow", Sanitize(h.NodeName))
 	}
 	cluster, nodes, err := o.membership()
 	if err != nil || cluster == nil {
 		return err
 	}
-	h.PveClusterName = Plain(cluster.Name)
+	h.PveClusterName = Sanitize(cluster.Name)
 	h.NoQuorum = cluster.Quorate != 1
 	for _, n := range nodes {
 		address, _ := netip.ParseAddr(n.IP)
@@ -137,7 +137,7 @@ func (o outputs) members(h *Host) error {
 		case n.Name == h.NodeName:
 			h.ClusterAddress = address
 		case !nameForm.MatchString(n.Name):
-			h.Warnings = append(h.Warnings, fmt.Sprintf("its cluster has a node named %q, which the Spec does not allow", Plain(n.Name)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("its cluster has a node named %q, which the Spec does not allow", Sanitize(n.Name)))
 		default:
 			h.Others = append(h.Others, Node{Name: n.Name, Address: address})
 		}

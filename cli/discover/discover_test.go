@@ -77,7 +77,7 @@ func TestWhatTheRealProgramsSaidIsRead(t *testing.T) {
 			said["/etc/pve/nodes/pve1/qemu-server/100.conf"] = r.After.Conf
 		}
 	}
-	h, err := Look(t.Context(), shellFunc(func(_ context.Context, line string) ([]byte, error) {
+	h, err := Inspect(t.Context(), shellFunc(func(_ context.Context, line string) ([]byte, error) {
 		for word := range strings.FieldsSeq(line) {
 			if text, ok := said[word]; ok {
 				return []byte(text), nil
@@ -141,7 +141,7 @@ func TestAPlainTextEndsNoLineAndIsShort(t *testing.T) {
 		"k3s-1": "k3s-1", "a\nb\r\x1b[2J\u2028\u0085é\xff": "a?b??[2J????",
 		strings.Repeat("x", 81): strings.Repeat("x", 80) + "...",
 	} {
-		if got := Plain(in); got != want {
+		if got := Sanitize(in); got != want {
 			t.Errorf("%q is %q, want %q", in, got, want)
 		}
 	}
@@ -158,7 +158,7 @@ func (f shellFunc) Run(ctx context.Context, _ io.Reader, argv ...string) ([]byte
 func TestAHostThatHangsIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		_, err := Look(t.Context(), shellFunc(func(ctx context.Context, _ string) ([]byte, error) {
+		_, err := Inspect(t.Context(), shellFunc(func(ctx context.Context, _ string) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
@@ -169,7 +169,7 @@ func TestAHostThatHangsIsGivenUp(t *testing.T) {
 }
 
 func TestWhatAProgramSaidInAnErrorIsPlain(t *testing.T) {
-	_, err := Look(t.Context(), shellFunc(func(context.Context, string) ([]byte, error) {
+	_, err := Inspect(t.Context(), shellFunc(func(context.Context, string) ([]byte, error) {
 		return nil, &remote.ExitError{Program: "pvesh get", Code: 5, Stderr: "\x1b]0;owned\a\nsecond"}
 	}))
 	if want := "pvesh get /cluster/status --output-format json: exit 5\n  ?]0;owned?\n  second"; err == nil || err.Error() != want {

@@ -36,7 +36,7 @@ func vm(r resource, c *pveparse.Config, seen map[string]netip.Addr) *homelabv1.V
 		}
 	}
 	vm := &homelabv1.VirtualMachine{
-		Vmid: int32(r.VMID), Name: Plain(cmp.Or(c.Name(), r.Name)), Uuid: c.UUID(), Mark: printable(c.Mark()),
+		Vmid: int32(r.VMID), Name: Sanitize(cmp.Or(c.Name(), r.Name)), Uuid: c.UUID(), Mark: printable(c.Mark()),
 		Template: c.Template(), HalfBuilt: c.HalfBuilt() || c.CloneBegun(), Onboot: c.OnBoot(),
 		Cpus: int32(number(c.CPUs()).upTo(4096)), MemoryBytes: number(c.MemoryBytes()).upTo(maxBytes),
 		Hardware: hardware.Of(int32(r.VMID), c), Readable: fact.Yes(""),
@@ -61,7 +61,7 @@ func vm(r resource, c *pveparse.Config, seen map[string]netip.Addr) *homelabv1.V
 	return vm
 }
 
-// printable replaces the characters that could end a comment or command a terminal. Unlike Plain, it keeps the rest of a
+// printable replaces the characters that could end a comment or command a terminal. Unlike Sanitize, it keeps the rest of a
 // value, which may go into a Spec.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
@@ -77,7 +77,7 @@ func printable(text string) string {
 
 func container(vmid int, name string, c *pveparse.Config) Container {
 	keys := c.Main.Keys
-	ct := Container{VMID: vmid, Title: Plain(cmp.Or(keys["hostname"], name))}
+	ct := Container{VMID: vmid, Title: Sanitize(cmp.Or(keys["hostname"], name))}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		ip := pveparse.Options(keys[key], "name")["ip"]
 		if p, err := netip.ParsePrefix(ip); err == nil && strings.HasPrefix(key, "net") && reachable(p.Addr()) {

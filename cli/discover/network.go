@@ -106,7 +106,7 @@ func (o outputs) networks(h *Host) error {
 		case seen[c.Name] || !isBridge:
 			continue
 		case !bridgeForm.MatchString(c.Name):
-			h.Warnings = append(h.Warnings, fmt.Sprintf("bridge %q has a name that the Spec does not allow", Plain(c.Name)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("bridge %q has a name that the Spec does not allow", Sanitize(c.Name)))
 			continue
 		case kernel && !there, !kernel && c.Active != 1:
 			h.Warnings = append(h.Warnings, "bridge "+c.Name+" is configured, but not active")

@@ -25,9 +25,9 @@ var (
 	vlanForm    = regexp.MustCompile(`^(.+)\.([1-9][0-9]{0,3})$`)
 )
 
-// Plain truncates a text to 80 characters, and replaces everything but printable ASCII with question marks. The
+// Sanitize truncates a text to 80 characters, and replaces everything but printable ASCII with question marks. The
 // result cannot end a line, and so cannot escape from a YAML comment.
-func Plain(s string) string {
+func Sanitize(s string) string {
 	const longest = 80
 	var b strings.Builder
 	for _, r := range s {
@@ -77,7 +77,7 @@ func (o outputs) decode(t topic, into any) error {
 }
 
 func notJSON(t topic, cause error) error {
-	return fmt.Errorf("%s: the answer is not the expected JSON: %s", t, Plain(cause.Error()))
+	return fmt.Errorf("%s: the answer is not the expected JSON: %s", t, Sanitize(cause.Error()))
 }
 
 // resource is a guest in /cluster/resources.
@@ -145,7 +145,7 @@ func (o outputs) status(h *Host) error {
 	h.Cpus = int32(s.CPU.CPUs.upTo(4096))
 	h.MemoryBytes = s.Memory.Total.upTo(maxBytes)
 	h.MemoryUsedBytes = s.Memory.Used.upTo(maxBytes)
-	h.Machine = Plain(s.Kernel.Machine)
+	h.Machine = Sanitize(s.Kernel.Machine)
 	h.NoKVM = s.CPU.HVM != nil && *s.CPU.HVM == 0
 	return nil
 }
@@ -168,7 +168,7 @@ func (o outputs) storages(h *Host) error {
 		disabled := s.Enabled != nil && *s.Enabled == 0
 		switch {
 		case !storageForm.MatchString(s.Storage) || !wordForm.MatchString(s.Type):
-			h.Warnings = append(h.Warnings, fmt.Sprintf("storage %q (%s) has a name that the Spec does not allow", Plain(s.Storage), Plain(s.Type)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("storage %q (%s) has a name that the Spec does not allow", Sanitize(s.Storage), Sanitize(s.Type)))
 			continue
 		case seen[s.Storage] || disabled:
 			continue

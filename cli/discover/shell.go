@@ -20,8 +20,8 @@ type Shell interface {
 // maxOutput is the size in bytes at which the shell truncates a program's output.
 const maxOutput = 4 << 20
 
-// Look inspects the shell's own host. The caller must add the host's name to errors.
-func Look(ctx context.Context, shell Shell) (*Host, error) {
+// Inspect inspects the shell's own host. The caller must add the host's name to errors.
+func Inspect(ctx context.Context, shell Shell) (*Host, error) {
 	from := shellSource{shell}
 	out, local, err := askCluster(ctx, from)
 	if err != nil {
@@ -94,7 +94,7 @@ func (e *failedError) Error() string {
 	text := fmt.Sprintf("%s: exit %d", e.line, exit.Code)
 	lines := strings.FieldsFunc(exit.Stderr, func(r rune) bool { return r == '\n' || r == '\r' })
 	for _, l := range lines[:min(len(lines), 4)] {
-		text += "\n  " + Plain(l)
+		text += "\n  " + Sanitize(l)
 	}
 	return text
 }

@@ -34,7 +34,7 @@ func (w *specText) foundGuests(f *Found, before string) {
 	}
 	entries, left, err := f.entries(before)
 	if err != nil {
-		left = append(left, "all VMs: "+discover.Plain(err.Error()))
+		left = append(left, "all VMs: "+discover.Sanitize(err.Error()))
 	}
 	for _, one := range left {
 		w.putNested(1, "left out: "+one)

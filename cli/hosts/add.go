@@ -41,7 +41,7 @@ type hostsAdd struct {
 	limit, poll             time.Duration
 	port                    uint16 // of controllers
 
-	wanted     onhost.Wanted
+	wanted     onhost.PackageRef
 	context    client.Context
 	fleet      string
 	conn       *client.Controller // nil while no controller answers
@@ -89,7 +89,7 @@ type addedHost struct {
 	*hostsAdd
 	target        string
 	on            onhost.Root
-	seen          onhost.Seen
+	seen          onhost.Inspection
 	name, address string
 	folder        *controllerFolder // the first controller's files, if it is set up on this host
 	began         time.Time

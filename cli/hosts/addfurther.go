@@ -151,8 +151,8 @@ func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
 // furtherFiles returns the files that a further controller needs before it enrols. It creates a new issuing CA each
 // time, and keeps no copy of that CA's key.
 func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error) {
-	rootCert := cmp.Or(h.etcd.rootCert, h.context.Beside(trust.RootCertFile))
-	rootKey := cmp.Or(h.etcd.rootKey, h.context.Beside(trust.RootKeyFile))
+	rootCert := cmp.Or(h.etcd.rootCert, h.context.SiblingPath(trust.RootCertFile))
+	rootKey := cmp.Or(h.etcd.rootKey, h.context.SiblingPath(trust.RootKeyFile))
 	h.clear()
 	root, err := trust.LoadRoot(ctx, h.env, rootCert, rootKey, h.etcd.rootPassphraseInFile)
 	if err != nil {

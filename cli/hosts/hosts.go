@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Doc is one host in JSON; its fields are a contract.
@@ -149,7 +149,7 @@ func remark(problems problem.List) string {
 	var lines []string
 	for _, p := range problems {
 		if p.Kind == problem.HostSilent && p.Fix.Host == "" {
-			p.Fix = wayout.Way{} // it is this command
+			p.Fix = remediation.Way{} // it is this command
 		}
 		lines = append(append(lines, p.Text()), p.Advice()...)
 	}

@@ -316,7 +316,7 @@ func (u *upgrade) checkReplacement(ctx context.Context, h *upgraded) error {
 		h.reason = unfit + "; install the package for it on the host: dpkg -i"
 		return nil
 	}
-	later, err := h.on.Later(ctx, h.on.Installed, u.pkg.Version)
+	later, err := h.on.IsNewer(ctx, h.on.Installed, u.pkg.Version)
 	if err != nil {
 		return err
 	}
@@ -324,7 +324,7 @@ func (u *upgrade) checkReplacement(ctx context.Context, h *upgraded) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "it has package %s, which is later than %s, that of hlctl %s: install the newer hlctl, or add --downgrade",
 			h.on.Installed, u.pkg.Version, version.String())
 	}
-	if ok, err := h.on.Keeps(ctx, h.on.Installed); err != nil || !ok {
+	if ok, err := h.on.HasPackage(ctx, h.on.Installed); err != nil || !ok {
 		return err
 	}
 	h.old = onhost.KeptAt(h.on.Installed)

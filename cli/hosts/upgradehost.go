@@ -51,7 +51,7 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
 // connects again.
 func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
 	_, err := h.on.Dpkg(ctx, "--install", file)
-	if !onhost.Lost(err) {
+	if !onhost.IsConnectionError(err) {
 		return err
 	}
 	u.say("  %v; connecting again", err)
@@ -65,18 +65,18 @@ func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
 // awaitReady waits until a host is online with the installed version for several checks in a row. It returns why
 // the host is not, or "".
 func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
-	program, err := h.on.ProgramNow(ctx)
+	program, err := h.on.InstalledVersion(ctx)
 	if err != nil {
 		return err.Error()
 	}
-	if err := h.on.Revive(ctx); err != nil {
+	if err := h.on.StartServices(ctx); err != nil {
 		return err.Error()
 	}
 	until, cancel := context.WithTimeout(ctx, u.wait.limit)
 	defer cancel()
 	for well := 0; ; {
 		// Each check has its own timeout, because a check that is cut off reports only that.
-		look, cancel := context.WithTimeout(ctx, onhost.LookLimit)
+		look, cancel := context.WithTimeout(ctx, onhost.QueryTimeout)
 		why := u.notReady(look, h, program)
 		cancel()
 		well++

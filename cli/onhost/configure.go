@@ -59,10 +59,10 @@ func (s Settings) applyTo(text []byte) ([]byte, error) {
 	}
 	top := doc.Content[0]
 	for pair := range slices.Chunk(changes.Content, 2) {
-		*client.Under(top, pair[0].Value) = *pair[1]
+		*client.EnsureKey(top, pair[0].Value) = *pair[1]
 	}
 	if s.OwnStore {
-		at := slices.Index(top.Content, client.Under(top, "etcd"))
+		at := slices.Index(top.Content, client.EnsureKey(top, "etcd"))
 		top.Content = slices.Delete(top.Content, at-1, at+1)
 	}
 	return yaml.Marshal(&doc)
@@ -96,7 +96,7 @@ func (r Root) findFiles(ctx context.Context, paths map[string]*string) error {
 		if !path.IsAbs(file) {
 			file = path.Join(path.Dir(ControllerConfig), file)
 		}
-		if _, err := r.Look(ctx, "test", "-e", file); err != nil {
+		if _, err := r.Query(ctx, "test", "-e", file); err != nil {
 			return err
 		}
 	}

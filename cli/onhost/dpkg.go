@@ -34,7 +34,7 @@ func KeptAt(version string) string {
 
 // PutPackage uploads a package to PackageFolder.
 func (r Root) PutPackage(ctx context.Context, p Package) error {
-	if _, err := r.Look(ctx, "mkdir", "-p", "-m", "755", PackageFolder); err != nil {
+	if _, err := r.Query(ctx, "mkdir", "-p", "-m", "755", PackageFolder); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, putLimit)
@@ -42,9 +42,9 @@ func (r Root) PutPackage(ctx context.Context, p Package) error {
 	return r.Put(ctx, KeptAt(p.Version), 0o644, bytes.NewReader(p.Data), int64(len(p.Data)))
 }
 
-// Keeps reports whether the host has the package of a version, and the file's contents match its name.
-func (r Root) Keeps(ctx context.Context, version string) (bool, error) {
-	out, err := r.Look(ctx, "dpkg-deb", "--field", KeptAt(version), "Package", "Version")
+// HasPackage reports whether the host has the package of a version, and the file's contents match its name.
+func (r Root) HasPackage(ctx context.Context, version string) (bool, error) {
+	out, err := r.Query(ctx, "dpkg-deb", "--field", KeptAt(version), "Package", "Version")
 	if Failed(err) {
 		return false, nil
 	}
@@ -53,7 +53,7 @@ func (r Root) Keeps(ctx context.Context, version string) (bool, error) {
 
 // DropPackages removes the kept packages, except those of the versions in but.
 func (r Root) DropPackages(ctx context.Context, but ...string) error {
-	out, err := r.Look(ctx, "ls", "-A", "--", PackageFolder+"/")
+	out, err := r.Query(ctx, "ls", "-A", "--", PackageFolder+"/")
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (r Root) DropPackages(ctx context.Context, but ...string) error {
 	if len(files) == 0 {
 		return nil
 	}
-	_, err = r.Look(ctx, append([]string{"rm", "-f", "--"}, files...)...)
+	_, err = r.Query(ctx, append([]string{"rm", "-f", "--"}, files...)...)
 	return err
 }
 

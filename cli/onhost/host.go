@@ -51,7 +51,7 @@ func (h *Host) inspect(ctx context.Context) (err error) {
 	if h.Installed, h.Broken, err = h.Root.Package(ctx); err != nil || h.Installed == "" {
 		return err
 	}
-	if h.Program, err = h.ProgramNow(ctx); err != nil && !Failed(err) {
+	if h.Program, err = h.InstalledVersion(ctx); err != nil && !Failed(err) {
 		return err // a program that fails to run may be what an upgrade must repair
 	}
 	h.Services = nil
@@ -87,9 +87,9 @@ func (h *Host) nameIn(ctx context.Context, file string) (string, error) {
 	return config.Name, nil
 }
 
-// ProgramNow returns the version that the installed hl-agent reports.
-func (h *Host) ProgramNow(ctx context.Context) (string, error) {
-	return h.Root.Look(ctx, "/usr/sbin/hl-agent", "version")
+// InstalledVersion returns the version that the installed hl-agent reports.
+func (h *Host) InstalledVersion(ctx context.Context) (string, error) {
+	return h.Root.Query(ctx, "/usr/sbin/hl-agent", "version")
 }
 
 // Reconnect replaces a lost shell.
@@ -103,33 +103,33 @@ func (h *Host) Reconnect(ctx context.Context) error {
 	return nil
 }
 
-// Lost reports whether an error comes from the connection, and not from a program.
-func Lost(err error) bool {
+// IsConnectionError reports whether an error comes from the connection, and not from a program.
+func IsConnectionError(err error) bool {
 	return err != nil && !Failed(err) && errors.Is(err, errdefs.ErrUnavailable)
 }
 
 // Ready returns an error unless systemd reports a service as active.
 func (h *Host) Ready(ctx context.Context, service string) error {
-	out, err := h.Root.Look(ctx, "systemctl", "is-active", service)
+	out, err := h.Root.Query(ctx, "systemctl", "is-active", service)
 	if Failed(err) {
 		return fmt.Errorf("%s is %s; on the host: journalctl -u %s", service, cmp.Or(out, "not installed"), service)
 	}
 	return err
 }
 
-// Later reports whether dpkg considers one version later than the other.
-func (h *Host) Later(ctx context.Context, one, other string) (bool, error) {
-	_, err := h.Root.Look(ctx, "dpkg", "--compare-versions", one, "gt", other)
+// IsNewer reports whether dpkg considers one version later than the other.
+func (h *Host) IsNewer(ctx context.Context, one, other string) (bool, error) {
+	_, err := h.Root.Query(ctx, "dpkg", "--compare-versions", one, "gt", other)
 	if Failed(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// Revive starts our services that do not run, and does not wait for them. The package's scripts restart only
+// StartServices starts our services that do not run, and does not wait for them. The package's scripts restart only
 // running services. They miss a service that the previous version ended for good (exit code 78), or that kept
 // crashing.
-func (h *Host) Revive(ctx context.Context) error {
+func (h *Host) StartServices(ctx context.Context) error {
 	for _, service := range h.Services {
 		unit, err := h.UnitState(ctx, service)
 		if err != nil {
@@ -139,7 +139,7 @@ func (h *Host) Revive(ctx context.Context) error {
 			continue
 		}
 		// systemctl start would wait for the delay before the next automatic restart.
-		if _, err := h.Root.Look(ctx, "systemctl", "restart", "--no-block", service); err != nil {
+		if _, err := h.Root.Query(ctx, "systemctl", "restart", "--no-block", service); err != nil {
 			return err
 		}
 	}

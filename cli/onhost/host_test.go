@@ -103,7 +103,7 @@ func TestPackagesAreKeptToGoBackTo(t *testing.T) {
 	h.Files[onhost.PackageFolder+"/notes"] = "a person's"
 	h.Files[onhost.KeptAt("1.1.0")] = onhosttest.Deb("1.0.0")
 	for version, want := range map[string]bool{"1.2.0": true, "1.3.0": true, "1.1.0": false, "0.9.0": false} {
-		if kept, err := on.Keeps(ctx, version); kept != want || err != nil {
+		if kept, err := on.HasPackage(ctx, version); kept != want || err != nil {
 			t.Errorf("%s: %v, %v", version, kept, err)
 		}
 	}
@@ -117,7 +117,7 @@ func TestPackagesAreKeptToGoBackTo(t *testing.T) {
 	if err := on.DropPackages(ctx, "1.3.0", "1.2.0"); err != nil || len(h.Ran()) > 0 {
 		t.Error("again:", err)
 	}
-	if later, err := on.Later(ctx, "1.3.0", "1.2.0"); !later || err != nil {
+	if later, err := on.IsNewer(ctx, "1.3.0", "1.2.0"); !later || err != nil {
 		t.Error(later, err)
 	}
 }
@@ -145,7 +145,7 @@ func TestAServiceThatItsLastProgramEndedIsRevived(t *testing.T) {
 		t.Error(diff)
 	}
 	for range 2 { // one that runs is left alone
-		if err := on.Revive(ctx); err != nil {
+		if err := on.StartServices(ctx); err != nil {
 			t.Error(err)
 		}
 	}
@@ -163,7 +163,7 @@ func TestAServiceThatItsLastProgramEndedIsRevived(t *testing.T) {
 func TestAConnectionThatIsLostIsNoFaultOfTheProgram(t *testing.T) {
 	h, on := member(t)
 	h.CutAt = "hostname"
-	if _, err := on.Look(t.Context(), "hostname"); !onhost.Lost(err) {
+	if _, err := on.Query(t.Context(), "hostname"); !onhost.IsConnectionError(err) {
 		t.Error(err)
 	}
 	h.Lock()
@@ -172,7 +172,7 @@ func TestAConnectionThatIsLostIsNoFaultOfTheProgram(t *testing.T) {
 	if err := on.Reconnect(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := on.Look(t.Context(), "pvesh"); onhost.Lost(err) || !onhost.Failed(err) {
+	if _, err := on.Query(t.Context(), "pvesh"); onhost.IsConnectionError(err) || !onhost.Failed(err) {
 		t.Error(err)
 	}
 	if err := on.Disable(t.Context()); err != nil || h.Done() != "disable" || *h.Units[onhost.AgentService] != (onhosttest.Unit{}) {

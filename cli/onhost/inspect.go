@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Seen is the result of Inspect.
-type Seen struct {
+// Inspection is the result of Inspect.
+type Inspection struct {
 	Hostname  string
 	Addresses []netip.Addr
 	Proxmox   string // the version of Proxmox VE
@@ -35,8 +35,8 @@ type Seen struct {
 
 // Inspect finds out what is on a host, and changes nothing. If the agent cannot run there, it returns ErrRefused
 // with all reasons.
-func Inspect(ctx context.Context, r Root) (s Seen, err error) {
-	if s.Hostname, err = r.Look(ctx, "hostname"); err != nil {
+func Inspect(ctx context.Context, r Root) (s Inspection, err error) {
+	if s.Hostname, err = r.Query(ctx, "hostname"); err != nil {
 		return s, err
 	}
 	s.Hostname, _, _ = strings.Cut(s.Hostname, ".") // as Proxmox names its node
@@ -50,7 +50,7 @@ func Inspect(ctx context.Context, r Root) (s Seen, err error) {
 		wrong = append(wrong, unfit)
 	}
 	for _, look := range [][]string{{"pveversion"}, {"sh", "-c", "command -v qm"}} {
-		out, err := r.Look(ctx, look...)
+		out, err := r.Query(ctx, look...)
 		if Failed(err) {
 			wrong = append(wrong, "Proxmox VE is not installed (no "+look[len(look)-1]+")")
 			break
@@ -62,7 +62,7 @@ func Inspect(ctx context.Context, r Root) (s Seen, err error) {
 			s.Proxmox, _, _ = strings.Cut(version, "/")
 		}
 	}
-	if _, err := r.Look(ctx, "systemctl", "--version"); err != nil {
+	if _, err := r.Query(ctx, "systemctl", "--version"); err != nil {
 		if !Failed(err) {
 			return s, err
 		}
@@ -76,15 +76,15 @@ func Inspect(ctx context.Context, r Root) (s Seen, err error) {
 
 // WrongArchitecture returns why the package does not fit the host's processor, or "".
 func (r Root) WrongArchitecture(ctx context.Context) (string, error) {
-	arch, err := r.Look(ctx, "dpkg", "--print-architecture")
+	arch, err := r.Query(ctx, "dpkg", "--print-architecture")
 	if err != nil || arch == "amd64" {
 		return "", err
 	}
 	return "its architecture is " + arch + ", the package is for amd64", nil
 }
 
-func (s *Seen) inspectInstallation(ctx context.Context, r Root) error {
-	out, err := r.Look(ctx, "hostname", "-I")
+func (s *Inspection) inspectInstallation(ctx context.Context, r Root) error {
+	out, err := r.Query(ctx, "hostname", "-I")
 	if err != nil {
 		return err
 	}

@@ -36,9 +36,9 @@ type Package struct {
 	Data    []byte
 }
 
-// Wanted identifies a package whose file may not be read yet. Hosts that have the package installed do not need the
+// PackageRef identifies a package whose file may not be read yet. Hosts that have the package installed do not need the
 // file.
-type Wanted struct {
+type PackageRef struct {
 	name, Version, sum, dir string
 	source                  *source  // set if the package must be built
 	file                    *Package // nil until Read
@@ -47,7 +47,7 @@ type Wanted struct {
 
 // Want returns the package with the user's checksum, or else the one that was built with this hlctl, or else the one
 // that the source of this hlctl gives. dir is its folder, or empty for the default places.
-func Want(dir, checksum string) (Wanted, error) {
+func Want(dir, checksum string) (PackageRef, error) {
 	var from debug.Module
 	if info, ok := debug.ReadBuildInfo(); ok {
 		from = info.Main
@@ -55,38 +55,38 @@ func Want(dir, checksum string) (Wanted, error) {
 	return wantedOf(version.Packages(), from, dir, checksum)
 }
 
-func wantedOf(built map[string]string, from debug.Module, dir, checksum string) (Wanted, error) {
+func wantedOf(built map[string]string, from debug.Module, dir, checksum string) (PackageRef, error) {
 	if checksum != "" {
 		sum := strings.ToLower(checksum)
 		if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size {
-			return Wanted{}, errdefs.Errorf(errdefs.ErrInvalid, "--checksum %q is not a SHA-256 as sha256sum prints it (64 characters)", checksum)
+			return PackageRef{}, errdefs.Errorf(errdefs.ErrInvalid, "--checksum %q is not a SHA-256 as sha256sum prints it (64 characters)", checksum)
 		}
 		if dir == "" {
-			return Wanted{}, errdefs.Errorf(errdefs.ErrInvalid, "--checksum needs the folder with that package: --from DIR (for recover: --package DIR)")
+			return PackageRef{}, errdefs.Errorf(errdefs.ErrInvalid, "--checksum needs the folder with that package: --from DIR (for recover: --package DIR)")
 		}
-		w := Wanted{sum: sum, dir: dir}
+		w := PackageRef{sum: sum, dir: dir}
 		return w, w.findBySum()
 	}
 	for name, sum := range built {
 		if m := PackageName.FindStringSubmatch(name); m != nil {
-			return Wanted{name: name, Version: m[1], sum: sum, dir: dir}, nil
+			return PackageRef{name: name, Version: m[1], sum: sum, dir: dir}, nil
 		}
 	}
 	switch {
 	case dir != "":
-		return Wanted{}, errdefs.Errorf(errdefs.ErrUnsupported, `this hlctl (%s) has no built-in checksum for a package in %s
+		return PackageRef{}, errdefs.Errorf(errdefs.ErrUnsupported, `this hlctl (%s) has no built-in checksum for a package in %s
   name the package that you trust: --checksum SHA256`, version.String(), dir)
 	case from.Sum == "": // only a downloaded module has a sum
-		return Wanted{}, errdefs.Errorf(errdefs.ErrUnsupported, `this hlctl (%s) was built in a checkout, without the package for the hosts
+		return PackageRef{}, errdefs.Errorf(errdefs.ErrUnsupported, `this hlctl (%s) was built in a checkout, without the package for the hosts
   to build both, run this in the checkout: make install`, version.String())
 	}
 	s := &source{from.Path, from.Version, from.Sum}
-	return Wanted{Version: s.packageVersion(), source: s}, nil
+	return PackageRef{Version: s.packageVersion(), source: s}, nil
 }
 
 // Read returns the package. It refuses a file with another checksum. If it must build the package, which takes
 // minutes, it calls announce first. Further calls return the same result.
-func (w *Wanted) Read(ctx context.Context, announce func(text string)) (Package, error) {
+func (w *PackageRef) Read(ctx context.Context, announce func(text string)) (Package, error) {
 	if w.file == nil && w.failed == nil {
 		var data []byte
 		if w.source != nil {
@@ -103,7 +103,7 @@ func (w *Wanted) Read(ctx context.Context, announce func(text string)) (Package,
 }
 
 // findByName reads the package that was built with this hlctl.
-func (w *Wanted) findByName() ([]byte, error) {
+func (w *PackageRef) findByName() ([]byte, error) {
 	const restore = "install hlctl again: from its archive or .deb, or with make install"
 	dirs := []string{w.dir}
 	if w.dir == "" {
@@ -128,7 +128,7 @@ func (w *Wanted) findByName() ([]byte, error) {
 }
 
 // findBySum searches the folder for the package with the checksum.
-func (w *Wanted) findBySum() error {
+func (w *PackageRef) findBySum() error {
 	entries, err := os.ReadDir(w.dir)
 	if err != nil {
 		return err

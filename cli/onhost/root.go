@@ -24,8 +24,8 @@ const (
 )
 
 const (
-	// LookLimit bounds a short command. pveversion alone takes a second of CPU.
-	LookLimit = 30 * time.Second
+	// QueryTimeout bounds a short command. pveversion alone takes a second of CPU.
+	QueryTimeout = 30 * time.Second
 	// ServiceLimit bounds a systemctl that waits until a service is ready, or until a stopping service has let its
 	// qm finish.
 	ServiceLimit = 3 * time.Minute
@@ -51,9 +51,9 @@ func (r Root) Do(ctx context.Context, limit time.Duration, stdin io.Reader, argv
 	return strings.TrimSpace(string(out)), err
 }
 
-// Look runs a short command, with LookLimit as its timeout.
-func (r Root) Look(ctx context.Context, argv ...string) (string, error) {
-	return r.Do(ctx, LookLimit, nil, argv...)
+// Query runs a short command, with QueryTimeout as its timeout.
+func (r Root) Query(ctx context.Context, argv ...string) (string, error) {
+	return r.Do(ctx, QueryTimeout, nil, argv...)
 }
 
 // Failed reports whether a program ran and exited with an error. After any other error, the program's result is
@@ -65,7 +65,7 @@ func Failed(err error) bool {
 
 // ReadFile returns the contents of a file, or "" if the file does not exist.
 func (r Root) ReadFile(ctx context.Context, file string) (string, error) {
-	text, err := r.Look(ctx, "cat", "--", file)
+	text, err := r.Query(ctx, "cat", "--", file)
 	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
 		return "", nil
 	}
@@ -77,7 +77,7 @@ type Unit struct{ Active, Enabled bool }
 
 // UnitState returns the state of a service. A service that is not installed is neither active nor enabled.
 func (r Root) UnitState(ctx context.Context, name string) (Unit, error) {
-	out, err := r.Look(ctx, "systemctl", "show", "--property=ActiveState,UnitFileState", name)
+	out, err := r.Query(ctx, "systemctl", "show", "--property=ActiveState,UnitFileState", name)
 	if err != nil {
 		return Unit{}, err
 	}
@@ -87,9 +87,9 @@ func (r Root) UnitState(ctx context.Context, name string) (Unit, error) {
 
 // Journal returns the last lines of a service's journal as a suffix for an error, or "" if it cannot read them.
 func (r Root) Journal(ctx context.Context, unit string) string {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), LookLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), QueryTimeout)
 	defer cancel()
-	out, err := r.Look(ctx, "journalctl", "--unit="+unit, fmt.Sprintf("--lines=%d", journalLines), "--no-pager", "--quiet", "--output=short-iso")
+	out, err := r.Query(ctx, "journalctl", "--unit="+unit, fmt.Sprintf("--lines=%d", journalLines), "--no-pager", "--quiet", "--output=short-iso")
 	if err != nil || out == "" {
 		return ""
 	}
@@ -99,7 +99,7 @@ func (r Root) Journal(ctx context.Context, unit string) string {
 // PortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
 // are open, or if the agent is too old to check.
 func (r Root) PortsClosed(ctx context.Context, address string) string {
-	out, err := r.Look(context.WithoutCancel(ctx), "/usr/sbin/hl-agent", "ports", "--address", address)
+	out, err := r.Query(context.WithoutCancel(ctx), "/usr/sbin/hl-agent", "ports", "--address", address)
 	if err != nil {
 		return ""
 	}
@@ -119,7 +119,7 @@ func clean(text string) string {
 // Package returns the installed version of our package. The version is empty if the package is absent, or only its
 // configuration is left.
 func (r Root) Package(ctx context.Context) (version string, broken bool, err error) {
-	out, err := r.Look(ctx, "dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version}", "homelab")
+	out, err := r.Query(ctx, "dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version}", "homelab")
 	if Failed(err) {
 		return "", false, nil
 	}

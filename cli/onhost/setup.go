@@ -31,7 +31,7 @@ func (r Root) Enrol(ctx context.Context, role, at, token string, flags ...string
 
 // HasAgentKey reports whether enrol has created an agent's key on the host.
 func (r Root) HasAgentKey(ctx context.Context) (bool, error) {
-	_, err := r.Look(ctx, "test", "-s", AgentKey)
+	_, err := r.Query(ctx, "test", "-s", AgentKey)
 	if Failed(err) {
 		return false, nil
 	}
@@ -56,7 +56,7 @@ func (r Root) Begin(ctx context.Context, service string, restart bool) error {
 // ControllerFiles returns the names of the files in the controller's state folder, or nil if the folder does not
 // exist.
 func (r Root) ControllerFiles(ctx context.Context) ([]string, error) {
-	out, err := r.Look(ctx, "ls", "-A", "--", ControllerState+"/")
+	out, err := r.Query(ctx, "ls", "-A", "--", ControllerState+"/")
 	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
 		return nil, nil
 	}
@@ -65,7 +65,7 @@ func (r Root) ControllerFiles(ctx context.Context) ([]string, error) {
 
 // HasControllerFile reports whether an existing file in the controller's state folder has these contents.
 func (r Root) HasControllerFile(ctx context.Context, name string, data []byte) (bool, error) {
-	out, err := r.Look(ctx, "sha256sum", "--", ControllerState+"/"+name)
+	out, err := r.Query(ctx, "sha256sum", "--", ControllerState+"/"+name)
 	sum, _, _ := strings.Cut(out, " ")
 	return err == nil && sum == SHA256(data), err
 }
@@ -76,7 +76,7 @@ func (r Root) PutControllerFiles(ctx context.Context, names []string, files map[
 	if len(names) == 0 {
 		return nil
 	}
-	if _, err := r.Look(ctx, "mkdir", "-p", "-m", "700", "--", ControllerState); err != nil {
+	if _, err := r.Query(ctx, "mkdir", "-p", "-m", "700", "--", ControllerState); err != nil {
 		return err
 	}
 	chown := []string{"chown", "--reference=" + ControllerState + "/", "--"}
@@ -87,7 +87,7 @@ func (r Root) PutControllerFiles(ctx context.Context, names []string, files map[
 		}
 		chown = append(chown, file)
 	}
-	_, err := r.Look(ctx, chown...)
+	_, err := r.Query(ctx, chown...)
 	return err
 }
 

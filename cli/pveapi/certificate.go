@@ -95,7 +95,7 @@ func (s *Server) handshake(ctx context.Context) (cert *x509.Certificate, signed 
 	case errors.As(err, &unverified) && len(unverified.UnverifiedCertificates) > 0:
 		return unverified.UnverifiedCertificates[0], false, nil
 	default:
-		return nil, false, &BrokenError{fmt.Sprintf("TLS with %s fails (%s)", s.address, discover.Plain(causeOf(err))), renewCertificate}
+		return nil, false, &BrokenError{fmt.Sprintf("TLS with %s fails (%s)", s.address, discover.Sanitize(causeOf(err))), renewCertificate}
 	}
 }
 
@@ -112,7 +112,7 @@ func checkValidity(cert *x509.Certificate, at Address, now time.Time) error {
 		for _, ip := range cert.IPAddresses {
 			names = append(names, ip.String())
 		}
-		return &BrokenError{its + " is for another name", "use one of its names in the address: " + discover.Plain(strings.Join(names, ", ")) + "\n  or " + renewCertificate}
+		return &BrokenError{its + " is for another name", "use one of its names in the address: " + discover.Sanitize(strings.Join(names, ", ")) + "\n  or " + renewCertificate}
 	}
 	return nil
 }

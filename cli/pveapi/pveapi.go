@@ -141,7 +141,7 @@ func (c *Client) refusal(path string, resp *http.Response) error {
 
 // plain makes a server's text safe to print.
 func (c *Client) plain(text string) string {
-	return discover.Plain(strings.ReplaceAll(text, c.secret, redact.Hidden))
+	return discover.Sanitize(strings.ReplaceAll(text, c.secret, redact.Hidden))
 }
 
 // causeOf returns the text of a connection's error, without the addresses.

@@ -126,7 +126,7 @@ func TestEachRecordedAnswerBecomesItsDataOrItsReason(t *testing.T) {
 		var want struct{ Data json.RawMessage }
 		_ = json.Unmarshal(e.Body, &want) // some answers have no body
 		got, err := c.Get(t.Context(), "/"+number)
-		switch reason := discover.Plain(strings.TrimPrefix(e.Status, "HTTP/1.1 ")); {
+		switch reason := discover.Sanitize(strings.TrimPrefix(e.Status, "HTTP/1.1 ")); {
 		case reason != "200 OK":
 			if err == nil || !strings.Contains(err.Error(), reason) {
 				t.Errorf("%s: %v, want %s", number, err, reason)

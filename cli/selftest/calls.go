@@ -19,10 +19,10 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -76,8 +76,8 @@ func obstacles(p *homelabv1.Plan) []*homelabv1.Note {
 }
 
 // about returns the first line of a message, with the name of its guest.
-func about(guest string, m wayout.Message) string {
-	line := headline(wayout.TextIn(m))
+func about(guest string, m remediation.Message) string {
+	line := headline(remediation.TextIn(m))
 	if strings.Contains(line, guest) {
 		return line
 	}
@@ -94,7 +94,7 @@ func confirm(p *homelabv1.Plan) ([]string, error) {
 	}
 	for _, name := range all {
 		if name != "" && name != spec.SelftestName && !strings.HasPrefix(name, guestPrefix) {
-			return nil, failed(wayout.Plan.To("to see what it needs"), "a plan of the test would change %s, so it was not carried out", name)
+			return nil, failed(remediation.Plan.To("to see what it needs"), "a plan of the test would change %s, so it was not carried out", name)
 		}
 	}
 	return names, nil
@@ -212,8 +212,8 @@ func (t *Test) unfinished(last *homelabv1.Summary, out *outcome) error {
 	return nil
 }
 
-func seeRun(run int64) wayout.Way {
-	return wayout.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
+func seeRun(run int64) remediation.Way {
+	return remediation.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
 }
 
 func stepFailure(e *homelabv1.Event) error {

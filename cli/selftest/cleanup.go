@@ -16,14 +16,14 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ownGuest finds a guest of the test in the name of a mark. The VMs that keep its disks have that name too.
 var ownGuest = regexp.MustCompile(guestPrefix + `(disk|server|agent)-\d+`)
 
-var cleanAgain = wayout.Selftest.To("once that is corrected, this removes the rest")
+var cleanAgain = remediation.Selftest.To("once that is corrected, this removes the rest")
 
 // Leftovers is what exists of a test.
 type Leftovers struct {
@@ -92,7 +92,7 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 		})
 	}
 	if err = cmp.Or(undone, err); err != nil {
-		return failed(cleanAgain, "%s", headline(wayout.TextOf(err)))
+		return failed(cleanAgain, "%s", headline(remediation.TextOf(err)))
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (t *Test) cleanUp(ctx context.Context) (string, error) {
 	case left.Any():
 		return "", failed(cleanAgain, "the test's Spec or one of its snapshots is left")
 	case len(volumes) > 0:
-		return "", failed(wayout.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
+		return "", failed(remediation.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
 	}
 	return "VMs, volumes and records are as before", nil
 }

@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // The times that users are promised.
@@ -201,7 +201,7 @@ func (t *Test) podNetwork(ctx context.Context) (string, error) {
 	case podnet.Passed:
 		return result.Text, nil
 	case podnet.Skipped:
-		return "", &findingError{Skipped, result.Text, []wayout.Way{result.WayOut}}
+		return "", &findingError{Skipped, result.Text, []remediation.Way{result.WayOut}}
 	default:
 		return "", failed(result.WayOut, "%s", result.Text)
 	}

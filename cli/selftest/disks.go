@@ -8,7 +8,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -96,4 +96,4 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 }
 
 // reportIt is the way out of a fault that is homelab's own.
-var reportIt = wayout.Selftest.To("for a bug report", "--report", "report.md")
+var reportIt = remediation.Selftest.To("for a bug report", "--report", "report.md")

@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Layout is what a test will create. It comes from the controller's plans, before anything is changed.
@@ -238,11 +238,11 @@ func (t *Test) placeCluster(ctx context.Context) {
 	}
 	var err error
 	if l.servers, err = t.placeServers(ctx, []string{""}, l.agents); err != nil {
-		l.Skips[Create] = "a server and its agents do not fit: " + headline(wayout.TextOf(err))
+		l.Skips[Create] = "a server and its agents do not fit: " + headline(remediation.TextOf(err))
 		return
 	}
 	if three, err := t.placeServers(ctx, []string{l.servers[0], "", ""}, nil); err != nil {
-		l.Skips[Replace] = "three servers do not fit: " + headline(wayout.TextOf(err))
+		l.Skips[Replace] = "three servers do not fit: " + headline(remediation.TextOf(err))
 	} else {
 		l.servers = three
 	}

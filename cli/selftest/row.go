@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Check is the stable name of a kind of row.
@@ -50,7 +50,7 @@ type Row struct {
 	Took  time.Duration
 	// Text says what was seen, why it has failed, or why it was skipped.
 	Text string
-	Ways []wayout.Way
+	Ways []remediation.Way
 }
 
 // Title returns the row's name for people.
@@ -65,20 +65,20 @@ func (r Row) Title() string {
 type findingError struct {
 	state State
 	text  string
-	ways  []wayout.Way
+	ways  []remediation.Way
 }
 
 func (e *findingError) Error() string { return e.text }
 
-func failed(way wayout.Way, format string, args ...any) error {
-	return &findingError{Failed, fmt.Sprintf(format, args...), []wayout.Way{way}}
+func failed(way remediation.Way, format string, args ...any) error {
+	return &findingError{Failed, fmt.Sprintf(format, args...), []remediation.Way{way}}
 }
 
 func skipped(format string, args ...any) error {
 	return &findingError{state: Skipped, text: fmt.Sprintf(format, args...)}
 }
 
-var seeDoctor = wayout.Command("doctor").To("to check the hosts")
+var seeDoctor = remediation.Command("doctor").To("to check the hosts")
 
 // conclude completes a row with the result of its check.
 func (r Row) conclude(seen string, err error) Row {
@@ -90,11 +90,11 @@ func (r Row) conclude(seen string, err error) Row {
 	case isFinding:
 		r.State = finding.state
 		r.Text = finding.text
-		r.Ways = slices.DeleteFunc(finding.ways, func(w wayout.Way) bool { return !w.Exists() })
+		r.Ways = slices.DeleteFunc(finding.ways, func(w remediation.Way) bool { return !w.Exists() })
 	default:
 		r.State = Failed
 		r.Text = err.Error()
-		r.Ways = []wayout.Way{seeDoctor}
+		r.Ways = []remediation.Way{seeDoctor}
 	}
 	return r
 }
@@ -106,4 +106,4 @@ func firstLine(text string) string {
 }
 
 // headline returns a message without its log and its advice, which name guests that the test deletes.
-func headline(text wayout.Text) string { return firstLine(text.Fact()) }
+func headline(text remediation.Text) string { return firstLine(text.Fact()) }

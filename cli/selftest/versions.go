@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // chooseVersions finds the versions of k3s before and after the upgrade. The previous release is the newest of the minor
@@ -80,7 +80,7 @@ func (t *Test) release(ctx context.Context, version string) (k3s.Version, error)
 
 // lookupFailure says why a channel has no release. The controller has the host and its error in the second line, and advice after it.
 func lookupFailure(err error) string {
-	what, rest, _ := strings.Cut(wayout.TextOf(err).Fact(), "\n")
+	what, rest, _ := strings.Cut(remediation.TextOf(err).Fact(), "\n")
 	if cause := strings.TrimSpace(firstLine(rest)); cause != "" && strings.Contains(what, "cannot find out") {
 		return cause
 	}

@@ -357,14 +357,14 @@ func (f *fleetSetup) addContext(controllers []string) error {
 		doc = yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{Kind: yaml.MappingNode}}}
 	}
 	top := doc.Content[0]
-	if current := client.Under(top, "current"); current.Value == "" {
+	if current := client.EnsureKey(top, "current"); current.Value == "" {
 		*current = yaml.Node{Kind: yaml.ScalarNode, Value: f.fleet}
 	}
-	contexts := client.Under(top, "contexts")
+	contexts := client.EnsureKey(top, "contexts")
 	if contexts.Kind != yaml.MappingNode {
 		*contexts = yaml.Node{Kind: yaml.MappingNode}
 	}
-	*client.Under(contexts, f.fleet) = entry
+	*client.EnsureKey(contexts, f.fleet) = entry
 	if data, err = yaml.Marshal(&doc); err != nil {
 		return err
 	}

@@ -76,5 +76,5 @@ func (f *fleetSetup) placeController(from *fromHosts) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the address of %s is unknown, so nothing was created\n  name the host of the controller: --controller NAME@IP", discover.Plain(from.cluster.Local))
+	return fmt.Errorf("the address of %s is unknown, so nothing was created\n  name the host of the controller: --controller NAME@IP", discover.Sanitize(from.cluster.Local))
 }

@@ -98,7 +98,7 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 	var wrong []error
 	// Connect to one host at a time, because each may ask the user about its host key.
 	for i, t := range f.targets {
-		all.Hosts[i] = &firstspec.Host{Target: discover.Plain(t)}
+		all.Hosts[i] = &firstspec.Host{Target: discover.Sanitize(t)}
 		o := f.options
 		if len(f.hostKeys) > 0 {
 			o.HostKey = f.hostKeys[i]
@@ -152,7 +152,7 @@ func (f *fromHosts) inspectAll(ctx context.Context, shells []rootShell, all *fir
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 			defer cancel()
-			h, err := discover.Look(ctx, s)
+			h, err := discover.Inspect(ctx, s)
 			if err != nil {
 				errs[i] = fmt.Errorf("%s: %w", f.targets[i], err)
 			}

@@ -44,7 +44,7 @@ func DestroysMore(shown, now *homelabv1.Plan) string {
 		return slices.Contains(shown.GetNext().GetRecreates(), guest)
 	})
 	for key, s := range destroyed {
-		more := announced[key] == nil || lost.Beyond(announced[key].GetLoss(), s.GetLoss()) != ""
+		more := announced[key] == nil || lost.Unlisted(announced[key].GetLoss(), s.GetLoss()) != ""
 		if more && !slices.Contains(waits, s.GetGuest()) {
 			names = append(names, destroyedName(s))
 		}

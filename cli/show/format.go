@@ -23,14 +23,14 @@ func Brief(d time.Duration) string {
 	return terminal.Clock(d)
 }
 
-// Part is a count with its label.
-type Part struct {
+// LabelledCount is a count with its label.
+type LabelledCount struct {
 	N    int
 	Word string
 }
 
-// Parts formats the parts whose count is not zero.
-func Parts(list ...Part) []string {
+// FormatCounts formats the parts whose count is not zero.
+func FormatCounts(list ...LabelledCount) []string {
 	var texts []string
 	for _, p := range list {
 		if p.N > 0 {

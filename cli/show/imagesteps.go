@@ -179,7 +179,7 @@ var imageResults = []struct {
 }
 
 // imageEnds returns the lines for all images of a run.
-func (s *Story) imageEnds() []imageEnd {
+func (s *RunState) imageEnds() []imageEnd {
 	var ends []imageEnd
 	names := map[string]bool{}
 	for _, key := range s.order {
@@ -191,7 +191,7 @@ func (s *Story) imageEnds() []imageEnd {
 	return ends
 }
 
-func (s *Story) endsOf(image string) []imageEnd {
+func (s *RunState) endsOf(image string) []imageEnd {
 	var ends []imageEnd
 	for _, d := range imageResults {
 		e := imageEnd{image: image, colour: terminal.Green}

@@ -17,7 +17,7 @@ import (
 type JSONLines struct {
 	Out   io.Writer
 	YAML  bool
-	story *Story // nil if the plan is unknown
+	story *RunState // nil if the plan is unknown
 }
 
 // Line prints one document.

@@ -22,8 +22,8 @@ import (
 // verbose, every step gets all its lines.
 type Lines struct {
 	Printer  Printer
-	Story    *Story
-	whole    *Story // has the columns and the hosts of guests if Story is one of several parts; else nil
+	Story    *RunState
+	whole    *RunState // has the columns and the hosts of guests if RunState is one of several parts; else nil
 	mu       sync.Mutex
 	throttle Throttle
 	said     map[string]string      // by step: its last progress line, without durations

@@ -20,7 +20,7 @@ func TestAGuestGetsItsResultAndALineForAStepThatLasts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var out strings.Builder
-			s := NewStory(&homelabv1.Plan{Steps: []*homelabv1.Step{stepFor("a", homelabv1.Action_ACTION_BOOT, "")}})
+			s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{stepFor("a", homelabv1.Action_ACTION_BOOT, "")}})
 			view := printerTo(&out).NewView(s)
 			send := func(kind homelabv1.EventKind, text string) {
 				e := &homelabv1.Event{Kind: kind, Step: "boot/a", Guest: "a", Text: text, Time: timestamppb.Now(), Took: durationpb.New(lasts)}

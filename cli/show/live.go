@@ -18,7 +18,7 @@ import (
 // erases the lines when it is closed.
 type liveView struct {
 	printer Printer
-	story   *Story
+	story   *RunState
 	screen  *mpb.Progress // nil until there is something to show
 	bars    []*mpb.Bar
 	closed  bool
@@ -81,7 +81,7 @@ func (l *liveView) render(width, lines int) []string {
 	return text
 }
 
-func (s *Story) urgency(g *Progress) int {
+func (s *RunState) urgency(g *Progress) int {
 	switch {
 	case g.phase != "":
 		return 0
@@ -139,7 +139,7 @@ func clockOf(elapsed, expected, limit time.Duration) string {
 	return clock
 }
 
-func (s *Story) sumLine(now time.Time, hidden, width int) string {
+func (s *RunState) sumLine(now time.Time, hidden, width int) string {
 	line := "--"
 	clock := ""
 	if !s.started.IsZero() {

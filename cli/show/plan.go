@@ -369,5 +369,5 @@ func CountNotes(p *homelabv1.Plan) Counts {
 type Counts struct{ Unchanged, Waiting, Skipped, Refused int }
 
 func (c Counts) sums() []string {
-	return Parts(Part{c.Unchanged, "unchanged"}, Part{c.Waiting, "waiting"}, Part{c.Skipped, "skipped"}, Part{c.Refused, "refused"})
+	return FormatCounts(LabelledCount{c.Unchanged, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
 }

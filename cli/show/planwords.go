@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/planwords"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // This file lays out the single actions of a plan and its run; imagesteps.go does that for images. The words for whole
@@ -51,7 +51,7 @@ func sumOf(d *planwords.Effect, n int) []string {
 		}
 		return []string{fmt.Sprintf(d.Sum, terminal.Plural(n, what, what+"s"))}
 	}
-	return Parts(Part{n, cmp.Or(d.Sum, "to "+d.Word)})
+	return FormatCounts(LabelledCount{n, cmp.Or(d.Sum, "to "+d.Word)})
 }
 
 // noteStyle is how a note's kind is shown.
@@ -206,7 +206,7 @@ func staysMember(s *homelabv1.Step) bool {
 // KubectlAdvice returns how to update kubectl after a plan, or "" if nothing changes for it.
 func KubectlAdvice(p *homelabv1.Plan) string {
 	merge := func(purpose string) string {
-		return wayout.Command("kubeconfig").To(purpose, "--merge").ForSpec(p.GetSpec()).String()
+		return remediation.Command("kubeconfig").To(purpose, "--merge").ForSpec(p.GetSpec()).String()
 	}
 	for _, s := range p.GetSteps() {
 		if newCluster.In(of(s.GetAction())) {

@@ -8,16 +8,16 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// NewRecordedStory returns the Story for a run that is read from its record. That has no plan, so the Story learns the steps
+// NewRecordedStory returns the RunState for a run that is read from its record. That has no plan, so the RunState learns the steps
 // and the notes from the events.
-func NewRecordedStory() *Story {
-	s := NewStory(nil)
+func NewRecordedStory() *RunState {
+	s := NewRunState(nil)
 	s.recorded = true
 	return s
 }
 
 // learn adds the step or the note that an event stands for.
-func (s *Story) learn(e *homelabv1.Event) {
+func (s *RunState) learn(e *homelabv1.Event) {
 	id := e.GetStep()
 	if id == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE {
 		kind := homelabv1.NoteKind(homelabv1.NoteKind_value["NOTE_KIND_"+strings.ToUpper(e.GetNote())])
@@ -32,7 +32,7 @@ func (s *Story) learn(e *homelabv1.Event) {
 }
 
 // recordedResult is resultAt without a plan. A guest's last step is unknown, so each important step has a result.
-func (s *Story) recordedResult(e *homelabv1.Event) (word string, took time.Duration) {
+func (s *RunState) recordedResult(e *homelabv1.Event) (word string, took time.Duration) {
 	a := s.steps[e.GetStep()].GetAction()
 	important := !action.Of(a).Minor || a == homelabv1.Action_ACTION_SOAK || a == homelabv1.Action_ACTION_REMOVE_KERNELS
 	if e.GetKind() != homelabv1.EventKind_EVENT_KIND_STEP_DONE || e.GetGuest() == "" || !important {

@@ -12,13 +12,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
 // report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
 // counts steps.
-func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
+func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	pr.ShowWarnings(s)
@@ -56,7 +56,7 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 		fmt.Fprintln(pr.Out, pr.Wrap("The cluster is back at snapshot "+s.Snapshot+".", 0))
 	}
 	if sum.GetApiSilent() {
-		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  "+wayout.K3sStatus.See().ForSpec(s.spec).Line())
+		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  "+remediation.K3sStatus.See().ForSpec(s.spec).Line())
 	}
 }
 
@@ -71,7 +71,7 @@ func (pr Printer) showOverrides(sum *homelabv1.Summary) {
 }
 
 // ShowWarnings prints the warnings that the plan on the screen lacks.
-func (pr Printer) ShowWarnings(s *Story) {
+func (pr Printer) ShowWarnings(s *RunState) {
 	for _, n := range s.warnings {
 		if hasNote(s.Shown.GetNotes(), n) {
 			continue
@@ -80,7 +80,7 @@ func (pr Printer) ShowWarnings(s *Story) {
 	}
 }
 
-func (pr Printer) showRunNotes(s *Story) {
+func (pr Printer) showRunNotes(s *RunState) {
 	for _, text := range s.runNotes {
 		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
 	}
@@ -95,7 +95,7 @@ func hasNote(notes []*homelabv1.Note, n *homelabv1.Note) bool {
 
 // showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who
 // changed the Spec would otherwise only read that all is well.
-func (pr Printer) showInfoNotes(s *Story) {
+func (pr Printer) showInfoNotes(s *RunState) {
 	for _, n := range s.unchanged {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_INFO {
 			fmt.Fprintln(pr.Out, pr.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
@@ -104,7 +104,7 @@ func (pr Printer) showInfoNotes(s *Story) {
 }
 
 // ShowUnchanged prints the plan's notes about guests that need nothing.
-func (pr Printer) ShowUnchanged(s *Story) {
+func (pr Printer) ShowUnchanged(s *RunState) {
 	for _, n := range s.unchanged {
 		if causeOf(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO {
 			continue // the summary says so
@@ -118,7 +118,7 @@ const minTextWidth = 40
 
 // reportGuests prints the results of the images, and then a line for each guest: its name, result and duration, and
 // its longest steps or the reason.
-func (pr Printer) reportGuests(s *Story) {
+func (pr Printer) reportGuests(s *RunState) {
 	type row struct{ name, word, colour, clock, rest string }
 	var rows []row
 	var wide [3]int
@@ -171,7 +171,7 @@ func (pr Printer) reportGuests(s *Story) {
 }
 
 // failedAlike returns an earlier guest whose error differs only in the names of the guest and its host, or nil.
-func (s *Story) failedAlike(g *Progress) *Progress {
+func (s *RunState) failedAlike(g *Progress) *Progress {
 	for _, key := range s.order {
 		first := s.guests[key]
 		switch {
@@ -186,7 +186,7 @@ func (s *Story) failedAlike(g *Progress) *Progress {
 }
 
 // tally counts the guests by result. An image counts if it failed, or if the run was only about images.
-func (s *Story) tally(sum *homelabv1.Summary) []string {
+func (s *RunState) tally(sum *homelabv1.Summary) []string {
 	n := map[string]int{}
 	images := true
 	for _, g := range s.guests {
@@ -206,9 +206,9 @@ func (s *Story) tally(sum *homelabv1.Summary) []string {
 			n["done"]++
 		}
 	}
-	list := Parts(
-		Part{n["done"], "done"}, Part{int(sum.GetUnchanged()), "unchanged"}, Part{n["waiting"], "waiting"}, Part{n["skipped"], "skipped"},
-		Part{n["refused"], "refused"}, Part{n["failed"], "failed"},
+	list := FormatCounts(
+		LabelledCount{n["done"], "done"}, LabelledCount{int(sum.GetUnchanged()), "unchanged"}, LabelledCount{n["waiting"], "waiting"}, LabelledCount{n["skipped"], "skipped"},
+		LabelledCount{n["refused"], "refused"}, LabelledCount{n["failed"], "failed"},
 	)
 	if len(list) == 0 {
 		return []string{"nothing to do"}
@@ -217,7 +217,7 @@ func (s *Story) tally(sum *homelabv1.Summary) []string {
 }
 
 // verdict says whether the run was partial or failed, and what to do next.
-func verdict(s *Story, sum *homelabv1.Summary) string {
+func verdict(s *RunState, sum *homelabv1.Summary) string {
 	var text string
 	switch exit.Code(ApplyExit(sum)) {
 	case exit.Partial:
@@ -230,7 +230,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	hosts, only := s.silentHosts()
 	switch {
 	case s.restored(): // the same command would restore the snapshot again
-		return text + ": fix what is listed above, " + wayout.Apply.To("then").ForSpec(s.spec).String()
+		return text + ": fix what is listed above, " + remediation.Apply.To("then").ForSpec(s.spec).String()
 	case len(hosts) > 0 && only:
 		return text + ": run it again when " + human.Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
 	case s.failedAtCheck(sum):
@@ -246,7 +246,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 }
 
 // restored reports whether a member has joined the cluster with the snapshot's data.
-func (s *Story) restored() bool {
+func (s *RunState) restored() bool {
 	for _, g := range s.guests {
 		if slices.ContainsFunc(g.Done, func(a homelabv1.Action) bool { return action.Of(a).Joins }) {
 			return s.Snapshot != ""
@@ -256,13 +256,13 @@ func (s *Story) restored() bool {
 }
 
 // failedAtCheck reports whether the run failed before it changed anything.
-func (s *Story) failedAtCheck(sum *homelabv1.Summary) bool {
+func (s *RunState) failedAtCheck(sum *homelabv1.Summary) bool {
 	return sum.GetFailed() > 0 && sum.GetMutatingCalls() == 0 && !s.acted
 }
 
 // silentHosts returns the silent hosts whose guests were skipped. only means that nothing worse happened; other
 // skipped guests mostly depend on those hosts.
-func (s *Story) silentHosts() (hosts []string, only bool) {
+func (s *RunState) silentHosts() (hosts []string, only bool) {
 	only = true
 	for _, key := range s.order {
 		g := s.guests[key]
@@ -280,7 +280,7 @@ func (s *Story) silentHosts() (hosts []string, only bool) {
 
 // onlyWaits reports whether everything that is left undone only waits: for a problem to last long enough, or for
 // somebody else's work on a guest.
-func (s *Story) onlyWaits() bool {
+func (s *RunState) onlyWaits() bool {
 	waits := false
 	for _, g := range s.guests {
 		if g.failed != "" || !slices.Contains([]string{"", "waiting", "busy"}, g.note) {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAWarningOfTheRunItselfIsReported(t *testing.T) {
-	s := NewStory(&homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: "of the plan"}}})
+	s := NewRunState(&homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: "of the plan"}}})
 	s.addNote(&homelabv1.Event{Note: "warning", Text: "of the plan"})
 	s.addNote(&homelabv1.Event{Note: "info", Text: "a remark"})
 	s.addNote(&homelabv1.Event{Note: "warning", Guest: "k3s-1", Text: "its Node may still be cordoned"})

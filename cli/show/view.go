@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// View shows a run: as JSON lines, as plain lines, or as a live display. Event gets each event after the Story did,
+// View shows a run: as JSON lines, as plain lines, or as a live display. Event gets each event after the RunState did,
 // and whether the event changed anything visible.
 type View interface {
 	Event(e *homelabv1.Event, changed bool)
@@ -16,7 +16,7 @@ type View interface {
 }
 
 // NewView returns the View that suits the terminal and the output format.
-func (pr Printer) NewView(s *Story) View {
+func (pr Printer) NewView(s *RunState) View {
 	switch {
 	case pr.Format != "table":
 		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml", story: s}
@@ -26,6 +26,6 @@ func (pr Printer) NewView(s *Story) View {
 	return pr.newLines(s)
 }
 
-func (pr Printer) newLines(s *Story) *Lines {
+func (pr Printer) newLines(s *RunState) *Lines {
 	return &Lines{Printer: pr, Story: s, said: map[string]string{}, held: map[string]*time.Timer{}}
 }

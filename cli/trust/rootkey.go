@@ -45,7 +45,7 @@ func (f *rootFiles) addFlags(cmd *cobra.Command) {
 
 // load reads the root from the files that the flags name, or from beside the configuration.
 func (f rootFiles) load(ctx context.Context, env *command.Env, c client.Context) (*pki.CA, error) {
-	return LoadRoot(ctx, env, cmp.Or(f.cert, c.Beside(RootCertFile)), cmp.Or(f.key, c.Beside(RootKeyFile)), "")
+	return LoadRoot(ctx, env, cmp.Or(f.cert, c.SiblingPath(RootCertFile)), cmp.Or(f.key, c.SiblingPath(RootKeyFile)), "")
 }
 
 // LoadRoot reads the root's certificate and key. The passphrase of the key is the first line

@@ -105,7 +105,7 @@ valid: look through hlctl trust and hlctl audit, and revoke those that you do no
 				return err
 			}
 			for flag, name := range map[*string]string{&r.files.cert: RootCertFile, &r.files.key: RootKeyFile, &r.fleetKey: FleetKeyFile} {
-				*flag = cmp.Or(*flag, r.c.Beside(name))
+				*flag = cmp.Or(*flag, r.c.SiblingPath(name))
 			}
 			return r.run(cmd.Context())
 		},

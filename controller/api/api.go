@@ -20,8 +20,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/ratelog"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Service answers the calls of hlctl. The caller must set its exported fields before the first call.
@@ -78,7 +78,7 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 	return resp, nil
 }
 
-var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", wayout.Version.See())
+var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", remediation.Version.See())
 
 // TestNotifications sends a test message to each notification service, requests the heartbeat's URL, and logs in to the MQTT broker.
 func (s *Service) TestNotifications(ctx context.Context, _ *controllerv1.TestNotificationsRequest) (*controllerv1.TestNotificationsResponse, error) {

@@ -114,8 +114,8 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 		}
 		return what, nil
 	}
-	if isUpkeep(op) {
-		return upkeepText(req), nil
+	if isMaintenance(op) {
+		return maintenanceText(req), nil
 	}
 	what = strings.ReplaceAll(human.Word(op.GetKind(), "OPERATION_KIND_"), "-", " ")
 	if op.GetAll() {

@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Exec runs one command in a guest, through the agent of its host.
@@ -23,7 +23,7 @@ func (s *Service) Exec(req *controllerv1.ExecRequest, stream controllerv1.Contro
 	defer end()
 	defer context.AfterFunc(s.Life, end)()
 	if len(req.GetArgv()) == 0 {
-		return errdefs.Errorf(errdefs.ErrInvalid, "no command; %v", wayout.InGuest(req.GetGuest(), "give it after --", "CMD"))
+		return errdefs.Errorf(errdefs.ErrInvalid, "no command; %v", remediation.InGuest(req.GetGuest(), "give it after --", "CMD"))
 	}
 	want, host, client, err := s.guestAgent(ctx, req.GetGuest())
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *Service) guestAgent(ctx context.Context, name string) (*homelabv1.Guest
 	}
 	if sp.Guests[name] == nil {
 		return nil, "", nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s in the Spec (there are %s); %v",
-			name, strings.Join(sp.GuestNames(), ", "), wayout.Guests.See())
+			name, strings.Join(sp.GuestNames(), ", "), remediation.Guests.See())
 	}
 	guests, err := s.Fleet.Store.Guests.All(ctx)
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Service) guestAgent(ctx context.Context, name string) (*homelabv1.Guest
 			return nil, "", nil, err
 		}
 		if rec, ok = w.Guests[name]; !ok || rec.UUID == "" {
-			return nil, "", nil, s.nameSpec(ctx, sp, errdefs.Errorf(errdefs.ErrNotFound, "guest %s does not exist yet; %v", name, wayout.Apply.To("to create it")))
+			return nil, "", nil, s.nameSpec(ctx, sp, errdefs.Errorf(errdefs.ErrNotFound, "guest %s does not exist yet; %v", name, remediation.Apply.To("to create it")))
 		}
 	}
 	want, err := s.Fleet.Signer.GuestWant(sp, rec)
@@ -91,7 +91,7 @@ func (s *Service) guestAgent(ctx context.Context, name string) (*homelabv1.Guest
 	}
 	address := s.Fleet.AddressOf(rec.Host)
 	if address == "" {
-		return nil, "", nil, errdefs.Errorf(errdefs.ErrUnavailable, "host %s of guest %s was never seen; %v", rec.Host, name, wayout.Hosts.See())
+		return nil, "", nil, errdefs.Errorf(errdefs.ErrUnavailable, "host %s of guest %s was never seen; %v", rec.Host, name, remediation.Hosts.See())
 	}
 	client, err := s.Fleet.Agents.Client(rec.Host, address)
 	if err != nil {
@@ -109,9 +109,9 @@ func (s *Service) explainUnreachable(ctx context.Context, host, guest string, er
 	address := s.Fleet.AddressOf(host)
 	switch gossip.StateOf(fleet.CheckReachable(ctx, address)) {
 	case gossip.Silent:
-		return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s on %s: host silent: nothing answers at %s; %v", guest, host, address, wayout.Hosts.See())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s on %s: host silent: nothing answers at %s; %v", guest, host, address, remediation.Hosts.See())
 	case gossip.AgentGone:
-		return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s on %s: %s refuses the connection; %v", guest, host, address, wayout.CheckAgent)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s on %s: %s refuses the connection; %v", guest, host, address, remediation.CheckAgent)
 	}
 	return err
 }

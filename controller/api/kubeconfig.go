@@ -10,7 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Kubeconfig reads the admin kubeconfig from a healthy server and makes it
@@ -22,13 +22,13 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 	}
 	sp := chosen.Complete
 	if sp == nil || sp.K3s == nil {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
 	}
 	w, err := s.Fleet.Look(ctx, sp, true, true)
 	if err != nil {
 		return nil, err
 	}
-	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy; %v", wayout.K3sStatus.See())
+	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy; %v", remediation.K3sStatus.See())
 	for _, sv := range s.Fleet.HealthyServers(sp, w) {
 		var secret k3s.Secret
 		if secret, err = s.Fleet.Credentials(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Pause blocks all changes. Running steps finish, and no new step starts. It also ends the goals that run or wait.
@@ -52,7 +52,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 			return nil, err
 		}
 		s.Fleet.Log.Info("resumed", "by", id.String())
-		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + wayout.Without(paused, wayout.EndPause)}, nil
+		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + remediation.Without(paused, remediation.EndPause)}, nil
 	}
 	_, _, err = s.Fleet.Store.Guests.Write(ctx, nil, records.Resumed(name))
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 	}
 	text := name + " is tried again: earlier failures no longer count"
 	s.Fleet.Tracker.MarkResumed(name)
-	if err := s.Fleet.Store.Stories.Append(ctx, name, store.StoryEntry{At: s.Fleet.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
+	if err := s.Fleet.Store.GuestEvents.Append(ctx, name, store.GuestEvent{At: s.Fleet.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
 		return nil, err
 	}
 	return &controllerv1.ResumeResponse{Text: text}, nil

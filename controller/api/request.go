@@ -10,8 +10,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var operations = map[controllerv1.OperationKind]assess.OperationKind{
@@ -51,7 +51,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	kind, ok := operations[op.GetKind()]
 	if !ok {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; %v",
-			op.GetKind(), wayout.Version.See())
+			op.GetKind(), remediation.Version.See())
 	}
 	ofFleet := []assess.OperationKind{
 		assess.OpSnapshot, assess.OpRestore, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpDestroy, assess.OpForgetCluster,
@@ -59,14 +59,14 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	host := kind == assess.OpDrain || kind == assess.OpUndrain
 	if host && op.GetHost() == "" {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; %v", kind, wayout.Hosts.See())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; %v", kind, remediation.Hosts.See())
 	}
 	switches := kind == assess.OpStart || kind == assess.OpStop
 	if everyone := switches && op.GetAll(); everyone {
 		return &assess.Operation{Kind: kind, Everyone: true}, nil
 	}
 	if namesNone := op.GetGuest() == "" && len(op.GetGuests()) == 0; namesNone && !host && !slices.Contains(ofFleet, kind) {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; %v", kind, wayout.Guests.See())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; %v", kind, remediation.Guests.See())
 	}
 	if len(op.GetGuests()) > 0 && !switches && kind != assess.OpRestart {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s takes one guest at a time", kind)
@@ -98,8 +98,8 @@ type planFields interface {
 
 // parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
 func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Request, error) {
-	if isUpkeep(in.GetOperation()) {
-		return s.upkeepRequest(ctx, in)
+	if isMaintenance(in.GetOperation()) {
+		return s.translateMaintenance(ctx, in)
 	}
 	op, err := parseOperation(in.GetOperation())
 	if err != nil {
@@ -107,7 +107,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	}
 	req := request.Request{
 		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
-		Options: fleet.Request{
+		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets()),
 			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(),
 		},
@@ -146,9 +146,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 // old to report its boot. Any other agent must answer.
 func (s *Service) inspectForDrain(ctx context.Context, host string) (assess.Inspection, error) {
 	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Timing.Poll, s.Timing.HostGone)
-	if err == nil && s.Fleet.OwesInspection(host, found) {
+	if err == nil && s.Fleet.InspectionIncomplete(host, found) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the agent of %s has not said whether Proxmox keeps its quorum without it; %v",
-			host, wayout.Status.See())
+			host, remediation.Status.See())
 	}
 	return found, err
 }

@@ -9,8 +9,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ListRuns returns the latest runs.
@@ -37,7 +37,7 @@ func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 			return err
 		}
 		if len(latest) == 0 {
-			return errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
+			return errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
 		}
 		run = latest[0].GetRun()
 	}

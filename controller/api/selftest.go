@@ -5,8 +5,8 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // HoldSelftest reserves the selftest until the caller disconnects. So a second one cannot take the guests of the first for leftovers.
@@ -19,7 +19,7 @@ func (s *Service) HoldSelftest(_ *controllerv1.HoldSelftestRequest, stream contr
 	}
 	lock, err := table.Acquire(ctx, caller.String(), s.Fleet.Now())
 	if errors.Is(err, errdefs.ErrBusy) {
-		return errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another selftest is running; %v", wayout.Status.See())
+		return errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another selftest is running; %v", remediation.Status.See())
 	}
 	if err != nil {
 		return err

@@ -16,10 +16,10 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/snapshot"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ListSnapshots lists the etcd snapshots that the hosts keep, and those that are only in the controller's backups.
@@ -81,7 +81,7 @@ func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify strin
 func (s *Service) checkSnapshotName(ctx context.Context, sp *spec.Spec, name string) error {
 	all, _, err := s.listSnapshots(ctx, sp, "")
 	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
-		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, wayout.Snapshots.See())
+		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, remediation.Snapshots.See())
 	}
 	return err
 }
@@ -110,7 +110,7 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 			op.Snapshot = snapshot
 		case op.Snapshot.GetSha256() != snapshot.GetSha256():
 			return errdefs.Errorf(errdefs.ErrRefused, "%s and %s have different snapshots named %s; %v",
-				op.Snapshot.GetHost(), snapshot.GetHost(), name, wayout.Snapshots.See())
+				op.Snapshot.GetHost(), snapshot.GetHost(), name, remediation.Snapshots.See())
 		}
 		op.SnapshotOn = append(op.SnapshotOn, snapshot.GetHost())
 	}
@@ -125,12 +125,12 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 	}
 	if len(faults) > 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: no copy of snapshot %s%s can be restored\n  %s\n  %v",
-			name, more, strings.Join(faults, "\n  "), wayout.Snapshots.To("to choose another one"))
+			name, more, strings.Join(faults, "\n  "), remediation.Snapshots.To("to choose another one"))
 	}
 	if i := slices.IndexFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return strings.HasPrefix(s.GetName(), name) }); i >= 0 {
 		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; %v", name, more, wayout.Snapshots.See())
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; %v", name, more, remediation.Snapshots.See())
 }
 
 // compareClusters completes a restore with whose cluster its snapshot is of. A cluster that goes back to its own snapshot

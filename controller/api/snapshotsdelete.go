@@ -12,9 +12,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/snapshot"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // DeleteSnapshots deletes etcd snapshots on the hosts that answer, and leaves them out of later backups.
@@ -65,7 +65,7 @@ func (s *Service) deleteSnapshots(ctx context.Context, named []*homelabv1.Snapsh
 			}
 			_, err := client.DeleteSnapshot(ctx, &agentv1.DeleteSnapshotRequest{Name: snap.GetName(), Sha256: snap.GetSha256()})
 			if rpc.IsUnknownCall(err) {
-				return wayout.Errorf("its agent is too old to delete snapshots; %v", wayout.UpgradeHosts.To("to upgrade it"))
+				return remediation.Errorf("its agent is too old to delete snapshots; %v", remediation.UpgradeHosts.To("to upgrade it"))
 			}
 			if err != nil {
 				return err
@@ -97,13 +97,13 @@ func (s *Service) mayDeleteSnapshots(ctx context.Context, clusters fleet.Cluster
 			needed := []string{cluster.Record.GetRestoring(), cluster.Record.GetRestoration().GetSnapshot().GetName(), set.Named(cluster.Spec.Name).Restores()}
 			if snap.GetName() != "" && slices.Contains(needed, snap.GetName()) {
 				return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the unfinished restore of %s needs snapshot %s; %v",
-					cluster.Spec.Name, snap.GetName(), wayout.Status.See())
+					cluster.Spec.Name, snap.GetName(), remediation.Status.See())
 			}
 		}
 	}
 	reason, err := s.Fleet.PauseReason(ctx)
 	if err == nil && reason != "" {
-		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %v", wayout.Text{Words: reason, Ways: []wayout.Way{wayout.EndPause}})
+		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %v", remediation.Text{Words: reason, Ways: []remediation.Way{remediation.EndPause}})
 	}
 	return err
 }

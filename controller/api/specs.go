@@ -10,9 +10,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // carriedSpec parses the Spec of a request, and checks that it takes nothing from another Spec.
@@ -116,7 +116,7 @@ func (s *Service) nameSpec(ctx context.Context, sp *spec.Spec, err error) error 
 		return err
 	}
 	if set, setErr := s.Fleet.Specs(ctx); setErr == nil && set.Several() && set.Named(sp.Name) != nil {
-		return wayout.ForSpec(err, sp.Name)
+		return remediation.ForSpec(err, sp.Name)
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Why returns the story of one guest, and its current status.
@@ -37,12 +37,12 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 		}
 	}
 	// The story is read after the observation, which may have added to it.
-	story, err := s.Fleet.Store.Stories.Latest(ctx, name, limit)
+	story, err := s.Fleet.Store.GuestEvents.Latest(ctx, name, limit)
 	if err != nil {
 		return nil, err
 	}
 	if resp.GetNow() == nil && len(story) == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; %v", name, wayout.Guests.See())
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; %v", name, remediation.Guests.See())
 	}
 	for _, e := range story {
 		resp.Entries = append(resp.Entries, &controllerv1.WhyEntry{Time: timestamppb.New(e.At), Kind: e.Kind, Text: e.Text, Run: e.Run})

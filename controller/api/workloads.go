@@ -9,8 +9,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // excuseWorkload lets changes go on although the workload NAMESPACE/NAME is not back.
@@ -48,7 +48,7 @@ func (s *Service) specMissing(ctx context.Context, path string) (found *specs.Sp
 	}
 	switch {
 	case found == nil:
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "nothing waits for a workload %s; %v", path, wayout.Status.To("to see those that are not back"))
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "nothing waits for a workload %s; %v", path, remediation.Status.To("to see those that are not back"))
 	case len(names) > 1:
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the Specs %s each wait for a workload %s; choose one with --spec", human.Enumerate(names), path)
 	}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // adminLife is the lifetime of a certificate from IssueAdmin.
@@ -24,7 +24,7 @@ func IssueAdmin(cfg Config, name string, now time.Time) (*pki.Pair, error) {
 		return nil, err
 	}
 	if issuing == nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this host has no issuing CA %s; %v", cfg.IssuingCA, wayout.RenewTrust.To("with the root key"))
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this host has no issuing CA %s; %v", cfg.IssuingCA, remediation.RenewTrust.To("with the root key"))
 	}
 	bundle, err := creds.Roots()
 	if err != nil {

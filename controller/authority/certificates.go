@@ -147,7 +147,7 @@ func (a *Authority) issued(ctx context.Context) ([]store.Certificate, error) {
 			kept = append(kept, i)
 			continue
 		}
-		if err := a.store.Certificates.Forget(ctx, i.Serial); err != nil {
+		if err := a.store.Certificates.Delete(ctx, i.Serial); err != nil {
 			return nil, err
 		}
 	}

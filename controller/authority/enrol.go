@@ -17,8 +17,8 @@ import (
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // enrolAttempts bounds how often Enrol retries because other certificates were issued
@@ -50,7 +50,7 @@ func (a *Authority) listenEnrol(ctx context.Context) (*rpc.Server, error) {
 // expired.
 func errToken() error {
 	return errdefs.Errorf(errdefs.ErrDenied, "the token is not valid: it was used or revoked, or it has expired; %v",
-		wayout.CreateToken.To("to get a new one", "HOST"))
+		remediation.CreateToken.To("to get a new one", "HOST"))
 }
 
 // Enrol issues a certificate for a token.

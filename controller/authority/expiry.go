@@ -17,8 +17,8 @@ const (
 	authoritySoon = 365 * 24 * time.Hour
 )
 
-// Ending returns the certificates that should have been renewed by now.
-func (a *Authority) Ending(ctx context.Context) ([]*controllerv1.CertificateStatus, error) {
+// ExpiringCertificates returns the certificates that should have been renewed by now.
+func (a *Authority) ExpiringCertificates(ctx context.Context) ([]*controllerv1.CertificateStatus, error) {
 	roots, err := a.roots()
 	if err != nil {
 		return nil, err

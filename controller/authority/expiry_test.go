@@ -42,7 +42,7 @@ func TestStatusTellsWhatEndsSoon(t *testing.T) {
 	f.tune = func(a *Authority) { a.creds.Now = still.now } // else it may renew its own certificate before it is asked
 	c := f.up()
 	told := func() []string {
-		all, err := c.Ending(t.Context())
+		all, err := c.ExpiringCertificates(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

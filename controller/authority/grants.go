@@ -51,7 +51,7 @@ func (a *Authority) endSessionsBy(ctx context.Context, admin string) (ended []*c
 		if s.By != admin || !a.now().Before(s.Expires) {
 			continue
 		}
-		if err := a.store.Sessions.Forget(ctx, s.ID); err != nil {
+		if err := a.store.Sessions.Delete(ctx, s.ID); err != nil {
 			return nil, err
 		}
 		a.log.Info("session ended: its creator was revoked", "session", s.ID, "name", s.Name, "by", admin)
@@ -72,7 +72,7 @@ func (a *Authority) endTokensBy(ctx context.Context, admin string) (listed []*co
 		case t.UsedBy != "":
 			listed = append(listed, tokenStatus(t))
 		case a.now().Before(t.Expires):
-			if err := a.store.Tokens.Forget(ctx, t.ID); err != nil {
+			if err := a.store.Tokens.Delete(ctx, t.ID); err != nil {
 				return nil, err
 			}
 			a.log.Info("token dropped: its creator was revoked", "token", t.ID, "name", t.Name, "by", admin)

@@ -10,8 +10,8 @@ import (
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // renewalGrace is how long after its expiry a certificate can still be renewed.
@@ -23,7 +23,7 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	if err == nil && id.Role != pki.RoleAgent && id.Role != pki.RoleController {
 		// A certificate on a stolen laptop must expire some day.
 		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; %v; %v",
-			id, wayout.RenewTrust.To("to renew your own"), wayout.AddPerson.To("for somebody else", "NAME"))
+			id, remediation.RenewTrust.To("to renew your own"), remediation.AddPerson.To("for somebody else", "NAME"))
 	}
 	if err != nil {
 		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}

@@ -13,7 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // revokeAllBut revokes all certificates of a name except one, and returns their serial numbers. It repeats until
@@ -64,7 +64,7 @@ func (a *Authority) revokeAdmin(ctx context.Context, admin string, resp *control
 		return err
 	}
 	if err := a.endGrants(ctx, admin, resp); err != nil {
-		return wayout.Errorf("%s is revoked, but not all of its sessions and tokens have ended: %w; %v", admin, err, wayout.Revoke.To("to end them", admin))
+		return remediation.Errorf("%s is revoked, but not all of its sessions and tokens have ended: %w; %v", admin, err, remediation.Revoke.To("to end them", admin))
 	}
 	if endedGrants(resp) {
 		return nil
@@ -94,7 +94,7 @@ func (a *Authority) revokeHolder(ctx context.Context, holder string) ([]string, 
 		}
 	}
 	if err == nil && len(serials) == 0 {
-		err = errdefs.Errorf(errdefs.ErrNotFound, "%s has no valid certificate; %v", holder, wayout.Trust.See())
+		err = errdefs.Errorf(errdefs.ErrNotFound, "%s has no valid certificate; %v", holder, remediation.Trust.See())
 	}
 	return serials, err
 }
@@ -109,7 +109,7 @@ const fullSerial = 24
 func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, error) {
 	serial := pki.NormalizeSerial(typed)
 	if serial == "" || strings.Trim(serial, "0123456789abcdef") != "" {
-		return "", errdefs.Errorf(errdefs.ErrInvalid, "%q is neither the serial number of a certificate nor ROLE@NAME; %v", typed, wayout.Trust.See())
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "%q is neither the serial number of a certificate nor ROLE@NAME; %v", typed, remediation.Trust.See())
 	}
 	issued, err := a.issued(ctx)
 	if err != nil {
@@ -147,7 +147,7 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 		slices.Sort(names)
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "%s is the beginning of %d serial numbers: %s", typed, len(meant), strings.Join(names, ", "))
 	case len(serial) < fullSerial:
-		return "", errdefs.Errorf(errdefs.ErrNotFound, "no certificate with serial number %s is known; %v", typed, wayout.Trust.See())
+		return "", errdefs.Errorf(errdefs.ErrNotFound, "no certificate with serial number %s is known; %v", typed, remediation.Trust.See())
 	}
 	return serial, nil
 }
@@ -160,7 +160,7 @@ func (a *Authority) deleteUnusedTokens(ctx context.Context, role, name string) e
 	}
 	for _, t := range all {
 		if t.Role == role && t.Name == name && t.UsedBy == "" {
-			if err := a.store.Tokens.Forget(ctx, t.ID); err != nil {
+			if err := a.store.Tokens.Delete(ctx, t.ID); err != nil {
 				return err
 			}
 			a.log.Info("token dropped: its holder was revoked", "token", t.ID, "name", name, "role", role)
@@ -195,7 +195,7 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 		last = holder
 		if cert.Issuer == title {
 			return nil, fmt.Sprintf("its issuing CA stays valid, because it signed the certificate of %s; %v",
-				holder, wayout.Revoke.To("run this again when that is renewed, or revoke the CA and everything it signed", pki.Serial(cas[i]))), nil
+				holder, remediation.Revoke.To("run this again when that is renewed, or revoke the CA and everything it signed", pki.Serial(cas[i]))), nil
 		}
 	}
 	// This also revokes the CA's certificates from other roots, which have the same serial number.
@@ -266,7 +266,7 @@ func (a *Authority) checkRevocable(serial string) error {
 	for _, root := range roots {
 		if pki.Serial(root) == serial {
 			return errdefs.Errorf(errdefs.ErrRefused, "%s is the root %q, on which all certificates depend; %v",
-				serial, root.Subject.CommonName, wayout.RotateCA.To("to replace it"))
+				serial, root.Subject.CommonName, remediation.RotateCA.To("to replace it"))
 		}
 	}
 	ca := a.issuing.current()
@@ -274,7 +274,7 @@ func (a *Authority) checkRevocable(serial string) error {
 		return nil
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%s belongs to %s, the controller that you are using, which cannot revoke its own; the only controller cannot be removed; %v",
-		serial, a.creds.Identity(), wayout.RemoveHost.To("to use another controller", "HOST"))
+		serial, a.creds.Identity(), remediation.RemoveHost.To("to use another controller", "HOST"))
 }
 
 // RevokeOtherControllers revokes the certificates of all other controllers. A controller that was set up from a backup

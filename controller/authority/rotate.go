@@ -19,8 +19,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -138,7 +138,7 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 		return nil, err
 	}
 	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "not all controllers answer: %s; %v",
-		strings.Join(missing, ", "), wayout.Revoke.To("start hl-controller there, or if one is gone for good", "controller@"+missing[0]))
+		strings.Join(missing, ", "), remediation.Revoke.To("start hl-controller there, or if one is gone for good", "controller@"+missing[0]))
 }
 
 // awaitCrossSigned waits until a root has signed the issuing CAs of all controllers.
@@ -172,7 +172,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 		return nil, err
 	}
 	if root == nil || pki.RootHash(root) != req.GetSha256() {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "somebody added another root in the meantime; %v", wayout.RotateCA.To("run it again"))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "somebody added another root in the meantime; %v", remediation.RotateCA.To("run it again"))
 	}
 	for _, i := range req.GetIssuing() {
 		cert, err := parseCertificate(i.GetCertificate())
@@ -278,7 +278,7 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 	}
 	i := slices.IndexFunc(roots, func(r *x509.Certificate) bool { return pki.RootHash(r) == req.GetSha256() })
 	if i < 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root to keep is not trusted; %v", wayout.Trust.See())
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root to keep is not trusted; %v", remediation.Trust.See())
 	}
 	// Only the latest root may stay. Until the old root is dropped, a thief of its key can make any call, including
 	// this one.
@@ -313,7 +313,7 @@ func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error 
 	// Dropping a root cuts the connections that were opened with older certificates, and so would break a run.
 	if run, err := a.controller.CurrentRun(ctx); err != nil || run != 0 {
 		return cmp.Or(err, errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; %v",
-			run, wayout.RotateCA.To("when it has ended, remove the old root with")))
+			run, remediation.RotateCA.To("when it has ended, remove the old root with")))
 	}
 	if err := a.awaitCrossSigned(ctx, but); err != nil {
 		return err

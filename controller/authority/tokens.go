@@ -14,9 +14,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -41,7 +41,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	id := pki.Identity{Fleet: a.fleet, Role: cmp.Or(req.GetRole(), pki.RoleAgent), Name: req.GetName()}
 	if id.Role != pki.RoleAgent && id.Role != pki.RoleController {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; %v",
-			id.Role, wayout.AddPerson.To("to give a person or CI access", "NAME"))
+			id.Role, remediation.AddPerson.To("to give a person or CI access", "NAME"))
 	}
 	if !spec.IsName(id.Name) {
 		// No Spec could name a host that enrolled under this name.
@@ -68,7 +68,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	if held, err := a.usableCertificates(ctx, id.Role, id.Name); err != nil {
 		return nil, err
 	} else if len(held) > 0 && !req.GetReplace() {
-		again := wayout.CreateToken.To("to replace it", id.Name, "--replace")
+		again := remediation.CreateToken.To("to replace it", id.Name, "--replace")
 		if id.Role == pki.RoleController {
 			again.Args = append(again.Args, "--role", "controller")
 		}
@@ -86,7 +86,7 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 		return nil, err
 	}
 	if len(tokens) >= maxTokens {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d tokens, which is the limit; %v", len(tokens), wayout.Tokens.To("revoke some"))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d tokens, which is the limit; %v", len(tokens), remediation.Tokens.To("revoke some"))
 	}
 	root, err := a.ownRoot()
 	if err != nil {
@@ -137,7 +137,7 @@ func (a *Authority) tokens(ctx context.Context) ([]store.Token, error) {
 			kept = append(kept, t)
 			continue
 		}
-		if err := a.store.Tokens.Forget(ctx, t.ID); err != nil {
+		if err := a.store.Tokens.Delete(ctx, t.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -174,5 +174,5 @@ func (a *Authority) RevokeToken(ctx context.Context, req *controllerv1.RevokeTok
 	if _, err := a.store.Tokens.Get(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
-	return new(controllerv1.RevokeTokenResponse), a.store.Tokens.Forget(ctx, req.GetId())
+	return new(controllerv1.RevokeTokenResponse), a.store.Tokens.Delete(ctx, req.GetId())
 }

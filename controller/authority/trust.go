@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // trustService serves the present trust to agents.
@@ -71,13 +71,13 @@ func (a *Authority) checkOwn(revoked func(serial string) bool) error {
 		own = append(own, ca.Certificate())
 		if revoked(pki.Retirement(ca.Certificate())) {
 			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; %v",
-				a.creds.Identity(), wayout.OnHost("", "on this host", "systemctl disable --now hl-controller"))
+				a.creds.Identity(), remediation.OnHost("", "on this host", "systemctl disable --now hl-controller"))
 		}
 	}
 	for _, cert := range own {
 		if revoked(pki.Serial(cert)) {
 			return errdefs.Errorf(errdefs.ErrInvalid, "the certificate of %s (%s, %q) was revoked, so this controller does not start; %v; %v",
-				a.creds.Identity(), pki.Serial(cert), cert.Subject.CommonName, wayout.RemoveHost.To("to add it again, on your machine", "HOST", "--purge"), wayout.AddHost.To("then", "--controller", "root@HOST"))
+				a.creds.Identity(), pki.Serial(cert), cert.Subject.CommonName, remediation.RemoveHost.To("to add it again, on your machine", "HOST", "--purge"), remediation.AddHost.To("then", "--controller", "root@HOST"))
 		}
 	}
 	return nil

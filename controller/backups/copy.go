@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // slowestRate is the least speed of a transfer with its reading back, in bytes per second.
@@ -57,7 +57,7 @@ func (b *Backups) hosts(ctx context.Context) []host {
 func (h host) blame(err error) error {
 	switch {
 	case rpc.IsUnknownCall(err):
-		err = wayout.Errorf("its agent is too old for backups; %v", wayout.UpgradeHosts.To("to upgrade it"))
+		err = remediation.Errorf("its agent is too old for backups; %v", remediation.UpgradeHosts.To("to upgrade it"))
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("it took too long, and was stopped")
 	}

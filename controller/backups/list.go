@@ -12,8 +12,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // listing is the content of one place.
@@ -102,5 +102,5 @@ func (b *Backups) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 			return l.source.Get(ctx, name)
 		}
 	}
-	return nil, cmp.Or(err, errdefs.Errorf(errdefs.ErrNotFound, "there is no backup %q; %v", name, wayout.Backups.See()))
+	return nil, cmp.Or(err, errdefs.Errorf(errdefs.ErrNotFound, "there is no backup %q; %v", name, remediation.Backups.See()))
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/snapshot"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // InBackup is the host of a snapshot that is in one of the controller's backups. No host can have that name.
@@ -141,7 +141,7 @@ func (b *Backups) Snapshots(ctx context.Context, onHosts []*homelabv1.Snapshot) 
 
 // Unpack copies an etcd snapshot with its token from the controller's backups to one of the hosts.
 func (b *Backups) Unpack(ctx context.Context, snap *homelabv1.Snapshot, hosts []string) error {
-	err := errdefs.Errorf(errdefs.ErrUnavailable, "no host of the Spec answers; %v", wayout.Hosts.See())
+	err := errdefs.Errorf(errdefs.ErrUnavailable, "no host of the Spec answers; %v", remediation.Hosts.See())
 	for _, c := range b.carried(ctx) {
 		for _, h := range b.hosts(ctx) {
 			if !snapshot.Same(c.Snapshot, snap) || !slices.Contains(hosts, h.name) {

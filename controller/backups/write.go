@@ -19,13 +19,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var errNoSpec = errdefs.Errorf(errdefs.ErrRefused, "no Spec was applied yet, so there is nothing to back up; %v",
-	wayout.Apply.To("start with", "-f", "homelab.yaml"))
+	remediation.Apply.To("start with", "-f", "homelab.yaml"))
 
 // draft is what the next backup would hold, without its records.
 type draft struct {
@@ -71,7 +71,7 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	}
 	sum := sha256.New()
 	sum.Write(records)
-	for _, one := range set.Lasting() {
+	for _, one := range set.Permanent() {
 		d.contents.SpecNames = append(d.contents.SpecNames, one.Name)
 		sum.Write(one.Text)
 	}

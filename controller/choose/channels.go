@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -164,7 +164,7 @@ func releaseOf(ctx context.Context, client agentv1.AgentServiceClient, ch k3s.Ch
 	resp, err := client.ResolveChannel(ctx, &agentv1.ResolveChannelRequest{Channel: string(ch)})
 	switch {
 	case errors.Is(err, errdefs.ErrUnsupported):
-		return k3s.Version{}, wayout.Errorf("its agent is too old to ask; %v", wayout.UpgradeHosts.To("to upgrade it"))
+		return k3s.Version{}, remediation.Errorf("its agent is too old to ask; %v", remediation.UpgradeHosts.To("to upgrade it"))
 	case err != nil && ctx.Err() != nil:
 		return k3s.Version{}, fmt.Errorf("the channel server did not answer within %s", channelTimeout)
 	case err != nil:

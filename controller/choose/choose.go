@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/controller/specs"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Chooser completes the requests of one controller. The caller must set both exported fields.
@@ -58,9 +58,9 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 		return specs.Invalid(faults)
 	}
 	req.Spec = sp
-	req.Short = &request.Short{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
+	req.Defaulting = &request.Defaulting{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
 	if len(result.New) > 0 {
-		req.Short.Notes = append(req.Short.Notes, newWarnings(short, sp)...)
+		req.Defaulting.Notes = append(req.Defaulting.Notes, newWarnings(short, sp)...)
 	}
 	if len(result.Surplus) > 0 {
 		req.Options.Delete = result.Surplus
@@ -117,7 +117,7 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 		switch questions := result.Questions.String(); {
 		case questions != "":
 			return result, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed, because the Spec leaves open what is not clear:\n  %v",
-				wayout.Text{Words: strings.ReplaceAll(questions, "\n", "\n  "), Ways: result.Questions.Ways})
+				remediation.Text{Words: strings.ReplaceAll(questions, "\n", "\n  "), Ways: result.Questions.Ways})
 		case len(result.Needs.Probes) > 0:
 			c.answerProbes(ctx, result.Needs.Probes, hosts, &in.Answers)
 		case result.Needs.Channel != "":
@@ -136,16 +136,16 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 }
 
 // lookInside looks into the guests of a short Spec, where the choices so far have them.
-func (c *Chooser) lookInside(ctx context.Context, short *spec.Spec, choices *spec.Choices) (*resolve.Inside, error) {
+func (c *Chooser) lookInside(ctx context.Context, short *spec.Spec, choices *spec.Choices) (*resolve.GuestFacts, error) {
 	sp, faults := short.Complete(choices)
 	if len(faults) > 0 {
 		return nil, specs.Invalid(faults)
 	}
-	w, err := c.Observe(ctx, sp, fleet.Request{}, false)
+	w, err := c.Observe(ctx, sp, fleet.PlanOptions{}, false)
 	if err != nil {
 		return nil, err
 	}
-	return resolve.InsideOf(c.Assess(sp, w)), nil
+	return resolve.GuestFactsOf(c.Assess(sp, w)), nil
 }
 
 // newWarnings returns the warnings that only the complete Spec has. hlctl shows the others.

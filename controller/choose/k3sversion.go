@@ -7,13 +7,13 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/resolve"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // answerVersion finds the version for a Spec that leaves it open. A cluster shows it itself: its channel may have
@@ -49,7 +49,7 @@ func (c *Chooser) answerVersion(ctx context.Context, in *resolve.Input, result r
 // runningVersion returns the version of a Spec's cluster, or "" if there is no cluster yet. In the middle of an upgrade,
 // that is the new version.
 func (c *Chooser) runningVersion(ctx context.Context, sp *spec.Spec) (string, error) {
-	w, err := c.Observe(ctx, sp, fleet.Request{}, false)
+	w, err := c.Observe(ctx, sp, fleet.PlanOptions{}, false)
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +66,7 @@ func (c *Chooser) runningVersion(ctx context.Context, sp *spec.Spec) (string, er
 		return all[len(all)-1].String(), nil
 	case len(unseen) > 0:
 		return "", errdefs.Errorf(errdefs.ErrRefused, "only the members show which k3s the cluster runs, and none answers: %s\n  start one in Proxmox, and run this again",
-			block.Few(unseen, 3))
+			blocker.JoinFirst(unseen, 3))
 	}
 	return "", nil
 }
@@ -106,7 +106,7 @@ func (c *Chooser) UpgradeSpec(ctx context.Context, sp *spec.Spec, op *assess.Ope
 	if open != "" && !open.Allows(op.Version) {
 		line, _ := written.Line("k3s.version")
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Spec keeps k3s at %s, so it cannot get %s\n  %v", open, v,
-			wayout.Edit("k3s.version", string(v.Channel()), fmt.Sprintf("write k3s.version: %s (%s:%d)", v.Channel(), sp.File, line)).Then(wayout.Apply))
+			remediation.Edit("k3s.version", string(v.Channel()), fmt.Sprintf("write k3s.version: %s (%s:%d)", v.Channel(), sp.File, line)).Then(remediation.Apply))
 	}
 	with := *sp
 	cluster := *sp.K3s
@@ -123,11 +123,11 @@ func (c *Chooser) followChannel(ctx context.Context, sp *spec.Spec, op *assess.O
 	}
 	if op.Back {
 		return errdefs.Errorf(errdefs.ErrInvalid, "--back needs a version, because a channel never moves a cluster back; %v",
-			wayout.Upgrade.To("name it", "VERSION", "--back"))
+			remediation.Upgrade.To("name it", "VERSION", "--back"))
 	}
 	release, err := c.askChannel(ctx, sp, channel)
 	if err != nil {
-		return wayout.Errorf("%w\n  %v", err, wayout.Upgrade.To("name the version, such as", has.String()))
+		return remediation.Errorf("%w\n  %v", err, remediation.Upgrade.To("name the version, such as", has.String()))
 	}
 	op.Channel = channel
 	op.Release = release.String()

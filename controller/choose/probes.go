@@ -36,8 +36,8 @@ func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned
 		return err
 	}
 	var chosen *spec.Choices
-	if req.Short != nil {
-		chosen = req.Short.Choices
+	if req.Defaulting != nil {
+		chosen = req.Defaulting.Choices
 	}
 	probes := resolve.StatedProbes(req.Spec, chosen, guests)
 	if len(probes) == 0 {

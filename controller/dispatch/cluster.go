@@ -13,7 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // clusterRecord caches the record that identifies the k3s cluster, and writes changes through to the store.
@@ -54,7 +54,7 @@ func (c *clusterRecord) recordCA(ctx context.Context, caHash string) error {
 	}
 	if have := c.record.GetCaHash(); have != "" && !restored {
 		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's CA is %.12s…, but it was %.12s…: this is another cluster; %v",
-			caHash, have, wayout.K3sStatus.See())
+			caHash, have, remediation.K3sStatus.See())
 	}
 	return c.identifyLocked(ctx, caHash, c.record.GetUid())
 }
@@ -103,7 +103,7 @@ func (c *clusterRecord) verify(ctx context.Context, server fleet.Server, hash st
 			why = "it is unknown whether its CA was rotated: " + err.Error()
 		}
 		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, but the cluster has %.12s…, so the server belongs to another cluster (%s); %v",
-			hash, have, why, wayout.K3sStatus.See())
+			hash, have, why, remediation.K3sStatus.See())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

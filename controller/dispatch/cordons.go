@@ -59,7 +59,7 @@ func (c *Cordons) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 const incompleteDrain = "was not drained completely: "
 
 // RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. If pods have stayed on a Ready Node, it returns
-// them if the change goes on, a KeptError if the guest may not restart then, and ErrRefused if it would lose its disk.
+// them if the change goes on, a DrainBlockedError if the guest may not restart then, and ErrRefused if it would lose its disk.
 func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *agentv1.StepResult) (*homelabv1.Override, error) {
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
 		return nil, nil
@@ -83,7 +83,7 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 	case err != nil, stayed == nil:
 		return nil, err
 	case s.GetKeepsBudgets():
-		return nil, KeptError(why)
+		return nil, DrainBlockedError(why)
 	case takesDisk:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(guest, why, false))
 	}

@@ -49,7 +49,7 @@ func (c *creator) allAgents(can func(*homelabv1.Observation) bool) bool {
 
 // prepare stores the record of a guest before its VM is created, and returns it. Every further attempt then creates the
 // same VM, and never a second one.
-func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.Beginning) (records.Guest, error) {
+func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
 	g := c.run.sp.Guests[s.GetGuest()]
 	old := c.guests.get(s.GetGuest())
 	if g == nil {

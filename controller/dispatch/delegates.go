@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // delegates completes the steps that a healthy server carries out for another guest, or for the cluster.
@@ -46,7 +46,7 @@ func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, 
 		d.members.set(s.GetId(), req.GetMember())
 	}
 	if req.GetMember() == nil {
-		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; %v", s.GetGuest(), wayout.K3sStatus.See())
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; %v", s.GetGuest(), remediation.K3sStatus.See())
 	}
 	return nil
 }

@@ -40,15 +40,15 @@ func (d *disks) fillHolder(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	return nil
 }
 
-// fillKeeper adds the keeper VM of the guest's present or an earlier system disk.
-func (d *disks) fillKeeper(s *homelabv1.Step, req *agentv1.RunRequest) error {
+// fillRollbackDiskVM adds the keeper VM of the guest's present or an earlier system disk.
+func (d *disks) fillRollbackDiskVM(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	if action.Of(s.GetAction()).Check != action.MayDestroy { // in a destroy, DataDisks names the disks that were moved before
 		req.DataDisks = []*homelabv1.Disk{{Slot: s.GetKept().GetSlot(), Storage: s.GetKept().GetStorage(), SizeBytes: s.GetKept().GetSizeBytes()}}
 	}
-	k := d.guests.get(s.GetGuest()).Keeper
+	k := d.guests.get(s.GetGuest()).RollbackDiskVM
 	if s.GetHolderUuid() != "" {
 		var err error
-		if k, err = d.run.ObservedKeeper(s); err != nil {
+		if k, err = d.run.ObservedRollbackDiskVM(s); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
 
 // fillUndo adds the earlier system disk that the guest gets back, and the guest as it is with that disk.
 func (d *disks) fillUndo(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
-	if err = d.fillKeeper(s, req); err == nil {
+	if err = d.fillRollbackDiskVM(s, req); err == nil {
 		req.Want, err = d.run.guestWant(d.guests.get(s.GetGuest()))
 	}
 	return err

@@ -17,9 +17,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -75,7 +75,7 @@ func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image
 // begin returns a new transfer for a step's image.
 func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 	r := f.run
-	digest := r.fleet.Want(r.sp, r.state).Present(image)
+	digest := r.fleet.Desired(r.sp, r.state).Present(image)
 	before := ""
 	// The records still name the old build while a rebuilt template is copied, so only the key tells it apart.
 	old := imageKey(s) != image.Name || (s.GetImageSha256() != "" && s.GetImageSha256() != digest.SHA256)
@@ -224,15 +224,15 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 }
 
 // resolvedText describes the file that an image name resolved to before, and now.
-func resolvedText(name, old, now string) wayout.Text {
+func resolvedText(name, old, now string) remediation.Text {
 	switch old {
 	case "":
-		return wayout.Textf("image %s is now the file with sha256 %s", name, now)
+		return remediation.Textf("image %s is now the file with sha256 %s", name, now)
 	case now:
-		return wayout.Textf("image %s is unchanged (sha256 %s)", name, now)
+		return remediation.Textf("image %s is unchanged (sha256 %s)", name, now)
 	}
-	return wayout.Textf("image %s has a new file: sha256 %s before, %s now\nguests that exist keep what they were created from; %v",
-		name, old, now, wayout.Renew.To("to recreate them"))
+	return remediation.Textf("image %s has a new file: sha256 %s before, %s now\nguests that exist keep what they were created from; %v",
+		name, old, now, remediation.Renew.To("to recreate them"))
 }
 
 // AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.

@@ -61,7 +61,7 @@ func (l *Learners) hasStale(guest string) bool {
 	if member == nil || startedVoter {
 		return false
 	}
-	look := fleet.Seen(r.sp, r.state).Hosts[rec.Host].Looked[guest]
+	look := fleet.Observed(r.sp, r.state).Hosts[rec.Host].Looked[guest]
 	return l.progress.created.get(guest) || look.GetK3S().GetServerActive().GetTruth() == homelabv1.Truth_TRUTH_NO
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // expectRestore stores the snapshot that the only server gets after its recreation, and the hosts that have it. The
@@ -18,7 +18,7 @@ func (c *clusterRecord) expectRestore(ctx context.Context, server string, snap *
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.record.GetCaHash() == "" || c.record.GetStale() {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the cluster is not identified yet, because its token could not be read; %v", wayout.K3sStatus.See())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the cluster is not identified yet, because its token could not be read; %v", remediation.K3sStatus.See())
 	}
 	record := proto.CloneOf(c.record)
 	record.FirstGuest = server

@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // preflight checks, right before a disruptive step, that the step is still allowed. The plan is as old as all the
@@ -50,7 +50,7 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 		allowed = plan.AllowedAgain
 	}
 	want, seen := p.run.inputs(w)
-	if err := UnlessYes(allowed(want, seen, s, p.run.fleet.Now())); err != nil {
+	if err := RequireYes(allowed(want, seen, s, p.run.fleet.Now())); err != nil {
 		return fleet.State{}, err
 	}
 	if err := p.checkLoss(s, w); err != nil {
@@ -73,7 +73,7 @@ func (p *preflight) checkLoss(s *homelabv1.Step, w fleet.State) error {
 	}
 	moved := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()
 	want, seen := p.run.inputs(w)
-	return UnlessYes(plan.LosesAsPlanned(want, seen, destroy, moved, p.run.fleet.Now()))
+	return RequireYes(plan.LosesAsPlanned(want, seen, destroy, moved, p.run.fleet.Now()))
 }
 
 // mayLeaveTimeout bounds the question to one server, which takes a connection and two queries to etcd.
@@ -94,7 +94,7 @@ func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.
 	case fact.IsYes(keeps):
 		return nil
 	case fact.IsNo(keeps):
-		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; %v", keeps.GetReason(), wayout.K3sMembers.See())
+		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; %v", keeps.GetReason(), remediation.K3sMembers.See())
 	default:
 		return UnknownError("it is unknown whether the cluster keeps its quorum: " + keeps.GetReason())
 	}

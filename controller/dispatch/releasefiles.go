@@ -18,9 +18,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // releaseFile is one of the files of a k3s release.
@@ -115,7 +115,7 @@ func (f *releaseFiles) fetch(ctx context.Context, host string, file releaseFile,
 		return "", nil
 	}
 	if f.cacheOf(host) == nil {
-		return "", errdefs.Errorf(errdefs.ErrUnsupported, "the agent of %s is too old; %v", host, wayout.UpgradeHosts.To("to upgrade it"))
+		return "", errdefs.Errorf(errdefs.ErrUnsupported, "the agent of %s is too old; %v", host, remediation.UpgradeHosts.To("to upgrade it"))
 	}
 	req := f.request(host, src.Name)
 	t, err := f.transferOf(ctx, src, imageKey(req.GetStep()))

@@ -40,7 +40,7 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 			return req, d.disks.fillHolder(s, req)
 		}
 		req.Named = d.run.state.Request.Op != nil // an apply frees only disks whose time is over
-		return req, d.disks.fillKeeper(s, req)
+		return req, d.disks.fillRollbackDiskVM(s, req)
 	case action.Host:
 		return req, nil
 	case action.VM, action.Cluster, action.Etcd:
@@ -73,7 +73,7 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 
 // begin stores what must be known before a step is sent. It returns the record by which the agent finds the step's VM.
 func (d *Dispatcher) begin(ctx context.Context, s *homelabv1.Step, w fleet.State) (records.Guest, error) {
-	b := records.Beginning{Now: d.run.fleet.Now(), UUID: uuid.NewString(), NewMAC: d.macs.generate}
+	b := records.StepInput{Now: d.run.fleet.Now(), UUID: uuid.NewString(), NewMAC: d.macs.generate}
 	switch {
 	case creates(s):
 		return d.creator.prepare(ctx, s, b)
@@ -143,14 +143,14 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		case s.GetAction() == homelabv1.Action_ACTION_ATTACH:
 			err = d.disks.fillUndo(s, req)
 		default:
-			err = d.disks.fillKeeper(s, req)
+			err = d.disks.fillRollbackDiskVM(s, req)
 		}
 	case homelabv1.Action_ACTION_DESTROY:
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), s.GetSlots()...))
 		req.Named = d.run.namedForDestroy(guest)
 		req.Purge = op.Deletes() || d.run.Purges(guest)
 		if err = d.images.fillNextGeneration(s, rec, req.GetWant()); err == nil && s.GetKept() != nil {
-			err = d.disks.fillKeeper(s, req)
+			err = d.disks.fillRollbackDiskVM(s, req)
 		}
 	case homelabv1.Action_ACTION_SAVE:
 		// A save changes nothing in the VM. The agent uses it to check what the later steps need.

@@ -44,8 +44,8 @@ func newRun(cfg Config) *run {
 }
 
 // inputs returns the planner's view of a state.
-func (r *run) inputs(w fleet.State) (assess.Want, assess.Seen) {
-	return r.fleet.Want(r.sp, w), fleet.Seen(r.sp, w)
+func (r *run) inputs(w fleet.State) (assess.Desired, assess.Observed) {
+	return r.fleet.Desired(r.sp, w), fleet.Observed(r.sp, w)
 }
 
 func (r *run) assess(w fleet.State) *assess.State { return r.fleet.Assess(r.sp, w) }

@@ -9,7 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // runFor has a healthy server do a part of a guest's join. It completes req, and tries the servers in turn. It returns an
@@ -20,7 +20,7 @@ func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv
 		err := sv.runThrough(ctx, server, join, req)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):
-			last = wayout.Worded(UnknownError(err.Error()), wayout.In(err))
+			last = remediation.Worded(UnknownError(err.Error()), remediation.In(err))
 		case !errors.Is(err, errdefs.ErrUnsupported):
 			return err
 		case last == nil:

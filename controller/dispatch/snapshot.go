@@ -18,8 +18,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/snapshot"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // keepAll lets a host delete no snapshot.
@@ -88,7 +88,7 @@ func (sn *snapshots) keepOn(ctx context.Context, host string) int32 {
 	case !has.GetByCluster() && slices.ContainsFunc(has.GetSnapshots(), atRisk):
 		r.emit(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Host: host,
-			Text: host + " deletes no old snapshots, because its agent cannot tell their clusters apart; " + wayout.UpgradeHosts.To("to upgrade it").String(),
+			Text: host + " deletes no old snapshots, because its agent cannot tell their clusters apart; " + remediation.UpgradeHosts.To("to upgrade it").String(),
 		})
 		return keepAll
 	}
@@ -152,7 +152,7 @@ func (sn *snapshots) record(ctx context.Context, s *homelabv1.Step, snap *homela
 		err = fmt.Errorf("%s: %w", host, err)
 	}
 	if err != nil && len(r.sp.HostNames()) > 1 {
-		taken.Failed = "no second host has a copy: " + wayout.TextOf(err).Fact()
+		taken.Failed = "no second host has a copy: " + remediation.TextOf(err).Fact()
 		text = taken.Failed
 	}
 	if text != "" {

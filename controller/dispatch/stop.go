@@ -42,7 +42,7 @@ func isMute(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 // fault has lasted long enough to be proven.
 func forcesStop(op *assess.Operation, c assess.Condition, keepsDisks bool) bool {
 	repairs := op == nil || op.Is(assess.OpRestart, assess.OpRecreate, assess.OpUndo, assess.OpRestore, assess.OpForgetCluster)
-	hangs := c.Health == assess.Unwell && c.Due
+	hangs := c.Health == assess.Unhealthy && c.Due
 	return !keepsDisks || (repairs && hangs)
 }
 

@@ -29,8 +29,8 @@ func TestAVMIsMuteOnlyIfItWasAskedInVain(t *testing.T) {
 }
 
 func TestAMuteVMWhoseDisksStayIsForcedOffOnlyToRepairIt(t *testing.T) {
-	proven := assess.Condition{Health: assess.Unwell, Due: true}
-	recent := assess.Condition{Health: assess.Unwell}
+	proven := assess.Condition{Health: assess.Unhealthy, Due: true}
+	recent := assess.Condition{Health: assess.Unhealthy}
 	for name, c := range map[string]struct {
 		op               *assess.Operation
 		condition        assess.Condition

@@ -13,11 +13,11 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
-var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; %v", wayout.K3sStatus.See())
+var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; %v", remediation.K3sStatus.See())
 
 // tokens reads the cluster's join token from its servers.
 type tokens struct {
@@ -79,7 +79,7 @@ func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, e
 	token, err := t.run.fleet.Tokens(ctx, t.run.sp, sv)
 	if err == nil && k3s.TokenOutdated(k3s.TokenID(token.Server), t.run.cluster.TokenID) {
 		return fleet.Tokens{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; %v",
-			wayout.K3sStatus.See())
+			remediation.K3sStatus.See())
 	}
 	return token, err
 }

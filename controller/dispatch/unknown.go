@@ -15,8 +15,8 @@ type UnknownError string
 
 func (e UnknownError) Error() string { return string(e) }
 
-// UnlessYes returns ErrRefused for no, and an UnknownError for unknown.
-func UnlessYes(allowed *homelabv1.Fact) error {
+// RequireYes returns ErrRefused for no, and an UnknownError for unknown.
+func RequireYes(allowed *homelabv1.Fact) error {
 	switch {
 	case fact.IsYes(allowed):
 		return nil

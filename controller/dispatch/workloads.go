@@ -14,8 +14,8 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -84,7 +84,7 @@ func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.
 	impact := resp.GetImpacts()[0]
 	now := ws.run.fleet.Now()
 	err = ws.change(ctx, func(all records.Workloads) records.Workloads {
-		return all.Seen(earlier, resp.GetStates(), now, records.NotYet).Add(impact.GetWorkloads(), now)
+		return all.Observe(earlier, resp.GetStates(), now, records.NotYet).Add(impact.GetWorkloads(), now)
 	})
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*hom
 // Conclude stores the result of a Check.
 func (ws *Workloads) Conclude(ctx context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.Overdue) error {
 	now := ws.run.fleet.Now()
-	return ws.change(ctx, func(all records.Workloads) records.Workloads { return all.Seen(asked, states, now, overdue) })
+	return ws.change(ctx, func(all records.Workloads) records.Workloads { return all.Observe(asked, states, now, overdue) })
 }
 
 func (ws *Workloads) change(ctx context.Context, change func(records.Workloads) records.Workloads) error {
@@ -117,7 +117,7 @@ func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages 
 	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthy(""), outages, moved.Messages())
 	if errors.Is(err, errdefs.ErrUnavailable) {
 		ws.servers.refresh(ctx)
-		return nil, wayout.Worded(UnknownError("the state of the workloads is unknown: "+err.Error()), wayout.In(err))
+		return nil, remediation.Worded(UnknownError("the state of the workloads is unknown: "+err.Error()), remediation.In(err))
 	}
 	return resp, err
 }
@@ -139,17 +139,17 @@ func (ws *Workloads) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	return err
 }
 
-// KeptError says why pods stay on the Node of a guest that may not restart then.
-type KeptError string
+// DrainBlockedError says why pods stay on the Node of a guest that may not restart then.
+type DrainBlockedError string
 
-func (e KeptError) Error() string { return string(e) }
+func (e DrainBlockedError) Error() string { return string(e) }
 
-// CheckBudgets returns a KeptError if a step must keep budgets, and one of them cannot open. Then no other pod has moved in vain.
+// CheckBudgets returns a DrainBlockedError if a step must keep budgets, and one of them cannot open. Then no other pod has moved in vain.
 func CheckBudgets(s *homelabv1.Step, impact *homelabv1.Impact) error {
 	closed := slices.DeleteFunc(slices.Clone(impact.GetBudgets()), (*homelabv1.ClosedBudget).GetMayOpen)
 	if !s.GetKeepsBudgets() || len(closed) == 0 {
 		return nil
 	}
-	kept := workload.Keeping(closed)
-	return KeptError(kept.String() + kept.Advice())
+	kept := workload.BlockedByBudgets(closed)
+	return DrainBlockedError(kept.String() + kept.Advice())
 }

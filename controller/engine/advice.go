@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // advisedSpec returns the name that the run's ways out need. It is empty for the only Spec, and for one that --spec would not find.
@@ -24,38 +24,38 @@ func (r *run) advisedSpec(ctx context.Context) (string, error) {
 }
 
 // describeFailure says what failed where, the cause, and what to do next.
-func (r *run) describeFailure(s *homelabv1.Step, err error) wayout.Text {
-	text := wayout.Textf("%s: %v", action.Describe(s), err)
+func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
+	text := remediation.Textf("%s: %v", action.Describe(s), err)
 	repairFollows := slices.Contains(r.repairs, s.GetGuest())
 	if len(text.Ways) > 0 || repairFollows {
 		return text
 	}
 	// An apply does not repeat an operation, but it finishes a join. The same command may be a restore, which would begin again.
-	retry := wayout.Apply.To("then")
+	retry := remediation.Apply.To("then")
 	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
-		retry = wayout.Manual("then run the same command again")
+		retry = remediation.Manual("then run the same command again")
 	}
-	advise := func(look wayout.Way, first string) wayout.Text {
-		return wayout.Textf("%v\n  %v; %v", text, look, wayout.Manual(first).FollowedBy(retry))
+	advise := func(look remediation.Way, first string) remediation.Text {
+		return remediation.Textf("%v\n  %v; %v", text, look, remediation.Manual(first).FollowedBy(retry))
 	}
 	switch errdefs.KindOf(err) {
 	case errdefs.ErrUnavailable:
-		return advise(wayout.Status.To("to see what does not answer"), "wait until it does")
+		return advise(remediation.Status.To("to see what does not answer"), "wait until it does")
 	case errdefs.ErrBusy:
-		return advise(wayout.Status.To("to see what is running"), "wait for its end")
+		return advise(remediation.Status.To("to see what is running"), "wait for its end")
 	case "":
 		return advise(r.showRun("for the details"), "correct the cause")
 	default:
-		return wayout.Textf("%v\n  %v", text, wayout.Manual("correct that").FollowedBy(retry))
+		return remediation.Textf("%v\n  %v", text, remediation.Manual("correct that").FollowedBy(retry))
 	}
 }
 
-func (r *run) showRun(purpose string) wayout.Way {
-	return wayout.ShowRun.To(purpose, strconv.FormatInt(r.record.GetRun(), 10))
+func (r *run) showRun(purpose string) remediation.Way {
+	return remediation.ShowRun.To(purpose, strconv.FormatInt(r.record.GetRun(), 10))
 }
 
 // worded gives an event its text and its ways out.
-func worded(e *homelabv1.Event, text wayout.Text) *homelabv1.Event {
+func worded(e *homelabv1.Event, text remediation.Text) *homelabv1.Event {
 	e.Text, e.WaysOut = text.Fields()
 	return e
 }

@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/tracing"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var errAbandoned = errors.New("cancelled, because the run was interrupted")
@@ -94,7 +94,7 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 	if err := r.awaitAnswer(s, func() error { return r.dispatch.MayRepeat(ctx, s) }); err != nil {
 		return nil, outcome{err: err}, false
 	}
-	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "trying again after: " + wayout.TextOf(err).Fact()})
+	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "trying again after: " + remediation.TextOf(err).Fact()})
 	return nil, outcome{}, true
 }
 

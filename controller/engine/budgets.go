@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/dispatch"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -25,7 +25,7 @@ func (r *run) noteOverride(s *homelabv1.Step, stayed *homelabv1.Override) {
 
 // noteUndrained notes the budgets that a stop without a drain has overridden.
 func (r *run) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
-	kept := workload.Keeping(workload.BudgetsOn(s.GetNode(), impact))
+	kept := workload.BlockedByBudgets(workload.BudgetsOn(s.GetNode(), impact))
 	if len(kept.Budgets) == 0 {
 		return
 	}
@@ -35,7 +35,7 @@ func (r *run) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
 
 // deferRestart reports whether err only defers the restart of a step's guest, and leaves that step out then.
 func (r *run) deferRestart(s *homelabv1.Step, err error) bool {
-	kept, ok := errors.AsType[dispatch.KeptError](err)
+	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok || !r.req.Options.Op.InWindow() {
 		return false
 	}
@@ -47,10 +47,10 @@ func (r *run) deferRestart(s *homelabv1.Step, err error) bool {
 
 // refuseIfKept gives a KeptError its ways out, and returns any other error as it is.
 func refuseIfKept(s *homelabv1.Step, err error) error {
-	kept, ok := errors.AsType[dispatch.KeptError](err)
+	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok {
 		return err
 	}
-	allow := wayout.Edit("k3s.overrideBudgets", "", "to go on all the same, remove k3s.overrideBudgets from the Spec").Then(wayout.Apply)
+	allow := remediation.Edit("k3s.overrideBudgets", "", "to go on all the same, remove k3s.overrideBudgets from the Spec").Then(remediation.Apply)
 	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%v", s.GetGuest(), kept, allow)
 }

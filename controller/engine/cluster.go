@@ -32,7 +32,7 @@ func (r *run) setGivenUpFor(ctx context.Context, snapshot string) error {
 // forgetCluster replaces the record of the cluster with nextCluster, and reports whether that was stored. A failure
 // counts as a failure of the run.
 func (r *run) forgetCluster(w fleet.State) bool {
-	err := r.fleet.Store.Cluster.Forget(r.life, r.lock, r.specID, w.OwnGuests(r.req.Spec), r.req.NextCluster())
+	err := r.fleet.Store.Cluster.Delete(r.life, r.lock, r.specID, w.OwnGuests(r.req.Spec), r.req.NextCluster())
 	if err == nil {
 		err = r.setGivenUpFor(r.life, "")
 	}

@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
@@ -77,13 +77,13 @@ func describeSteps(steps []*homelabv1.Step) string {
 }
 
 // toContinue returns the command that plans a later stage again.
-func (r *run) toContinue(purpose string) wayout.Way {
+func (r *run) toContinue(purpose string) remediation.Way {
 	way := r.req.AsGoal().Rest(purpose)
 	if r.req.Options.Op != nil {
 		return way
 	}
 	if r.restoring != "" {
-		way = wayout.Restore.To(purpose, r.restoring)
+		way = remediation.Restore.To(purpose, r.restoring)
 	}
 	if len(r.req.Text) > 0 && r.req.File != "" {
 		way.Args = append(way.Args, "-f", r.req.File)

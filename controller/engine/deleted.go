@@ -17,8 +17,8 @@ func (r *run) forgetDeletedGuests(w fleet.State) {
 	if !dropped {
 		return
 	}
-	for _, g := range r.fleet.Assess(r.req.Spec, w).Forgettable() {
-		if err := r.write(r.life, w, records.Forget(g.Name)); err != nil {
+	for _, g := range r.fleet.Assess(r.req.Spec, w).ObsoleteRecords() {
+		if err := r.write(r.life, w, records.Delete(g.Name)); err != nil {
 			r.fleet.Log.Warn("deleted guest not forgotten", "guest", g.Name, "error", err)
 		}
 	}

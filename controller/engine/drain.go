@@ -42,7 +42,7 @@ func (r *run) forgetDrains(w fleet.State) {
 	if otherWork := op != nil && op.Kind != assess.OpUndrain; otherWork || notBack {
 		return
 	}
-	_, back := assess.Drained(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), r.fleet.Now())
+	_, back := assess.Drained(r.fleet.Desired(r.req.Spec, w), fleet.Observed(r.req.Spec, w), r.fleet.Now())
 	for _, host := range back {
 		if op != nil && op.Host != host {
 			continue
@@ -66,7 +66,7 @@ func (r *run) leaveDrain(w fleet.State, host string) {
 	case len(d.Guests) > 0:
 		err = table.Put(r.life, r.lock, host, d)
 	default:
-		err = table.Forget(r.life, r.lock, host)
+		err = table.Delete(r.life, r.lock, host)
 	}
 	if err != nil {
 		r.fleet.Log.Warn("drain not forgotten", "host", host, "error", err)

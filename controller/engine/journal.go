@@ -11,8 +11,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/queue"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxStoredProgress is the number of stored events after which a run's progress events are only streamed.
@@ -45,7 +45,7 @@ func (j *journal) add(e *homelabv1.Event) {
 		e.Time = timestamppb.New(j.fleet.Now())
 	}
 	e.Run = j.run
-	e.Text, e.WaysOut = wayout.TextIn(e).ForSpec(j.spec).Fields()
+	e.Text, e.WaysOut = remediation.TextIn(e).ForSpec(j.spec).Fields()
 	rpc.SanitizeText(e) // invalid text would make the store refuse the whole batch
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -68,7 +68,7 @@ func (j *journal) write(events []*homelabv1.Event) {
 	j.written += int64(len(events))
 	byGuest := make(map[string][]*homelabv1.Event)
 	for _, e := range events {
-		if _, ok := storyEntry(e); ok {
+		if _, ok := guestEvent(e); ok {
 			byGuest[e.GetGuest()] = append(byGuest[e.GetGuest()], e)
 		}
 	}
@@ -77,8 +77,8 @@ func (j *journal) write(events []*homelabv1.Event) {
 		writes.Go(func() {
 			for _, e := range events {
 				// Each run repeats a note until something changes. The story needs it only once.
-				if entry, _ := storyEntry(e); entry.Kind != e.GetNote() || !j.storyEndsWith(guest, entry) {
-					j.appendStory(guest, entry)
+				if entry, _ := guestEvent(e); entry.Kind != e.GetNote() || !j.lastEventIs(guest, entry) {
+					j.appendGuestEvent(guest, entry)
 				}
 			}
 		})
@@ -86,21 +86,21 @@ func (j *journal) write(events []*homelabv1.Event) {
 	writes.Wait()
 }
 
-func (j *journal) appendStory(guest string, e store.StoryEntry) {
-	if err := j.fleet.Store.Stories.Append(context.Background(), guest, e); err != nil {
+func (j *journal) appendGuestEvent(guest string, e store.GuestEvent) {
+	if err := j.fleet.Store.GuestEvents.Append(context.Background(), guest, e); err != nil {
 		j.fleet.Log.Warn("story not stored", "run", j.run, "guest", guest, "error", err)
 	}
 }
 
-func (j *journal) storyEndsWith(guest string, e store.StoryEntry) bool {
-	last, err := j.fleet.Store.Stories.Latest(context.Background(), guest, 1)
+func (j *journal) lastEventIs(guest string, e store.GuestEvent) bool {
+	last, err := j.fleet.Store.GuestEvents.Latest(context.Background(), guest, 1)
 	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && last[0].Text == e.Text
 }
 
-// storyEntry converts an event into an entry of its guest's story. Only the end of a step, and a note that the guest was
+// guestEvent converts an event into an entry of its guest's story. Only the end of a step, and a note that the guest was
 // skipped or refused, belong there. For other events ok is false.
-func storyEntry(e *homelabv1.Event) (entry store.StoryEntry, ok bool) {
-	entry = store.StoryEntry{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}
+func guestEvent(e *homelabv1.Event) (entry store.GuestEvent, ok bool) {
+	entry = store.GuestEvent{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		entry.Kind = fleet.KindDone

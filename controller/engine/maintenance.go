@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A run writes the maintenance record of a machine before each step that changes it, so that the watch can judge the outcome without
@@ -51,7 +51,7 @@ func (r *run) beginMaintenance(w fleet.State, p *homelabv1.Plan) error {
 		return err
 	}
 	switch {
-	case op == nil, op.Upkeep == nil, len(goal.Blockers(p)) > 0:
+	case op == nil, op.Maintenance == nil, len(goal.Blockers(p)) > 0:
 		return nil
 	case r.req.IsLater():
 		return r.storeMissed(w, p)
@@ -86,7 +86,7 @@ func (r *run) expectHost(w fleet.State, p *homelabv1.Plan) error {
 }
 
 func (r *run) storeOverrides() (err error) {
-	for _, name := range r.req.Options.Op.Upkeep.Despite {
+	for _, name := range r.req.Options.Op.Maintenance.Despite {
 		for _, machine := range []records.Machine{records.GuestMachine(name), records.HostMachine(name)} {
 			err = errors.Join(err, r.changeMaintenance(machine, (*records.Maintenance).Release))
 		}
@@ -169,7 +169,7 @@ func (r *run) storeMissed(w fleet.State, p *homelabv1.Plan) error {
 			why = "it could not be updated at its turn"
 			r.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		}
-		err := r.changeMaintenance(records.GuestMachine(name), func(m *records.Maintenance) { m.Miss(r.record.GetRun(), r.systemOf(name), why) })
+		err := r.changeMaintenance(records.GuestMachine(name), func(m *records.Maintenance) { m.MarkMissed(r.record.GetRun(), r.systemOf(name), why) })
 		if err != nil {
 			return err
 		}
@@ -216,7 +216,7 @@ func (r *run) storeStepEnd(s *homelabv1.Step, failure error) error {
 		return failure
 	}
 	err := r.changeMaintenance(records.MachineOf(s), func(m *records.Maintenance) {
-		why := wayout.TextOf(failure).Fact()
+		why := remediation.TextOf(failure).Fact()
 		switch s.GetAction() {
 		case homelabv1.Action_ACTION_INSTALL, homelabv1.Action_ACTION_HOST_INSTALL:
 			if m.State == records.Installing { // else the gate has kept it from being sent
@@ -228,7 +228,7 @@ func (r *run) storeStepEnd(s *homelabv1.Step, failure error) error {
 			}
 		case homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_VERIFY:
 			if !r.hasNewSystem(s.GetGuest()) {
-				m.GoDown(r.systemOf(s.GetGuest()), why)
+				m.MarkDown(r.systemOf(s.GetGuest()), why)
 			}
 		default:
 		}

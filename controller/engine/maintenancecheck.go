@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // endMaintenance stores how the run has left its machines, and returns whether it is still complete. After a host's reboot, it is
@@ -57,7 +57,7 @@ func (r *run) checkReturned(w fleet.State) bool {
 		})
 		r.journal.add(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Host: op.Host, Note: noteName(homelabv1.NoteKind_NOTE_KIND_REFUSED),
-			Text: text, WaysOut: wayout.Messages(wayout.In(err)),
+			Text: text, WaysOut: remediation.Messages(remediation.In(err)),
 		})
 	}
 	return ok
@@ -75,7 +75,7 @@ func (r *run) checkRuns(machine records.Machine) error {
 	}
 	var seen records.Maintenance
 	err = r.changeMaintenance(machine, func(m *records.Maintenance) {
-		seen = m.Seen(records.MachineSeen{Works: true, Packages: pk, System: m.System}, r.fleet.Now())
+		seen = m.Observe(records.MachineObservation{Works: true, Packages: pk, System: m.System}, r.fleet.Now())
 		if machine.IsHost() || seen.State == records.UpdateFailed { // a guest has further checks to pass
 			*m = seen
 		}
@@ -84,9 +84,9 @@ func (r *run) checkRuns(machine records.Machine) error {
 	case err != nil:
 		return err
 	case seen.State == records.UpdateFailed:
-		return wayout.Errorf("%s\n%v", seen.Failure, wayout.Status.To("to see what it needs"))
+		return remediation.Errorf("%s\n%v", seen.Failure, remediation.Status.To("to see what it needs"))
 	case pk.GetRebootNeeded() != "":
-		return wayout.Errorf("it still needs a reboot: %s\n%v", pk.GetRebootNeeded(), wayout.Update.To("to finish its update", machine.Name()))
+		return remediation.Errorf("it still needs a reboot: %s\n%v", pk.GetRebootNeeded(), remediation.Update.To("to finish its update", machine.Name()))
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func removesKernels(s *homelabv1.Step) bool {
@@ -24,7 +24,7 @@ func (r *run) keepKernels(s *homelabv1.Step, failure error) bool {
 	}
 	r.count(func(*homelabv1.Summary) { r.needless++ })
 	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": left for the next update"})
-	why, _, _ := strings.Cut(wayout.TextOf(failure).Fact(), "\n")
+	why, _, _ := strings.Cut(remediation.TextOf(failure).Fact(), "\n")
 	r.warn(s, "the old kernels of "+records.MachineOf(s).Name()+" are not removed: "+why+"; to remove them, run there: apt autoremove")
 	return true
 }

@@ -36,7 +36,7 @@ func (r *run) dropReboot(w fleet.State) {
 	if err := r.changeMaintenance(records.HostMachine(op.Host), func(m *records.Maintenance) { m.ExpectBack("", time.Time{}) }); err != nil {
 		r.fleet.Log.Warn("end of the turn not stored", "host", op.Host, "error", err)
 	}
-	r.req.Stages = plan.WithoutReboot(slices.Concat([]plan.Part{{Spec: r.req.Spec, Op: op}}, r.req.Stages))
+	r.req.Stages = plan.WithoutReboot(slices.Concat([]plan.Stage{{Spec: r.req.Spec, Op: op}}, r.req.Stages))
 	r.report(r.calledOffBy, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO),
 		Text: op.Host + " does not reboot, because no other kernel boots next",

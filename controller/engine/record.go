@@ -20,8 +20,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // begin gives the run its number, its record and its journal. A second call does nothing.
@@ -80,7 +80,7 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *r
 	sum.ApiSilent = r.apiSilent(w)
 	sum.Continues = next != nil
 	if next != nil && len(r.req.Stages) > 0 {
-		sum.NextTitle = next.Options.Op.Upkeep.Title
+		sum.NextTitle = next.Options.Op.Maintenance.Title
 	}
 	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
 	state := FinalState(sum)
@@ -98,7 +98,7 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *r
 		result = store.ResultOK
 	}
 	rpc.SetAuditResult(ctx, result, auditSummary(r.record.GetRun(), sum))
-	r.finishRecord(state, wayout.Text{Words: text, Ways: wayout.In(interrupted)}, sum)
+	r.finishRecord(state, remediation.Text{Words: text, Ways: remediation.In(interrupted)}, sum)
 	if interrupted == nil {
 		r.forgetSelftest(w)
 	}
@@ -127,11 +127,11 @@ func (r *run) abort(ctx context.Context, err error) error {
 		text = err.Error()
 		sum.Refused = 1 // with a count, the notifier reports the run
 	}
-	r.finishRecord(state, wayout.Text{Words: text, Ways: wayout.In(err)}, sum)
+	r.finishRecord(state, remediation.Text{Words: text, Ways: remediation.In(err)}, sum)
 	return err
 }
 
-func (r *run) finishRecord(state string, text wayout.Text, sum *homelabv1.Summary) {
+func (r *run) finishRecord(state string, text remediation.Text, sum *homelabv1.Summary) {
 	f := r.fleet
 	now := r.fleet.Now()
 	r.journal.add(worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Took: durationpb.New(now.Sub(r.began))}, text))
@@ -169,7 +169,7 @@ func (r *run) apiSilent(w fleet.State) bool {
 	if goesDown := r.req.Is(assess.OpHostTurn) && r.req.Options.Op.Reboot() != nil; goesDown {
 		return false
 	}
-	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(assess.ClusterOf(r.fleet.Want(sp, w), fleet.Seen(sp, w)).API) {
+	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(assess.ClusterOf(r.fleet.Desired(sp, w), fleet.Observed(sp, w)).API) {
 		return false
 	}
 	return slices.ContainsFunc(sp.GuestNames(), func(name string) bool {

@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // reportPlan reports the start of the run and the notes of its plan, and counts the notes in the summary.
@@ -20,7 +20,7 @@ func (r *run) reportPlan(p *homelabv1.Plan) {
 	r.journal.add(&homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_RUN_STARTED, Text: fmt.Sprintf("run %d by %s: %d steps", r.record.GetRun(), r.req.By, len(p.GetSteps())),
 	})
-	r.addPlanToStories(p)
+	r.addPlanToGuestEvents(p)
 	for _, n := range p.GetNotes() {
 		r.count(func(sum *homelabv1.Summary) {
 			switch n.GetKind() {
@@ -39,8 +39,8 @@ func (r *run) reportPlan(p *homelabv1.Plan) {
 	}
 }
 
-// addPlanToStories writes into the story of each guest what is planned for it, and why.
-func (r *run) addPlanToStories(p *homelabv1.Plan) {
+// addPlanToGuestEvents writes into the story of each guest what is planned for it, and why.
+func (r *run) addPlanToGuestEvents(p *homelabv1.Plan) {
 	reasons := make(map[string]string)
 	words := make(map[string][]string)
 	for _, s := range p.GetSteps() {
@@ -58,7 +58,7 @@ func (r *run) addPlanToStories(p *homelabv1.Plan) {
 		if reasons[guest] != "" {
 			text += ": " + reasons[guest]
 		}
-		r.journal.appendStory(guest, store.StoryEntry{At: r.fleet.Now(), Kind: fleet.KindPlanned, Text: text, Run: r.record.GetRun()})
+		r.journal.appendGuestEvent(guest, store.GuestEvent{At: r.fleet.Now(), Kind: fleet.KindPlanned, Text: text, Run: r.record.GetRun()})
 	}
 }
 
@@ -96,7 +96,7 @@ func (r *run) reportNote(guest string, kind homelabv1.NoteKind, text string) {
 // warnf adds a warning, with the ways out among its arguments. guest may be empty.
 func (r *run) warnf(guest, format string, args ...any) {
 	note := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)}
-	r.journal.add(worded(note, wayout.Textf(format, args...)))
+	r.journal.add(worded(note, remediation.Textf(format, args...)))
 }
 
 // warn adds a warning about a step, which hlctl repeats at the end of the run.

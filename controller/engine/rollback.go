@@ -3,7 +3,7 @@ package engine
 import (
 	"github.com/homeiac/homelab/controller/fleet"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // rollbackDrain undoes the preparations of a run that did not fully succeed: the cordons of its drains, and the record
@@ -13,7 +13,7 @@ func (r *run) rollbackDrain(w fleet.State, p *homelabv1.Plan) {
 		_, before := w.Drained[drain.GetHost()]
 		if before || r.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
 			if r.req.Options.Op.Reboot() != nil {
-				r.warnf("", "%s does not reboot, and stays drained\n%v", drain.GetHost(), wayout.Undrain.To("to start its guests", drain.GetHost()))
+				r.warnf("", "%s does not reboot, and stays drained\n%v", drain.GetHost(), remediation.Undrain.To("to start its guests", drain.GetHost()))
 			}
 			return // the end of the drain lifts the cordons
 		}
@@ -50,5 +50,5 @@ func (r *run) uncordon(s *homelabv1.Step) {
 }
 
 func (r *run) stillCordoned(s *homelabv1.Step, err error) {
-	r.warnf(s.GetGuest(), "its Node may still be cordoned: %v\n%v", err, wayout.Apply.To("to let pods onto it again"))
+	r.warnf(s.GetGuest(), "its Node may still be cordoned: %v\n%v", err, remediation.Apply.To("to let pods onto it again"))
 }

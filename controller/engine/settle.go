@@ -92,7 +92,7 @@ func (r *run) noteAwaited(p *homelabv1.Plan, w fleet.State) {
 	r.awaited = make(map[string]bool)
 	unwell := make(map[string]bool)
 	for _, g := range r.fleet.Assess(r.req.Spec, w).Guests {
-		unwell[g.Name] = g.Condition.Health == assess.Unwell
+		unwell[g.Name] = g.Condition.Health == assess.Unhealthy
 	}
 	for _, n := range p.GetNotes() {
 		waits := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING
@@ -162,7 +162,7 @@ func busyNote(p *homelabv1.Plan) string {
 
 // checkChoices refuses choices that rest on a Spec which another run has replaced since.
 func (r *run) checkChoices(w fleet.State) error {
-	if r.req.Short != nil && r.req.Number == 1 && r.req.Short.After != w.LastSpec {
+	if r.req.Defaulting != nil && r.req.Number == 1 && r.req.Defaulting.After != w.LastSpec {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")
 	}
 	return nil

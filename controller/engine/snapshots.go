@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // RecordSnapshotFailure stores why an attempt after the last snapshot has failed.
@@ -31,12 +31,12 @@ func (r *run) takeFirstSnapshot(w fleet.State) {
 	if err != nil || !last.Of(w.Cluster).At.IsZero() || SnapshotsSince(sp, w, last).IsZero() {
 		return
 	}
-	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnapshot}}
+	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnapshot}}
 	p := r.planner.Make(sp, w)
 	for _, s := range p.GetSteps() {
 		if err := r.sendUnplanned(w, p, s); err != nil {
-			r.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, wayout.Snapshot.To("to take one"))
-			RecordSnapshotFailure(r.life, r.fleet, r.specID, last, wayout.TextOf(err).Fact())
+			r.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, remediation.Snapshot.To("to take one"))
+			RecordSnapshotFailure(r.life, r.fleet, r.specID, last, remediation.TextOf(err).Fact())
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 		return err
 	}
 	for _, gone := range w.Specs.Superseded(sp) {
-		if err := table.Forget(ctx, r.lock, gone.ID); err != nil {
+		if err := table.Delete(ctx, r.lock, gone.ID); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,8 @@ func (r *run) specRecord(w fleet.State) (record store.Spec, err error) {
 		record.By = r.req.By
 		record.At = now
 	}
-	if r.req.Short != nil {
-		record.Choices, err = json.Marshal(r.req.Short.Choices)
+	if r.req.Defaulting != nil {
+		record.Choices, err = json.Marshal(r.req.Defaulting.Choices)
 	}
 	return record, err
 }
@@ -87,8 +87,8 @@ func (r *run) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 	if p.GetSpecChange() == nil || r.req.Options.Op != nil {
 		return false
 	}
-	want := r.fleet.Want(sp, w)
-	seen := fleet.Seen(sp, w)
+	want := r.fleet.Desired(sp, w)
+	seen := fleet.Observed(sp, w)
 	if want.Last == nil { // a new Spec is compared with one that has no guests
 		empty := *sp
 		empty.Guests = nil
@@ -165,7 +165,7 @@ func (r *run) forgetEndedSpecs(ctx context.Context) error {
 		return err
 	}
 	for _, ended := range mem.Specs.Ended(r.fleet.Now()) {
-		if err := r.fleet.Store.Specs.Forget(ctx, r.lock, ended.ID); err != nil {
+		if err := r.fleet.Store.Specs.Delete(ctx, r.lock, ended.ID); err != nil {
 			return err
 		}
 		r.reportNote("", homelabv1.NoteKind_NOTE_KIND_INFO, "Spec "+ended.Name+" has nothing left, and is forgotten")
@@ -181,7 +181,7 @@ func (r *run) forgetSelftest(w fleet.State) {
 		return
 	}
 	owner := store.Owner{ID: r.specID, Guests: slices.Concat(r.req.Spec.GuestNames(), w.Specs.Own.Guests())}
-	if err := r.fleet.Store.Specs.ForgetWithGuests(r.life, r.lock, owner); err != nil {
+	if err := r.fleet.Store.Specs.DeleteWithGuests(r.life, r.lock, owner); err != nil {
 		r.fleet.Log.Warn("selftest not forgotten", "error", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // runStep runs one step, records its result, and reports it.
@@ -88,18 +88,18 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		// removes the learner after it has seen that k3s does not run.
 		r.fleet.Log.Info("the next run checks what the step left", "step", s.GetId())
 	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
-		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + wayout.TextOf(err).Fact()})
+		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + remediation.TextOf(err).Fact()})
 	}
 	r.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
 	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) {
-		if err := r.dispatch.Results.RecordFailure(r.life, s, wayout.ForSpec(v.err, r.journal.spec)); err != nil {
+		if err := r.dispatch.Results.RecordFailure(r.life, s, remediation.ForSpec(v.err, r.journal.spec)); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)
 		}
 	}
 	r.count(func(sum *homelabv1.Summary) {
 		sum.Failed++
 		if sum.GetFailed() == 1 {
-			r.leftUndone = action.Describe(s) + ": " + wayout.TextOf(v.err).Fact()
+			r.leftUndone = action.Describe(s) + ": " + remediation.TextOf(v.err).Fact()
 		}
 		r.failed = append(r.failed, s)
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Unknown is neither yes nor no. A run asks again for Timing.Answer: before it plans, before a step, and for its summary.
@@ -42,7 +42,7 @@ func (r *run) awaitAnswer(s *homelabv1.Step, ask func() error) error {
 		if !time.Now().Before(until) {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "still after %s: %v", human.Span(r.timing.Answer), err)
 		}
-		if why, _, _ := strings.Cut(wayout.TextOf(err).Fact(), "\n"); why != reported {
+		if why, _, _ := strings.Cut(remediation.TextOf(err).Fact(), "\n"); why != reported {
 			reported = why
 			r.report(s, &homelabv1.Event{
 				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(r.timing.Answer),
@@ -76,7 +76,7 @@ func (r *run) rolls() bool {
 	if op == nil || op.WithoutQuorum {
 		return false
 	}
-	return op.Upkeep != nil || op.Is(assess.OpDrain, assess.OpUpgrade, assess.OpRecreateOutdated)
+	return op.Maintenance != nil || op.Is(assess.OpDrain, assess.OpUpgrade, assess.OpRecreateOutdated)
 }
 
 // silenceBehind returns the silence of the cluster because of which p may lack steps, or "" if the run does not wait for one.

@@ -18,7 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -28,7 +28,7 @@ func (r *run) checkWindow(ctx context.Context, w fleet.State) error {
 		return nil
 	}
 	last, err := r.fleet.Store.Windows.Get(ctx, w.SpecID())
-	if last.Closed.Equal(r.req.Options.Op.Upkeep.WindowCloses) {
+	if last.Closed.Equal(r.req.Options.Op.Maintenance.WindowCloses) {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another run has used this window")
 	}
 	return err
@@ -40,7 +40,7 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 	switch {
 	case !op.InWindow() || s.GetAction() != homelabv1.Action_ACTION_INSTALL:
 		return ""
-	case r.fleet.Now().After(op.Upkeep.WindowCloses):
+	case r.fleet.Now().After(op.Maintenance.WindowCloses):
 		return "the window has closed"
 	}
 	err := r.awaitAnswer(s, func() error {
@@ -48,7 +48,7 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 		if err != nil {
 			return err
 		}
-		return dispatch.UnlessYes(r.planner.MayUseWindow(r.req.Spec, w, s.GetGuest()))
+		return dispatch.RequireYes(r.planner.MayUseWindow(r.req.Spec, w, s.GetGuest()))
 	})
 	if err != nil {
 		return err.Error()
@@ -93,7 +93,7 @@ func (r *run) storeWindow(p *homelabv1.Plan) (err error) {
 			err = errors.Join(err, r.changeMaintenance(records.GuestMachine(guest), func(m *records.Maintenance) { m.MissWindow(reasons[guest]) }))
 		}
 	}
-	return errors.Join(err, r.fleet.Store.Windows.Put(r.life, r.lock, r.specID, store.Window{Closed: op.Upkeep.WindowCloses}))
+	return errors.Join(err, r.fleet.Store.Windows.Put(r.life, r.lock, r.specID, store.Window{Closed: op.Maintenance.WindowCloses}))
 }
 
 // resumeWindows forgets the failures that keep the Spec from using its window.
@@ -145,12 +145,12 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 	lines = append(lines, r.budgetLines(p)...)
 	switch why, _, _ := strings.Cut(r.leftUndone, "\n"); {
 	case len(r.failed) > 0:
-		lines = append(lines, "Failed: "+why, wayout.Update.To("No further window is used until you have run").ForSpec(p.GetSpec()).String())
+		lines = append(lines, "Failed: "+why, remediation.Update.To("No further window is used until you have run").ForSpec(p.GetSpec()).String())
 	case why != "":
 		lines = append(lines, "The others wait for the next window: "+why)
 	}
 	head := fmt.Sprintf("Updates of %s: %s.", r.req.Spec.Name, cmp.Or(strings.Join(sums, "; "), "none installed"))
-	return strings.Join(slices.Concat([]string{head}, lines, []string{wayout.ShowRun.To("See", fmt.Sprint(r.record.GetRun())).String()}), "\n")
+	return strings.Join(slices.Concat([]string{head}, lines, []string{remediation.ShowRun.To("See", fmt.Sprint(r.record.GetRun())).String()}), "\n")
 }
 
 // budgetLines says which restarts a run in a window has deferred, and which went on although pods stayed.
@@ -166,7 +166,7 @@ func (r *run) budgetLines(p *homelabv1.Plan) (lines []string) {
 		lines = append(lines[:mostNames], fmt.Sprintf("- and %d more", len(lines)-mostNames))
 	}
 	if len(deferred) > 0 && !r.req.Spec.K3s.KeepsBudgets(false) {
-		lines = append(lines, wayout.Update.To("To restart all the same").ForSpec(p.GetSpec()).String())
+		lines = append(lines, remediation.Update.To("To restart all the same").ForSpec(p.GetSpec()).String())
 	}
 	return lines
 }

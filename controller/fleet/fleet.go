@@ -52,8 +52,8 @@ func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log 
 	return f
 }
 
-// Request is what a caller asks for in addition to the Spec.
-type Request struct {
+// PlanOptions is what a caller asks for in addition to the Spec.
+type PlanOptions struct {
 	Op      *assess.Operation // nil to apply the Spec
 	Destroy map[string]bool   // guests whose destruction was confirmed by name
 	Heal    bool              // the controller started the run by itself

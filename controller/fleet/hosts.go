@@ -64,7 +64,7 @@ func (f *Fleet) ForgetRemoved(ctx context.Context) error {
 		if !stored {
 			continue
 		}
-		if err := f.Store.Hosts.Forget(ctx, name); err != nil {
+		if err := f.Store.Hosts.Delete(ctx, name); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/gossip"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // HostState is the last known state of a host.
@@ -72,7 +72,7 @@ func Answers(s HostState) bool {
 
 // asRemoved returns the state of a host that was removed from the fleet, but is still in the Spec.
 func asRemoved(s HostState, now time.Time) HostState {
-	reason := "removed: its certificate is revoked; " + wayout.AddHost.To("apply a Spec that does not name it, or add it again").String()
+	reason := "removed: its certificate is revoked; " + remediation.AddHost.To("apply a Spec that does not name it, or add it again").String()
 	if s.LastSeen.IsZero() {
 		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
 	}
@@ -195,16 +195,16 @@ func failureReason(s HostState, a answer) string {
 	ip, _, _ := net.SplitHostPort(a.address)
 	switch expiredAt := rpc.PeerExpiredAt(a.err); {
 	case !expiredAt.IsZero():
-		replace := wayout.AddHost.To("to give it a new one", "root@"+ip, "--replace")
+		replace := remediation.AddHost.To("to give it a new one", "root@"+ip, "--replace")
 		return fmt.Sprintf("the certificate of its agent expired on %s; %v", expiredAt.UTC().Format(time.DateOnly), replace)
 	case rpc.IsOtherRoot(a.err):
-		return "its agent has another root certificate; " + wayout.AddHost.To("to give it the present one", "root@"+ip, "--replace").String()
+		return "its agent has another root certificate; " + remediation.AddHost.To("to give it the present one", "root@"+ip, "--replace").String()
 	case s.LastSeen.IsZero():
 		return a.err.Error()
 	case a.reach == gossip.Silent:
 		return "nothing answers at " + a.address
 	case a.reach == gossip.AgentGone:
-		return fmt.Sprintf("%s refuses the connection; %v", a.address, wayout.CheckAgent)
+		return fmt.Sprintf("%s refuses the connection; %v", a.address, remediation.CheckAgent)
 	}
 	return fmt.Sprintf("its agent gives an unexpected answer: %v", a.err)
 }

@@ -16,7 +16,7 @@ import (
 func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 	for _, name := range sp.ImageNames() {
 		i := sp.Images[name]
-		present := assess.Want{Images: w.Images}.Present(i)
+		present := assess.Desired{Images: w.Images}.Present(i)
 		if present.SHA256 != "" && present.Bytes > 0 {
 			continue
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // inspectTimeout bounds an inspection, which may download the lists of packages. It is shorter than the wait of hlctl for a plan.
@@ -61,15 +61,15 @@ func (f *Fleet) InspectAgain(ctx context.Context, m Machines, poll, limit time.D
 	until := time.Now().Add(limit)
 	for {
 		found, err := f.Inspect(ctx, m)
-		owed := slices.ContainsFunc(m.Hosts, func(host string) bool { return f.OwesInspection(host, found) })
+		owed := slices.ContainsFunc(m.Hosts, func(host string) bool { return f.InspectionIncomplete(host, found) })
 		if err != nil || !owed || time.Now().After(until) || !sleep.For(ctx, poll) {
 			return found, err
 		}
 	}
 }
 
-// OwesInspection reports whether an inspection lacks a host whose agent is up, and new enough for it.
-func (f *Fleet) OwesInspection(host string, found assess.Inspection) bool {
+// InspectionIncomplete reports whether an inspection lacks a host whose agent is up, and new enough for it.
+func (f *Fleet) InspectionIncomplete(host string, found assess.Inspection) bool {
 	seen := f.Observer.All()[host]
 	return found.Hosts[host] == nil && seen.State == homelabv1.HostState_HOST_STATE_ONLINE && seen.Observation.GetBootId() != ""
 }
@@ -118,7 +118,7 @@ func (f *Fleet) inspectOn(ctx context.Context, host string, req *agentv1.Inspect
 		}
 		why = err.Error()
 		if rpc.IsUnknownCall(err) {
-			why = "the agent of " + host + " is too old for that; " + wayout.UpgradeHosts.To("to upgrade it").String()
+			why = "the agent of " + host + " is too old for that; " + remediation.UpgradeHosts.To("to upgrade it").String()
 		}
 	}
 	resp := &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}

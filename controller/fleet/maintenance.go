@@ -42,7 +42,7 @@ func (f *Fleet) StoreReturns(ctx context.Context, sp *spec.Spec, w State) error 
 	if len(w.Drained) == 0 {
 		return nil
 	}
-	_, back := assess.Drained(f.Want(sp, w), Seen(sp, w), f.Now())
+	_, back := assess.Drained(f.Desired(sp, w), Observed(sp, w), f.Now())
 	for _, host := range back {
 		d := w.Drained[host]
 		if d.Ended || w.Hosts[host].ObservedAt.Before(d.At) {

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Gossip knows the agents and controllers of the fleet, and their addresses. It authorises nothing.
@@ -221,7 +221,7 @@ func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
 	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, looksRequested: t.inside, ofOthers: t.ofOthers}
 	if a.address == "" {
-		a.err = errdefs.Errorf(errdefs.ErrUnavailable, "no agent is named %s; %v; %v", t.Name, wayout.ListAgents, wayout.InstallAgent)
+		a.err = errdefs.Errorf(errdefs.ErrUnavailable, "no agent is named %s; %v; %v", t.Name, remediation.ListAgents, remediation.InstallAgent)
 		return a
 	}
 	if !gossiped || !peer.Alive {

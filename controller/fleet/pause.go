@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/store"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // PauseReason returns the PauseText of the present pause, or "" if changes are not paused.
@@ -23,5 +23,5 @@ func PauseText(p store.Pause) string {
 	if p.Reason != "" {
 		text = p.Reason + " (" + text + ")"
 	}
-	return text + "; " + wayout.EndPause.String()
+	return text + "; " + remediation.EndPause.String()
 }

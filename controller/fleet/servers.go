@@ -87,7 +87,7 @@ func (f *Fleet) AddressOf(host string) string {
 // HealthyServerNames returns the servers whose Node is Ready and whose etcd member is a healthy voter. The guest
 // that started the cluster comes first.
 func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
-	cluster := assess.ClusterOf(f.Want(sp, w), Seen(sp, w))
+	cluster := assess.ClusterOf(f.Desired(sp, w), Observed(sp, w))
 	var names []string
 	for _, name := range sp.GuestNames() {
 		rec := w.Guests[name]

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Stored holds the records of earlier runs, for one Spec.
@@ -33,7 +33,7 @@ type Stored struct {
 	Removed   map[string]bool               // the hosts that a person removed for good
 	replaced  map[string]records.ReplacedVM // by uuid
 	histories map[string]assess.History     // by guest
-	Request   Request
+	Request   PlanOptions
 	// Maintenance has the machines of all Specs.
 	Maintenance map[records.Machine]records.Maintenance
 }
@@ -103,7 +103,7 @@ func (f *Fleet) Verifier(s Stored) func(*homelabv1.VirtualMachine, string) inven
 }
 
 // Observe reads the records, and then calls Survey.
-func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask Request, keep bool) (State, error) {
+func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, keep bool) (State, error) {
 	mem, err := f.Stored(ctx, sp)
 	if err != nil {
 		return State{}, err
@@ -133,7 +133,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
 
-	byMarks := correct.Marks(f.Want(sp, w), Seen(sp, w), f.Now())
+	byMarks := correct.Marks(f.Desired(sp, w), Observed(sp, w), f.Now())
 	w.CorrectedGuests = byMarks.Guests
 	w.FormerNames = byMarks.FormerNames
 	again := byMarks.LookAgain
@@ -155,7 +155,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	if keep && ctx.Err() == nil {
 		f.external.Store(w.SpecID(), w.external)
 	}
-	w.CorrectedGuests = append(w.CorrectedGuests, correct.Looks(f.Want(sp, w), Seen(sp, w))...)
+	w.CorrectedGuests = append(w.CorrectedGuests, correct.Looks(f.Desired(sp, w), Observed(sp, w))...)
 	f.TrackGuests(ctx, sp, &w, keep)
 	return w
 }
@@ -223,11 +223,11 @@ func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) 
 
 // Assess returns the planner's assessment of a state.
 func (f *Fleet) Assess(sp *spec.Spec, w State) *assess.State {
-	return assess.Of(f.Want(sp, w), Seen(sp, w), f.Now())
+	return assess.Of(f.Desired(sp, w), Observed(sp, w), f.Now())
 }
 
-// Want returns the planner's input from the Spec, the records and the request.
-func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
+// Desired returns the planner's input from the Spec, the records and the request.
+func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 	vmids := make(map[string][]int32)
 	for name, s := range f.Observer.All() {
 		vmids[name] = s.VMIDs
@@ -237,9 +237,9 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 	if w.Request.sweeps() {
 		ownerless = w.Specs.Ownerless(others)
 	}
-	return assess.Want{
+	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
-		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: wayout.Without(w.Paused, wayout.EndPause), Drained: w.Drained, History: w.histories,
+		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
@@ -247,8 +247,8 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 	}
 }
 
-// Seen returns the planner's input from the observations.
-func Seen(sp *spec.Spec, w State) assess.Seen {
+// Observed returns the planner's input from the observations.
+func Observed(sp *spec.Spec, w State) assess.Observed {
 	hosts := make(map[string]inventory.Observed, len(sp.Hosts))
 	for name := range sp.Hosts {
 		hosts[name] = w.Hosts[name].Observed()
@@ -265,7 +265,7 @@ func Seen(sp *spec.Spec, w State) assess.Seen {
 			hosts[name] = s.Observed()
 		}
 	}
-	return assess.Seen{Hosts: hosts, External: w.external}
+	return assess.Observed{Hosts: hosts, External: w.external}
 }
 
 // OwnGuests returns the recorded guests, except those of other Specs, which have their own clusters.

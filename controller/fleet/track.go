@@ -120,7 +120,7 @@ func (t *Tracker) advance(track func(map[string]assess.History) map[string]asses
 
 // sameSignals reports whether two histories differ only in the time of the last observation.
 func sameSignals(a, b assess.History) bool {
-	return slices.EqualFunc(a, b, func(x, y assess.Sighting) bool {
+	return slices.EqualFunc(a, b, func(x, y assess.Symptom) bool {
 		return x.Signal == y.Signal && x.Since.Equal(y.Since) && x.Text == y.Text && x.UUID == y.UUID
 	})
 }
@@ -152,7 +152,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	}
 	states := f.Assess(sp, *w).Guests
 	f.Tracker.mu.Lock()
-	f.Tracker.unhealthy[w.SpecID()] = slices.ContainsFunc(states, func(g *assess.Guest) bool { return g.Condition.Health == assess.Unwell })
+	f.Tracker.unhealthy[w.SpecID()] = slices.ContainsFunc(states, func(g *assess.Guest) bool { return g.Condition.Health == assess.Unhealthy })
 	f.Tracker.mu.Unlock()
 	for _, g := range states {
 		if f.Busy(g.Name) {

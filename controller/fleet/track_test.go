@@ -55,19 +55,19 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 }
 
 func TestWhatAStoryTellsLast(t *testing.T) {
-	seen := func(state string) store.StoryEntry { return store.StoryEntry{Kind: kindSeen, State: state} }
-	parked := store.StoryEntry{Kind: kindParked, State: stateParked}
-	resumed := store.StoryEntry{Kind: KindDone, State: StateResumed}
+	seen := func(state string) store.GuestEvent { return store.GuestEvent{Kind: kindSeen, State: state} }
+	parked := store.GuestEvent{Kind: kindParked, State: stateParked}
+	resumed := store.GuestEvent{Kind: KindDone, State: StateResumed}
 	for _, c := range []struct {
 		name  string
-		story []store.StoryEntry
+		story []store.GuestEvent
 		want  reported
 	}{
 		{"nothing", nil, reported{}},
-		{"seen", []store.StoryEntry{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reported{state: "unwell/stopped"}},
-		{"parked", []store.StoryEntry{seen("unwell/stopped"), parked}, reported{state: "unwell/stopped", parked: true}},
-		{"parked and resumed", []store.StoryEntry{seen("unwell/stopped"), parked, resumed}, reported{state: "unwell/stopped"}},
-		{"parked and well again", []store.StoryEntry{parked, seen("healthy")}, reported{state: "healthy"}},
+		{"seen", []store.GuestEvent{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reported{state: "unwell/stopped"}},
+		{"parked", []store.GuestEvent{seen("unwell/stopped"), parked}, reported{state: "unwell/stopped", parked: true}},
+		{"parked and resumed", []store.GuestEvent{seen("unwell/stopped"), parked, resumed}, reported{state: "unwell/stopped"}},
+		{"parked and well again", []store.GuestEvent{parked, seen("healthy")}, reported{state: "healthy"}},
 	} {
 		if got := lastReported(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

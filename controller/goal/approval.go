@@ -118,7 +118,7 @@ func covers(shown, s *homelabv1.Step) bool {
 	if s.GetDestroys() && !sameVM {
 		return false
 	}
-	losesMore := loss.Beyond(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
+	losesMore := loss.Unlisted(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
 	return !losesMore && within(s.GetDeletes(), shown.GetDeletes()) && within(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
 }
 

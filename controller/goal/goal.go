@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Goal is a confirmed request that has not succeeded yet. It is about the stored version of its Spec. No backup has it.
@@ -23,7 +23,7 @@ type Goal struct {
 	Since time.Time `json:"since"`
 	// SpecDigest identifies the version of the Spec that was confirmed.
 	SpecDigest string `json:"specDigest"`
-	// Operation is nil for an apply. The other fields are its options, as in assess.Want.
+	// Operation is nil for an apply. The other fields are its options, as in assess.Desired.
 	Operation     *assess.Operation `json:"operation,omitempty"`
 	Destroy       map[string]bool   `json:"destroy,omitempty"`
 	IgnoreBudgets map[string]bool   `json:"ignoreBudgets,omitempty"`
@@ -55,13 +55,13 @@ type Failure struct {
 
 // Command is a command of hlctl. Spec is empty if it was about all Specs.
 type Command struct {
-	Name wayout.Command `json:"name"`
-	Args []string       `json:"args,omitempty"`
-	Spec string         `json:"spec,omitempty"`
+	Name remediation.Command `json:"name"`
+	Args []string            `json:"args,omitempty"`
+	Spec string              `json:"spec,omitempty"`
 }
 
 // IsMaintenance reports whether the goal is an update or a reboot.
-func (g *Goal) IsMaintenance() bool { return g.Operation != nil && g.Operation.Upkeep != nil }
+func (g *Goal) IsMaintenance() bool { return g.Operation != nil && g.Operation.Maintenance != nil }
 
 // Stage is an operation for the Spec with a name.
 type Stage struct {

@@ -21,7 +21,7 @@ func TestWhatTheLastRunMeansForAGoal(t *testing.T) {
 	const skipped, refused = homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED
 	apply := &Goal{}
 	update := &Goal{Operation: stageOn(assess.OpHostTurn, "pve2")}
-	window := &Goal{Operation: &assess.Operation{Kind: assess.OpUpdate, Upkeep: &assess.Upkeep{WindowCloses: noon}}}
+	window := &Goal{Operation: &assess.Operation{Kind: assess.OpUpdate, Maintenance: &assess.MaintenanceStage{WindowCloses: noon}}}
 	failedStep := Outcome{Summary: &homelabv1.Summary{Failed: 1, Skipped: 2}, Cause: "install web", Resumed: true}
 	skippedStep := Outcome{Summary: &homelabv1.Summary{Skipped: 1}, Cause: "closed"}
 	for name, c := range map[string]struct {

@@ -5,16 +5,16 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func stageOn(kind assess.OperationKind, host string) *assess.Operation {
-	return &assess.Operation{Kind: kind, Host: host, Upkeep: &assess.Upkeep{}}
+	return &assess.Operation{Kind: kind, Host: host, Maintenance: &assess.MaintenanceStage{}}
 }
 
 func TestTheWayOutRepeatsNothingThatWasDone(t *testing.T) {
-	reboot := &Command{Name: wayout.RebootHost, Args: []string{"pve1", "pve2", "pve3"}}
-	update := &Command{Name: wayout.Update, Args: []string{"--hosts"}}
+	reboot := &Command{Name: remediation.RebootHost, Args: []string{"pve1", "pve2", "pve3"}}
+	update := &Command{Name: remediation.Update, Args: []string{"--hosts"}}
 	waits := stageOn(assess.OpUndrain, "pve2")
 	third := Stage{Operation: stageOn(assess.OpHostTurn, "pve3")}
 	const undrain = "when pve2 runs, to start its guests: hlctl hosts undrain pve2\n"
@@ -37,23 +37,23 @@ func TestWhichRequestSettlesAFailedGoal(t *testing.T) {
 		return &Goal{Operation: &assess.Operation{Kind: kind, Host: "pve2"}}
 	}
 	apply := &Goal{}
-	typed := func(name wayout.Command, args ...string) *Goal {
+	typed := func(name remediation.Command, args ...string) *Goal {
 		return &Goal{Command: &Command{Name: name, Args: args}, Operation: stageOn(assess.OpUndrain, "pve2")}
 	}
-	update := typed(wayout.Update, "--hosts")
+	update := typed(remediation.Update, "--hosts")
 	update.Stages = []Stage{{Operation: stageOn(assess.OpHostTurn, "pve3")}}
 	update.Stages[0].Operation.Guests = []string{"web"}
-	lastReboot := typed(wayout.RebootHost, "pve2")
+	lastReboot := typed(remediation.RebootHost, "pve2")
 	for name, c := range map[string]struct {
 		failed, later  *Goal
 		sameSpec, want bool
 	}{
 		"the same update":              {update, update, true, true},
 		"with work in another Spec":    {update, update, false, true},
-		"all that is left, by name":    {update, typed(wayout.Update, "pve3", "web"), true, true},
-		"only the host that is left":   {update, typed(wayout.Update, "pve3"), true, false},
-		"only the guests":              {update, typed(wayout.Update), true, false},
-		"a reboot in its place":        {update, typed(wayout.RebootHost, "pve3", "web"), true, false},
+		"all that is left, by name":    {update, typed(remediation.Update, "pve3", "web"), true, true},
+		"only the host that is left":   {update, typed(remediation.Update, "pve3"), true, false},
+		"only the guests":              {update, typed(remediation.Update), true, false},
+		"a reboot in its place":        {update, typed(remediation.RebootHost, "pve3", "web"), true, false},
 		"an apply after an update":     {update, apply, true, false},
 		"an undrain after an update":   {update, of(assess.OpUndrain), true, false},
 		"the undrain that was left":    {lastReboot, of(assess.OpUndrain), true, true},

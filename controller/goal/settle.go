@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // IsSettledBy reports whether a person's request includes what a failed goal has left. sameSpec is false if that request had no
@@ -33,7 +33,7 @@ func (g *Goal) IsSettledBy(later *Goal, sameSpec bool) bool {
 // isIncludedIn reports whether a command asks for all machines that an update or a reboot has left.
 func (g *Goal) isIncludedIn(c *Command, sameSpec bool) bool {
 	if g.Operation.InWindow() && sameSpec { // the next window does the rest
-		return c.Name == wayout.Update
+		return c.Name == remediation.Update
 	}
 	if g.Command != nil && g.Command.Name != c.Name {
 		return false

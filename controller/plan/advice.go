@@ -7,14 +7,14 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Adviser finds ways out that the planner accepts. It plans each command before it advises it. In place of one that is
 // refused, it tries the ways out of that refusal.
 type Adviser struct {
 	st     *assess.State
-	seen   assess.Seen
+	seen   assess.Observed
 	trials map[string]*homelabv1.Plan // by the line to type
 	limit  int                        // see trialGuests
 }
@@ -23,20 +23,20 @@ type Adviser struct {
 const trialGuests = 20_000
 
 // NewAdviser returns the Adviser for an assessment, and the observations that it was made from.
-func NewAdviser(st *assess.State, seen assess.Seen) *Adviser {
+func NewAdviser(st *assess.State, seen assess.Observed) *Adviser {
 	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, limit: trialGuests}
 }
 
 // search returns the two best ways out that the candidates lead to. g is the guest that they shall help, or nil.
-func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way {
-	var found []wayout.Way
+func (a *Adviser) search(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
+	var found []remediation.Way
 	var lastObstacle, beforeApply string // the latter is one that an apply removes, although that is refused for g
 	met := map[string]bool{}
 	for _, w := range candidates {
 		met[key(w)] = true
 	}
-	var visit func(wayout.Way)
-	visit = func(w wayout.Way) {
+	var visit func(remediation.Way)
+	visit = func(w remediation.Way) {
 		obstacles, accepted := a.try(w, g)
 		if accepted {
 			found = append(found, w)
@@ -44,11 +44,11 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 		for _, n := range obstacles {
 			lastObstacle = cmp.Or(a.unsaid(n, obstacleOf(n)), lastObstacle)
 			for _, next := range a.waysPast(n, w) {
-				if next.Command == wayout.Apply && w.Command == wayout.Recreate {
+				if next.Command == remediation.Apply && w.Command == remediation.Recreate {
 					beforeApply = obstacleOf(n)
 				}
 				overrides := len(next.Flag("--despite")) > 0
-				if !met[key(next)] && next.Command != wayout.Destroy && !overrides {
+				if !met[key(next)] && next.Command != remediation.Destroy && !overrides {
 					met[key(next)] = true
 					visit(next)
 				}
@@ -58,8 +58,8 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 	for _, w := range candidates {
 		visit(w)
 	}
-	slices.SortStableFunc(found, func(x, y wayout.Way) int { return cmp.Compare(rankOf(x, g), rankOf(y, g)) })
-	look := wayout.Plan.To("to see what it needs")
+	slices.SortStableFunc(found, func(x, y remediation.Way) int { return cmp.Compare(rankOf(x, g), rankOf(y, g)) })
+	look := remediation.Plan.To("to see what it needs")
 	switch {
 	case len(found) == 0, rankOf(found[0], g) == triedBefore:
 		look.Because = lastObstacle
@@ -76,10 +76,10 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 }
 
 // key is the same for ways whose first steps do the same.
-func key(w wayout.Way) string { return cmp.Or(w.Line(), w.Purpose) }
+func key(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
 
 // try plans the first step of a way, and reports whether that helps. If not, it returns the notes that say why.
-func (a *Adviser) try(w wayout.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
+func (a *Adviser) try(w remediation.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
 	p, planned := a.plan(w)
 	if !planned || p == nil {
 		return nil, !planned
@@ -103,8 +103,8 @@ func (a *Adviser) try(w wayout.Way, g *assess.Guest) (obstacles []*homelabv1.Not
 			}
 		}
 	}
-	preparesIt := w.Command == wayout.Apply && len(steps) > 0 && len(obstacles) > 0
-	needsNoStep := w.Command == wayout.Undrain || p.GetForgetsCluster()
+	preparesIt := w.Command == remediation.Apply && len(steps) > 0 && len(obstacles) > 0
+	needsNoStep := w.Command == remediation.Undrain || p.GetForgetsCluster()
 	if helps := acts || preparesIt || needsNoStep; helps && !refused {
 		return nil, true
 	}
@@ -128,7 +128,7 @@ func (a *Adviser) withoutVainBoots(p *homelabv1.Plan) []*homelabv1.Step {
 
 // isOccupied reports whether Proxmox works on a guest's VM. No fault of it counts meanwhile, so waiting for one is in vain.
 func isOccupied(g *assess.Guest) bool {
-	return g != nil && assess.Occupied(g.VM, g.VM.GetTasks()).Blocks()
+	return g != nil && assess.LockOrTask(g.VM, g.VM.GetTasks()).Blocks()
 }
 
 func holdsBack(kind homelabv1.NoteKind) bool {
@@ -138,19 +138,19 @@ func holdsBack(kind homelabv1.NoteKind) bool {
 }
 
 // subjects returns the guests whose steps and notes say whether a command helps. None stands for the whole plan.
-func subjects(w wayout.Way, g *assess.Guest) []string {
+func subjects(w remediation.Way, g *assess.Guest) []string {
 	switch {
-	case guestOperations[w.Command] != "", w.Command == wayout.Update:
+	case guestOperations[w.Command] != "", w.Command == remediation.Update:
 		return w.Names()
-	case g != nil && w.Command == wayout.Apply:
+	case g != nil && w.Command == remediation.Apply:
 		return []string{g.Name}
 	}
 	return nil
 }
 
 // plan returns the plan of a way's first step. planned is false if that step runs none. The plan is nil if too many were made.
-func (a *Adviser) plan(w wayout.Way) (p *homelabv1.Plan, planned bool) {
-	want, planned := Asking(a.st.Want, w)
+func (a *Adviser) plan(w remediation.Way) (p *homelabv1.Plan, planned bool) {
+	want, planned := DesiredFor(a.st.Desired, w)
 	p = a.trials[w.Line()]
 	if !planned || p != nil {
 		return p, planned
@@ -165,14 +165,14 @@ func (a *Adviser) plan(w wayout.Way) (p *homelabv1.Plan, planned bool) {
 func (a *Adviser) exhausted() bool { return len(a.trials)*len(a.st.Guests) > a.limit }
 
 // waysPast returns the ways out of a note in the plan of w, worded for somebody who has not seen that plan.
-func (a *Adviser) waysPast(n *homelabv1.Note, w wayout.Way) []wayout.Way {
-	ways := wayout.Of(n.GetWaysOut())
+func (a *Adviser) waysPast(n *homelabv1.Note, w remediation.Way) []remediation.Way {
+	ways := remediation.Of(n.GetWaysOut())
 	if passes := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING; passes && len(ways) == 0 {
-		ways = []wayout.Way{{Kind: wayout.KindWait, Because: obstacleOf(n)}}
+		ways = []remediation.Way{{Kind: remediation.KindWait, Because: obstacleOf(n)}}
 	}
 	for i := range ways {
 		next := &ways[i]
-		if next.Kind == wayout.KindWait && next.Until.IsZero() {
+		if next.Kind == remediation.KindWait && next.Until.IsZero() {
 			next.Purpose = "wait"
 		}
 		if !next.FirstCommand().Exists() {
@@ -213,40 +213,40 @@ const (
 	triedBefore
 )
 
-func rankOf(w wayout.Way, g *assess.Guest) rank {
+func rankOf(w remediation.Way, g *assess.Guest) rank {
 	switch {
 	case g != nil && tried(w, g):
 		return triedBefore
 	case destroys(w):
 		return losesData
-	case w.Command == wayout.Orphans: // it finds a disk that the other ways would go on without
+	case w.Command == remediation.Orphans: // it finds a disk that the other ways would go on without
 		return byHand
 	case w.Command.OnlyShows():
 		return onlyShows
-	case w.Kind == wayout.KindCommand, w.Kind == wayout.KindWait:
+	case w.Kind == remediation.KindCommand, w.Kind == remediation.KindWait:
 		return keepsAll
 	}
 	return byHand
 }
 
 // destroys reports whether the commands with which a way begins give up a disk, a member's data or a cluster.
-func destroys(w wayout.Way) bool {
-	destructive := []wayout.Command{wayout.Recreate, wayout.Renew, wayout.Delete, wayout.Remove, wayout.Rejoin, wayout.Restore, wayout.NewCluster}
+func destroys(w remediation.Way) bool {
+	destructive := []remediation.Command{remediation.Recreate, remediation.Renew, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
 	if slices.Contains(destructive, w.Command) || len(w.Flag("--destroy")) > 0 {
 		return true
 	}
-	return w.Kind == wayout.KindCommand && w.Next != nil && destroys(*w.Next)
+	return w.Kind == remediation.KindCommand && w.Next != nil && destroys(*w.Next)
 }
 
 // tried reports whether a way starts a guest that was started in vain since it was last healthy. One start proves nothing:
 // the fault may have come after it.
-func tried(w wayout.Way, g *assess.Guest) bool {
+func tried(w remediation.Way, g *assess.Guest) bool {
 	starts := g.Attempts(homelabv1.Action_ACTION_START)
 	switch {
 	case !slices.Contains(w.Names(), g.Name):
 		return false
-	case w.Command == wayout.Start:
+	case w.Command == remediation.Start:
 		return starts+g.Attempts(homelabv1.Action_ACTION_RESUME) >= assess.MaxAttempts
 	}
-	return w.Command == wayout.Restart && starts > 1
+	return w.Command == remediation.Restart && starts > 1
 }

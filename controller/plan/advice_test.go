@@ -74,7 +74,7 @@ func compareFile(t *testing.T, golden, got string) {
 	}
 }
 
-func isPlainApply(want assess.Want) bool {
+func isPlainApply(want assess.Desired) bool {
 	return want.Operation == nil && !want.HealOnly && !want.NoRestart && !want.Prune && len(want.Destroy) == 0
 }
 

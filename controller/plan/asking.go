@@ -5,25 +5,25 @@ import (
 	"strconv"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // guestOperations are the commands whose arguments are guests.
-var guestOperations = map[wayout.Command]assess.OperationKind{
-	wayout.Start: assess.OpStart, wayout.Stop: assess.OpStop, wayout.Restart: assess.OpRestart, wayout.Recreate: assess.OpRecreate,
-	wayout.Delete: assess.OpDelete, wayout.Undo: assess.OpUndo, wayout.Adopt: assess.OpAdopt,
-	wayout.Join: assess.OpJoin, wayout.Remove: assess.OpRemove, wayout.Rejoin: assess.OpRejoin,
+var guestOperations = map[remediation.Command]assess.OperationKind{
+	remediation.Start: assess.OpStart, remediation.Stop: assess.OpStop, remediation.Restart: assess.OpRestart, remediation.Recreate: assess.OpRecreate,
+	remediation.Delete: assess.OpDelete, remediation.Undo: assess.OpUndo, remediation.Adopt: assess.OpAdopt,
+	remediation.Join: assess.OpJoin, remediation.Remove: assess.OpRemove, remediation.Rejoin: assess.OpRejoin,
 }
 
 // otherOperations are the other commands that need nothing but the stored Spec and the observations.
-var otherOperations = map[wayout.Command]assess.OperationKind{
-	wayout.Renew: assess.OpRecreateOutdated, wayout.Snapshot: assess.OpSnapshot, wayout.Defrag: assess.OpDefrag, wayout.NewCluster: assess.OpForgetCluster,
-	wayout.Undrain: assess.OpUndrain, wayout.PruneImages: assess.OpPruneImages, wayout.ClearOrphans: assess.OpClearOrphans,
+var otherOperations = map[remediation.Command]assess.OperationKind{
+	remediation.Renew: assess.OpRecreateOutdated, remediation.Snapshot: assess.OpSnapshot, remediation.Defrag: assess.OpDefrag, remediation.NewCluster: assess.OpForgetCluster,
+	remediation.Undrain: assess.OpUndrain, remediation.PruneImages: assess.OpPruneImages, remediation.ClearOrphans: assess.OpClearOrphans,
 }
 
-// Asking returns what the planner is asked when a person types the first step of a way. It reports false for a step that
+// DesiredFor returns what the planner is asked when a person types the first step of a way. It reports false for a step that
 // runs no plan, or that needs more than want has: a snapshot, another release, a name that the person chooses.
-func Asking(want assess.Want, w wayout.Way) (assess.Want, bool) {
+func DesiredFor(want assess.Desired, w remediation.Way) (assess.Desired, bool) {
 	want.Escalate = true
 	want.Prune = slices.Contains(w.Args, "--prune")
 	want.Destroy = map[string]bool{}
@@ -33,13 +33,13 @@ func Asking(want assess.Want, w wayout.Way) (assess.Want, bool) {
 	op := &assess.Operation{Kind: guestOperations[w.Command]}
 	names := w.Names()
 	switch {
-	case w.Command == wayout.Apply:
+	case w.Command == remediation.Apply:
 		return want, true
-	case w.Command == wayout.Upgrade && want.Spec.K3s != nil && names[0] == want.Spec.K3s.Version:
+	case w.Command == remediation.Upgrade && want.Spec.K3s != nil && names[0] == want.Spec.K3s.Version:
 		want.Operation = &assess.Operation{Kind: assess.OpUpgrade, Version: names[0], Pinned: names[0], Back: slices.Contains(w.Args, "--back")}
 		return want, true
-	case w.Command == wayout.Update:
-		want.Operation = &assess.Operation{Kind: assess.OpUpdate, Guests: names, Upkeep: &assess.Upkeep{Despite: w.Flag("--despite")}}
+	case w.Command == remediation.Update:
+		want.Operation = &assess.Operation{Kind: assess.OpUpdate, Guests: names, Maintenance: &assess.MaintenanceStage{Despite: w.Flag("--despite")}}
 		return want, len(names) > 0
 	case slices.Contains(w.Args, "--all"):
 		want.Operation = &assess.Operation{Kind: op.Kind, Everyone: true}

@@ -28,8 +28,8 @@ func BenchmarkMake(b *testing.B) {
 		done int
 	}{{"nothing made", 0}, {"half made", 5000}, {"all made", 10000}} {
 		w := plantest.NewFleet(1000, 10000, c.done)
-		want := w.Want()
-		seen := w.Seen()
+		want := w.Desired()
+		seen := w.Observed()
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -72,8 +72,8 @@ func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
 // It measures as the baseline's test does: the least CPU time of three plans, with half of the guests new.
 func TestBenchALargePlan(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
-	want := w.Want()
-	seen := w.Seen()
+	want := w.Desired()
+	seen := w.Observed()
 	best := time.Hour
 	for range 3 {
 		runtime.GC()

@@ -108,7 +108,7 @@ func TestWhatTakesAwayIsAskedForAgainRightBeforeIt(t *testing.T) {
 				t.Fatalf("the plan has no %s: %v", c.before, p)
 			}
 			c.happen(w)
-			why := plan.Allowed(w.Want(), w.Seen(), asked, w.Now).GetReason()
+			why := plan.Allowed(w.Desired(), w.Observed(), asked, w.Now).GetReason()
 			if c.why == "" && why != "" || c.why != "" && !strings.Contains(why, c.why) {
 				t.Errorf("%q, want %q", why, c.why)
 			}
@@ -129,11 +129,11 @@ func TestAVMWithSnapshotsMigrates(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("it is not migrated: %v", p)
 	}
-	if why := plan.Allowed(w.Want(), w.Seen(), p.GetSteps()[i], w.Now).GetReason(); !strings.Contains(why, "it has snapshots on local storage, so it must stop") {
+	if why := plan.Allowed(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); !strings.Contains(why, "it has snapshots on local storage, so it must stop") {
 		t.Errorf("while it runs: %q", why)
 	}
 	stop(w, "pve2", 202)
-	if why := plan.Allowed(w.Want(), w.Seen(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
+	if why := plan.Allowed(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
 		t.Errorf("%q", why)
 	}
 }
@@ -143,7 +143,7 @@ func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
 	w.Spec.Guests["k3s-2"].Host = "pve1"
 	migration := w.Plan().GetSteps()[0]
 	stop(w, "pve3", 203)
-	if why := plan.Allowed(w.Want(), w.Seen(), migration, w.Now).GetReason(); migration.GetAction() != homelabv1.Action_ACTION_MIGRATE || !strings.Contains(why, "voters") {
+	if why := plan.Allowed(w.Desired(), w.Observed(), migration, w.Now).GetReason(); migration.GetAction() != homelabv1.Action_ACTION_MIGRATE || !strings.Contains(why, "voters") {
 		t.Errorf("%s: %q", migration.GetId(), why)
 	}
 }
@@ -151,15 +151,15 @@ func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
 func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
-	want := w.Want()
+	want := w.Desired()
 	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
-	steps := plan.Make(want, w.Seen(), w.Now).GetSteps()
+	steps := plan.Make(want, w.Observed(), w.Now).GetSteps()
 	i := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_STOP })
-	if i < 0 || plan.Allowed(want, w.Seen(), steps[i], w.Now).GetReason() != "" {
+	if i < 0 || plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason() != "" {
 		t.Fatalf("it does not restart: %v", steps)
 	}
 	stop(w, "pve2", 202)
-	if why := plan.Allowed(want, w.Seen(), steps[i], w.Now).GetReason(); !strings.Contains(why, "the other server is down") {
+	if why := plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason(); !strings.Contains(why, "the other server is down") {
 		t.Errorf("%q", why)
 	}
 }
@@ -167,12 +167,12 @@ func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
-	want := w.Want()
+	want := w.Desired()
 	inside := want.Guests["k3s-1"].Inside
 	address := change.AddressOf(0)
 	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
 	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
-	if steps := plan.Make(want, w.Seen(), w.Now).GetSteps(); len(steps) > 0 {
+	if steps := plan.Make(want, w.Observed(), w.Now).GetSteps(); len(steps) > 0 {
 		t.Errorf("it restarts: %v", steps)
 	}
 }
@@ -180,7 +180,7 @@ func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T)
 func TestAnApplyTakesBackTheAddressThatKeepsAHostFromItsDrain(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
-	inside := w.Want().Guests["k3s-1"].Inside
+	inside := w.Desired().Guests["k3s-1"].Inside
 	address := change.AddressOf(0)
 	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
 	drain := assess.Operation{Kind: assess.OpDrain, Host: "pve1", WithoutQuorum: true}
@@ -196,11 +196,11 @@ func TestAnApplyTakesBackTheAddressThatKeepsAHostFromItsDrain(t *testing.T) {
 func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 	w := threeServers(t)
 	stop(w, "pve2", 202)
-	ref := assess.Of(w.Want(), w.Seen(), w.Now).MemberRef("k3s-2")
+	ref := assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("k3s-2")
 	if ref.GetNode() != "k3s-2" || ref.GetEtcdId() != w.Members["k3s-2"].ID || !strings.HasPrefix(ref.GetEtcdName(), "k3s-2-") || ref.GetNeeded() != 2 {
 		t.Errorf("%v", ref)
 	}
-	if ref := assess.Of(w.Want(), w.Seen(), w.Now).MemberRef("nobody"); ref.GetNode() != "" || ref.GetEtcdId() != "" {
+	if ref := assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("nobody"); ref.GetNode() != "" || ref.GetEtcdId() != "" {
 		t.Errorf("nobody: %v", ref)
 	}
 }
@@ -210,7 +210,7 @@ func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 func TestHistoryTellsSinceWhen(t *testing.T) {
 	w := threeServers(t)
 	track := func() assess.History {
-		w.History = assess.Of(w.Want(), w.Seen(), w.Now).Track()
+		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
 		return w.History["k3s-2"]
 	}
 	since := func(h assess.History) time.Time {
@@ -285,24 +285,24 @@ func TestFindingsSayWhatDoesNotAgree(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := threeServers(t)
-			if f := assess.Of(w.Want(), w.Seen(), w.Now).Findings(); len(f) > 0 {
+			if f := assess.Of(w.Desired(), w.Observed(), w.Now).Findings(); len(f) > 0 {
 				t.Fatalf("of a cluster that is well: %v", f)
 			}
 			c.happen(w)
-			for _, f := range assess.Of(w.Want(), w.Seen(), w.Now).Findings() {
+			for _, f := range assess.Of(w.Desired(), w.Observed(), w.Now).Findings() {
 				if f.Kind == c.kind && strings.Contains(f.Text, c.text) {
 					return
 				}
 			}
-			t.Errorf("no %s with %q: %v", c.kind, c.text, assess.Of(w.Want(), w.Seen(), w.Now).Findings())
+			t.Errorf("no %s with %q: %v", c.kind, c.text, assess.Of(w.Desired(), w.Observed(), w.Now).Findings())
 		})
 	}
 }
 
 func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
 	w := threeServers(t)
-	want := w.Want()
-	seen := w.Seen()
+	want := w.Desired()
+	seen := w.Observed()
 	want.Spec.K3s.VIP = netip.MustParseAddr("192.0.2.50")
 	want.Cluster.Restoring = "good"
 	for _, host := range seen.Hosts {
@@ -323,19 +323,19 @@ func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
 func TestServersThatWereStartedDifferentlyAreFound(t *testing.T) {
 	w := threeServers(t)
 	w.Spec.K3s.Endpoint = "192.168.4.79"
-	seen := w.Seen()
+	seen := w.Observed()
 	for host, guest := range map[string]string{"pve1": "k3s-1", "pve2": "k3s-2", "pve3": "k3s-3"} {
 		k := seen.Hosts[host].Looked[guest].GetK3S()
 		k.ConfigYaml = "node-name: " + guest + "\ndisable: [servicelb]\n"
 		k.ServingNames = []string{"127.0.0.1", "192.168.4.79"}
 	}
-	if f := assess.Of(w.Want(), seen, w.Now).Findings(); len(f) > 0 {
+	if f := assess.Of(w.Desired(), seen, w.Now).Findings(); len(f) > 0 {
 		t.Fatalf("%v", f)
 	}
 	odd := seen.Hosts["pve2"].Looked["k3s-2"].GetK3S()
 	odd.ConfigYaml = "node-name: k3s-2\n"
 	odd.ServingNames = []string{"127.0.0.1"}
-	f := assess.Of(w.Want(), seen, w.Now).Findings()
+	f := assess.Of(w.Desired(), seen, w.Now).Findings()
 	if len(f) != 2 || f[0].Kind != "certificate" || !strings.Contains(f[0].Text, "192.168.4.79") || f[1].Kind != "config" || !strings.Contains(f[1].Text, "k3s-2: not set") {
 		t.Errorf("%v", f)
 	}

@@ -164,9 +164,9 @@ func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
 	if vm.Power == homelabv1.Power_POWER_STOPPED { // it gets them when it starts
 		network = vm.Inside
 	}
-	differs("address", network[change.AddressOf(0)], change.Inside(w.Spec, g)[change.AddressOf(0)])
-	differs("gateway", network[change.Gateway], change.Inside(w.Spec, g)[change.Gateway])
-	differs("dns", vm.Inside["dns"], change.Inside(w.Spec, g)["dns"])
+	differs("address", network[change.AddressOf(0)], change.GuestSettings(w.Spec, g)[change.AddressOf(0)])
+	differs("gateway", network[change.Gateway], change.GuestSettings(w.Spec, g)[change.Gateway])
+	differs("dns", vm.Inside["dns"], change.GuestSettings(w.Spec, g)["dns"])
 	for _, m := range w.Members {
 		if m.VM == vm && g.K3s != nil && !g.Standby() {
 			for key, value := range g.K3s.Config {

@@ -57,7 +57,7 @@ func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
 	w.Apply(w.Plan(), well)
 	w.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
 	w.Spec.Images["noble"].SHA256 = "bb"
-	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
+	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
 	expect(t, p, "s", []string{
 		"soak/pve2/k3s-2", "save/pve2/k3s-2", "stop/pve2/k3s-2", "start/pve2/k3s-2",
 		"soak/pve2/k3s-2/again", "save/pve3/k3s-3", "stop/pve3/k3s-3", "start/pve3/k3s-3",
@@ -84,7 +84,7 @@ func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
 	}
 	w.Spec.Guests["k3s-3"].Host = "pve1"
 	expect(t, w.Plan(), "destroy", []string{"destroy/pve3/k3s-3"}, "")
-	expect(t, w.PlanWith(func(want *assess.Want) { want.NoRestart = true }), "", nil, "it would be recreated there, which --no-restart leaves for later")
+	expect(t, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true }), "", nil, "it would be recreated there, which --no-restart leaves for later")
 }
 
 func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
@@ -111,7 +111,7 @@ func TestAnUpgradeIsCheckedAlsoAfterAnotherUpdate(t *testing.T) {
 
 func TestNoClusterIsCreatedOnADrainedHost(t *testing.T) {
 	w := twoServers()
-	p := w.PlanWith(func(want *assess.Want) { want.Drained = map[string]records.Drain{"pve1": {At: w.Now}} })
+	p := w.PlanWith(func(want *assess.Desired) { want.Drained = map[string]records.Drain{"pve1": {At: w.Now}} })
 	expect(t, p, "init", []string{"init/pve2/k3s-2"}, "")
 	expect(t, p, "join", []string{"join/pve3/k3s-3"}, "")
 }
@@ -142,7 +142,7 @@ func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
 	w.Hosts["pve2"].VMs[202].ShutDown()
 	w.Dropped["k3s-2"] = w.Spec.Guests["k3s-2"]
 	delete(w.Spec.Guests, "k3s-2")
-	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpStart, Guest: "k3s-2"} })
+	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpStart, Guest: "k3s-2"} })
 	expect(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
 }
 
@@ -158,7 +158,7 @@ func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
 	w.Watch(time.Hour)
 	w.Spec.Guests["k3s-1"].K3s.Role = spec.RoleAgent
 	w.Spec.Images["noble"].SHA256 = "bb"
-	p := w.PlanWith(func(want *assess.Want) {
+	p := w.PlanWith(func(want *assess.Desired) {
 		want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated}
 		want.Destroy = map[string]bool{"k3s-1": true}
 	})

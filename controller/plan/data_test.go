@@ -7,7 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/planwords"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // checkWaysOut wants each note to name exactly the ways out that it carries, each on lines of its own.
@@ -15,7 +15,7 @@ func checkWaysOut(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	for _, n := range p.GetNotes() {
 		rest := n.GetText() + "\n"
-		for _, w := range wayout.Of(n.GetWaysOut()) {
+		for _, w := range remediation.Of(n.GetWaysOut()) {
 			before, after, found := strings.Cut(rest, "\n"+w.String()+"\n")
 			if !found {
 				t.Errorf("the note lacks the way out %q:\n%s", w, n.GetText())

@@ -4,7 +4,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // wholeKinds are the decisions that say what happens to their guest, whatever else the plan does with it.
@@ -63,6 +63,6 @@ func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
 		sum.NewGuest = d.Creation.New
 	}
 	if d.Instead.Exists() {
-		sum.Instead = wayout.Messages([]wayout.Way{d.Instead})
+		sum.Instead = remediation.Messages([]remediation.Way{d.Instead})
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "rewrite the plans in testdata")
 //
 // seen/HOST.yaml overrides fields of a healthy host. In it, a VM with `guest` overrides the VM that the Spec would
 // create, and a look overrides a guest that has booted. The section "like" names another story, over whose sections those of
-// this one are laid. If asked.yaml has "upkeep", the story has a plan for each part of that agenda.
+// this one are laid. If asked.yaml has "upkeep", the story has a plan for each stage.
 func TestGoldenPlans(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -157,7 +157,7 @@ func TestNoStepDependsOnAText(t *testing.T) {
 			}
 		}
 		for _, f := range facts {
-			f.Cause = block.CauseOf(f)
+			f.Cause = blocker.CauseOf(f)
 			f.Reason = "said in other words"
 		}
 		if diff := cmp.Diff(want, steps()); diff != "" {

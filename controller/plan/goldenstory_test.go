@@ -23,22 +23,22 @@ import (
 )
 
 type story struct {
-	want assess.Want
-	seen assess.Seen
+	want assess.Desired
+	seen assess.Observed
 	now  time.Time
 	key  mark.Key
-	// agenda is nil unless the story is an update or a reboot. Then want asks for its first part.
-	agenda []plan.Part
+	// stages is nil unless the story is an update or a reboot. Then want asks for its first part.
+	stages []plan.Stage
 }
 
-// plans returns the plan, or the preview of each part of the agenda. Of the parts that follow a reboot, it has only the titles.
+// plans returns the plan, or the preview of each stage. Of the parts that follow a reboot, it has only the titles.
 func (s *story) plans() (all []*homelabv1.Plan) {
-	if s.agenda == nil {
+	if s.stages == nil {
 		return []*homelabv1.Plan{s.plan()}
 	}
-	for _, part := range s.agenda {
+	for _, part := range s.stages {
 		want := s.want
-		p := &homelabv1.Plan{Title: part.Op.Upkeep.Title}
+		p := &homelabv1.Plan{Title: part.Op.Maintenance.Title}
 		want.Operation = part.Op
 		if !part.Op.Is(assess.OpUndrain, assess.OpGate) {
 			p = plan.Make(want, s.seen, s.now)
@@ -72,8 +72,8 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	s.want = assess.Want{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
-	s.seen = assess.Seen{Hosts: map[string]inventory.Observed{}}
+	s.want = assess.Desired{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
+	s.seen = assess.Observed{Hosts: map[string]inventory.Observed{}}
 	s.remember(t, files["remembered.yaml"])
 	s.asked(t, files["asked.yaml"], files["history.yaml"])
 	var cluster any
@@ -92,12 +92,12 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 		s.see(t, name, text, cluster)
 	}
 	s.inspected(t, files["inspection.yaml"])
-	var asked struct{ Upkeep *plan.Upkeep }
+	var asked struct{ Upkeep *plan.MaintenanceRequest }
 	read(t, files["asked.yaml"], &asked)
 	if asked.Upkeep != nil {
 		asked.Upkeep.NoRestart = s.want.NoRestart
-		s.agenda = plan.Agenda(*asked.Upkeep, []*assess.State{assess.Of(s.want, s.seen, s.now)})
-		s.want.Operation = s.agenda[0].Op
+		s.stages = plan.Stages(*asked.Upkeep, []*assess.State{assess.Of(s.want, s.seen, s.now)})
+		s.want.Operation = s.stages[0].Op
 	}
 	return s
 }
@@ -150,30 +150,30 @@ func (s *story) remember(t *testing.T, text []byte) {
 				Unverified bool
 				Failed     string
 			} `yaml:"k3sVerify"`
-			Restarting bool
-			Mounts     map[string]string
-			Memory     int64
-			Ready      string
-			Began      string
-			Failures   int
-			Tried      []string // ACTION or ACTION 13:58
-			Resting    bool
-			Recreating bool
-			Cordoned   bool
-			OldNode    *records.NodeSettings `yaml:"oldNode"`
-			Deleted    bool
-			Last       *records.LastSettings
-			Back       string
-			Holder     int32
-			Keeper     int32 // of the system disk that was put away last
-			Disk       int32 // the generation of the old system disk that it got back
-			Data       []string
-			KeptMounts map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
-			Node       string
-			Role       string
-			Image      string            // NAME or NAME DIGEST
-			AtAdoption map[string]string `yaml:"atAdoption"` // the digests that were not those of the Spec
-			Inside     map[string]string // where it has other settings than the Spec says; unset is unknown
+			Restarting     bool
+			Mounts         map[string]string
+			Memory         int64
+			Ready          string
+			Began          string
+			Failures       int
+			Tried          []string // ACTION or ACTION 13:58
+			Resting        bool
+			Recreating     bool
+			Cordoned       bool
+			OldNode        *records.NodeSettings `yaml:"oldNode"`
+			Deleted        bool
+			Last           *records.LastSettings
+			Back           string
+			Holder         int32
+			RollbackDiskVM int32 `yaml:"keeper"` // of the system disk that was put away last
+			Disk           int32 // the generation of the old system disk that it got back
+			Data           []string
+			KeptMounts     map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
+			Node           string
+			Role           string
+			Image          string            // NAME or NAME DIGEST
+			AtAdoption     map[string]string `yaml:"atAdoption"` // the digests that were not those of the Spec
+			Inside         map[string]string // where it has other settings than the Spec says; unset is unknown
 		}
 		Images  map[string]string // the digest that a name stands for
 		Drained map[string]struct {
@@ -216,7 +216,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 		}
 		r := s.want.Guests[name]
 		if g.Inside != nil {
-			r.Inside = change.Inside(s.want.Spec, s.want.Spec.Guests[name])
+			r.Inside = change.GuestSettings(s.want.Spec, s.want.Spec.Guests[name])
 			maps.Copy(r.Inside, g.Inside)
 		}
 		if g.AtAdoption != nil {
@@ -234,10 +234,10 @@ func (s *story) remember(t *testing.T, text []byte) {
 			r.Disk = records.DiskOf{UUID: r.UUID, Generation: g.Disk}
 		}
 		if g.KeptMounts != nil {
-			r.KeptSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, Keeper: uuidOf(200)}}
+			r.KeptSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, RollbackDiskVM: uuidOf(200)}}
 		}
-		if g.Keeper != 0 {
-			r.Keeper = records.Keeper{VMID: g.Keeper, UUID: uuidOf(g.Keeper)}
+		if g.RollbackDiskVM != 0 {
+			r.RollbackDiskVM = records.RollbackDiskVM{VMID: g.RollbackDiskVM, UUID: uuidOf(g.RollbackDiskVM)}
 		}
 		for _, slot := range g.Data {
 			r.DataDisks = append(r.DataDisks, records.Disk{Slot: slot, Storage: "local", Size: 1 << 30})
@@ -306,14 +306,14 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 			if x.Last != "" {
 				last = s.at(t, x.Last)
 			}
-			s.want.History[name] = append(s.want.History[name], assess.Sighting{
+			s.want.History[name] = append(s.want.History[name], assess.Symptom{
 				Signal: assess.Signal(x.Signal), Since: s.at(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
 			})
 		}
 	}
 	for name, g := range s.want.Guests {
-		if told := func(x assess.Sighting) bool { return x.Signal == assess.SignalVolumes }; !a.VolumesUnknown && !slices.ContainsFunc(s.want.History[name], told) {
-			s.want.History[name] = append(s.want.History[name], assess.Sighting{Signal: assess.SignalVolumes, UUID: g.UUID})
+		if told := func(x assess.Symptom) bool { return x.Signal == assess.SignalVolumes }; !a.VolumesUnknown && !slices.ContainsFunc(s.want.History[name], told) {
+			s.want.History[name] = append(s.want.History[name], assess.Symptom{Signal: assess.SignalVolumes, UUID: g.UUID})
 		}
 	}
 }

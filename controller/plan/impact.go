@@ -3,10 +3,10 @@ package plan
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -45,7 +45,7 @@ func (o Outage) Message() *homelabv1.Outage {
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	p.Impacts = impacts
 	for _, text := range workload.Warnings(impacts) {
-		p.Notes = append(p.Notes, block.Warning(text).Note("", ""))
+		p.Notes = append(p.Notes, blocker.Warning(text).Note("", ""))
 	}
 	var closed [takesDisk + 1][]*homelabv1.ClosedBudget
 	for i, o := range Outages(p) {
@@ -54,7 +54,7 @@ func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	}
 	for rule, budgets := range closed {
 		if len(budgets) > 0 {
-			p.Notes = append(p.Notes, budgetRule(rule).warning(workload.Keeping(budgets)).Note("", ""))
+			p.Notes = append(p.Notes, budgetRule(rule).warning(workload.BlockedByBudgets(budgets)).Note("", ""))
 		}
 	}
 }
@@ -81,17 +81,17 @@ func ruleOf(s *homelabv1.Step) budgetRule {
 	return overrides
 }
 
-func (r budgetRule) warning(kept workload.Staying) block.Reason {
+func (r budgetRule) warning(kept workload.RemainingPods) blocker.Reason {
 	text := kept.String() + "\nif that lasts, "
 	switch r {
 	case keeps:
-		return block.Warning(text + "their guest keeps running (k3s.overrideBudgets)")
+		return blocker.Warning(text + "their guest keeps running (k3s.overrideBudgets)")
 	case takesDisk:
-		return block.Warning(text + "their guest keeps its disk and its place in the cluster, unless --ignore-budgets names it")
+		return blocker.Warning(text + "their guest keeps its disk and its place in the cluster, unless --ignore-budgets names it")
 	case ignores:
-		return block.Warning(text + "they stop with their guest all the same")
+		return blocker.Warning(text + "they stop with their guest all the same")
 	default:
-		return block.Warning(text + "they stop with their guest all the same").With(
-			wayout.Edit("k3s.overrideBudgets", "never", "to prevent that, set k3s.overrideBudgets: never"))
+		return blocker.Warning(text + "they stop with their guest all the same").With(
+			remediation.Edit("k3s.overrideBudgets", "never", "to prevent that, set k3s.overrideBudgets: never"))
 	}
 }

@@ -121,7 +121,7 @@ func TestThePlanTellsOfEveryChangedKey(t *testing.T) {
 		base := s.want.Spec
 		for name, rec := range s.want.Guests {
 			g := base.Guests[name]
-			rec.User, rec.MACs, rec.Inside = g.User, []string{"BC:24:11:00:00:0" + fmt.Sprint(len(name))}, change.Inside(base, g)
+			rec.User, rec.MACs, rec.Inside = g.User, []string{"BC:24:11:00:00:0" + fmt.Sprint(len(name))}, change.GuestSettings(base, g)
 			hardware, err := change.Hardware(base, base.Hosts[g.Host], g, rec.MACs, rec.MemoryBytes)
 			if err != nil {
 				t.Fatal(err)

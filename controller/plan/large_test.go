@@ -13,8 +13,8 @@ import (
 // All that is allocated counts, so what is held at once is less. The race detector would add to it.
 func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
-	want := w.Want()
-	seen := w.Seen()
+	want := w.Desired()
+	seen := w.Observed()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	p := plan.Make(want, seen, w.Now)

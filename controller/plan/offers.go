@@ -5,7 +5,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Offers advises on what is no problem: kept disks, pending updates, and guests that rest or are outdated.
@@ -22,7 +22,7 @@ func (a *Adviser) Offers() Offers {
 }
 
 // ForKept returns the ways to get a kept disk or its files back.
-func (o Offers) ForKept(d *homelabv1.KeptDisk) []wayout.Way {
+func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
 	for _, k := range o.a.st.KeptOf(d.GetGuest()) {
 		if k.Host == d.GetHost() && k.VM.GetVmid() == d.GetVmid() {
 			return o.a.forKept(&k, "to get it back")
@@ -32,16 +32,16 @@ func (o Offers) ForKept(d *homelabv1.KeptDisk) []wayout.Way {
 }
 
 // ToStart returns the way to start a guest, if there is one.
-func (o Offers) ToStart(guest string) []wayout.Way {
-	return o.best(guest, wayout.Start.To("to start it", guest))
+func (o Offers) ToStart(guest string) []remediation.Way {
+	return o.best(guest, remediation.Start.To("to start it", guest))
 }
 
 // ToRenew returns the way to recreate an outdated guest, if there is one.
-func (o Offers) ToRenew(guest string) []wayout.Way {
-	return o.best(guest, wayout.Renew.To("to recreate it", guest))
+func (o Offers) ToRenew(guest string) []remediation.Way {
+	return o.best(guest, remediation.Renew.To("to recreate it", guest))
 }
 
-func (o Offers) best(guest string, w wayout.Way) []wayout.Way {
+func (o Offers) best(guest string, w remediation.Way) []remediation.Way {
 	ways := o.a.search(o.a.st.Guest(guest), w)
 	return ways[:min(len(ways), 1)]
 }
@@ -51,7 +51,7 @@ func (o Offers) UpgradeObstacle(version string) string {
 	if o.a.exhausted() {
 		return ""
 	}
-	want := o.a.st.Want
+	want := o.a.st.Desired
 	want.Spec = new(*want.Spec)
 	want.Spec.K3s = new(*want.Spec.K3s)
 	want.Spec.K3s.Version = version
@@ -67,7 +67,7 @@ func (o Offers) UpdateObstacle() string {
 			names = append(names, g.Name)
 		}
 	}
-	p, _ := o.a.plan(wayout.Update.To("", names...))
+	p, _ := o.a.plan(remediation.Update.To("", names...))
 	return whyIdle(p)
 }
 

@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func (s *story) offers() plan.Offers {
@@ -39,7 +39,7 @@ func TestAdviceForAKeptDiskIsNeverRefused(t *testing.T) {
 			if len(ways) == 0 {
 				t.Fatalf("%s: no advice for %v", file, k)
 			}
-			undoes[ways[0].Command == wayout.Undo]++
+			undoes[ways[0].Command == remediation.Undo]++
 			if why, _ := refusedAdvice(problem.Problem{Fix: ways[0]}, s.want, s.seen, s.now); why != "" {
 				t.Errorf("%s:%s", file, why)
 			}

@@ -123,7 +123,7 @@ func checkHostsOfMoves(t *rapid.T, p *homelabv1.Plan) {
 	}
 }
 
-func healing(w *assess.Want) { w.HealOnly = true }
+func healing(w *assess.Desired) { w.HealOnly = true }
 
 // Heal does nothing that the Spec asks for, and nothing that --no-restart left for later.
 func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
@@ -134,7 +134,7 @@ func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 			w.edit()
 		}
 		if rapid.Bool().Draw(t, "--no-restart") {
-			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *assess.Want) { want.NoRestart = true })), well)
+			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })), well)
 			w.Watch(time.Hour)
 		}
 		if p := w.PlanWith(healing); len(p.GetSteps()) > 0 && w.ill() == "" {

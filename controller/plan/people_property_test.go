@@ -111,7 +111,7 @@ func (w *people) later() {
 // ill are the guests of the Spec that are not as they should be.
 func (w *people) ill() string {
 	var b strings.Builder
-	for _, g := range assess.Of(w.Want(), w.Seen(), w.Now).Guests {
+	for _, g := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
 		if c := g.Condition; c.Health != assess.Healthy && c.Health != assess.Standby {
 			fmt.Fprintf(&b, "%s is %s: %s\n", g.Name, c.Health, c.Reason)
 		}

@@ -20,16 +20,16 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/rollout"
 	"github.com/homeiac/homelab/controller/plan/steps"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Make returns the plan. It changes none of its arguments. The steps are in an order in which they can run.
-func Make(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	p := unsigned(want, seen, now)
 	if want.SpecDigest == "" {
 		want.SpecDigest = SpecDigest(want.Spec)
@@ -39,7 +39,7 @@ func Make(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 }
 
 // unsigned returns the plan without its digest.
-func unsigned(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+func unsigned(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
 	return build(state, decide.All(state))
 }
@@ -48,16 +48,16 @@ func unsigned(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan
 func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
 	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
 	if !ok { // the steps that could run are only part of what was decided
-		bug := block.Refused("nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab").With(
-			wayout.Status.To("apply fewer changes at a time, and report it with the output of", "-o", "json"))
+		bug := blocker.Refused("nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab").With(
+			remediation.Status.To("apply fewer changes at a time, and report it with the output of", "-o", "json"))
 		return &homelabv1.Plan{Notes: []*homelabv1.Note{bug.Note("", "")}}
 	}
 	p := &homelabv1.Plan{
 		Steps: all, Decisions: sumUp(decided.Decisions, all), Notes: sortNotes(decided.Notes),
 		Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName,
 	}
-	if op := state.Want.Operation; op != nil && op.Upkeep != nil {
-		p.Title = op.Upkeep.Title
+	if op := state.Desired.Operation; op != nil && op.Maintenance != nil {
+		p.Title = op.Maintenance.Title
 	}
 	if e := decided.Escalation; e != nil {
 		p.Next = &homelabv1.NextPart{Repairs: e.Guests, Preview: build(state, e.Recreations)}

@@ -50,12 +50,12 @@ func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	if c := summarise(w.Plan()); c != (count{Unchanged: 3}) {
 		t.Errorf("second plan: %+v", c)
 	}
-	for _, s := range assess.Of(w.Want(), w.Seen(), w.Now).Guests {
+	for _, s := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
 		if s.Condition != (assess.Condition{Health: assess.Healthy}) || s.Situation != assess.Booted || s.VM == nil || s.Owner.Generation != 1 {
 			t.Errorf("%s: %+v, %s", s.Name, s.Condition, s.Situation)
 		}
 	}
-	c := assess.ClusterOf(w.Want(), w.Seen())
+	c := assess.ClusterOf(w.Desired(), w.Observed())
 	if c.Voters != 2 || c.Healthy != 2 || c.Tally().Needed() != 2 || c.Node("k3s-3") == nil || c.Member("k3s-2", nil) == nil || c.Member("k3s", nil) != nil {
 		t.Errorf("cluster: %+v", c)
 	}
@@ -71,11 +71,11 @@ func TestHealthSaysHowAGuestIs(t *testing.T) {
 		{"well", func(*plantest.World) {}, assess.Healthy, ""},
 		{"host off", func(w *plantest.World) { w.Hosts["pve3"].Off = true }, assess.Unknown, "silent since 13:58 (4 min)"},
 		{"gone", func(w *plantest.World) { delete(w.Hosts["pve3"].VMs, 203) }, assess.Unknown, assess.Absence},
-		{"stopped", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_STOPPED }, assess.Unwell, "stopped"},
-		{"paused", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_PAUSED }, assess.Unwell, "paused"},
-		{"mute", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true }, assess.Unwell, "neither"},
-		{"mute on a host just up", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true; w.Hosts["pve3"].Uptime = 60e9 }, assess.OnItsWay, "SSH"},
-		{"k3s down", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Active = false }, assess.Unwell, "k3s does not run"},
+		{"stopped", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_STOPPED }, assess.Unhealthy, "stopped"},
+		{"paused", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_PAUSED }, assess.Unhealthy, "paused"},
+		{"mute", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true }, assess.Unhealthy, "neither"},
+		{"mute on a host just up", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true; w.Hosts["pve3"].Uptime = 60e9 }, assess.Booting, "SSH"},
+		{"k3s down", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Active = false }, assess.Unhealthy, "k3s does not run"},
 		{"API down", func(w *plantest.World) { w.Hosts["pve2"].VMs[202].Active = false }, assess.Unknown, "the k3s API does not answer"},
 		{"standby", func(w *plantest.World) {
 			w.Spec.Guests["k3s-3"].State = spec.StateStopped
@@ -87,7 +87,7 @@ func TestHealthSaysHowAGuestIs(t *testing.T) {
 			w := twoServers()
 			w.Apply(w.Plan(), well)
 			c.happen(w)
-			s := assess.Of(w.Want(), w.Seen(), w.Now).Guests[2].Condition
+			s := assess.Of(w.Desired(), w.Observed(), w.Now).Guests[2].Condition
 			if s.Health != c.health || !strings.Contains(s.Reason, c.reason) || c.reason == "" && s.Reason != "" {
 				t.Errorf("%s (%s), want %s (…%s…)", s.Health, s.Reason, c.health, c.reason)
 			}
@@ -97,7 +97,7 @@ func TestHealthSaysHowAGuestIs(t *testing.T) {
 
 func TestAnInitIsAskedForAgainRightBeforeIt(t *testing.T) {
 	w := twoServers()
-	blocked := func() string { return plan.InitBlocked(w.Want(), w.Seen(), nil, w.Now) }
+	blocked := func() string { return plan.InitBlocked(w.Desired(), w.Observed(), nil, w.Now) }
 	if why := blocked(); why != "" {
 		t.Errorf("nothing is there, and a cluster may not be started: %s", why)
 	}
@@ -131,12 +131,12 @@ func TestSharesOfMemoryAreResolvedOnce(t *testing.T) {
 	w := twoServers()
 	w.Spec.Guests["k3s-1"].Memory = spec.Memory{Percent: 50}
 	w.Spec.Hosts["pve1"].Reserve.Memory = 4 << 30
-	sizes := assess.Of(w.Want(), w.Seen(), w.Now).MemorySizes()
+	sizes := assess.Of(w.Desired(), w.Observed(), w.Now).MemorySizes()
 	if sizes["k3s-1"] != 30<<30 || sizes["k3s-2"] != 4<<30 {
 		t.Errorf("%v", sizes)
 	}
 	w.Memory["k3s-1"] = records.Guest{Host: "pve1", VMID: 201, MemoryBytes: 8 << 30}
-	if got := assess.Of(w.Want(), w.Seen(), w.Now).MemorySizes()["k3s-1"]; got != 8<<30 {
+	if got := assess.Of(w.Desired(), w.Observed(), w.Now).MemorySizes()["k3s-1"]; got != 8<<30 {
 		t.Errorf("%d", got)
 	}
 }
@@ -150,8 +150,8 @@ func TestMakeChangesNothingThatItIsGiven(t *testing.T) {
 		}
 		return plantest.Well
 	})
-	want := w.Want()
-	seen := w.Seen()
+	want := w.Desired()
+	seen := w.Observed()
 	before := map[string]proto.Message{}
 	for name, h := range seen.Hosts {
 		before[name] = proto.Clone(h.Observation)
@@ -186,7 +186,7 @@ func TestMembersAreKnownByNameOrAddress(t *testing.T) {
 		{Id: "6", PeerUrls: []string{"https://[fd00::6]:2380"}},
 	}}}
 	w := twoServers()
-	c := assess.ClusterOf(w.Want(), assess.Seen{External: look})
+	c := assess.ClusterOf(w.Desired(), assess.Observed{External: look})
 	for _, x := range []struct{ node, address, id string }{
 		{"k3s-1", "", "1"}, {"k3s-1-gpu", "", "2"}, {"k3s", "", ""}, {"new", "10.0.0.3", "3"}, {"new", "10.0.0.30", ""}, {"new", "fd00::6", "6"}, {"k3s-4", "", "5"},
 	} {

@@ -140,7 +140,7 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 func apply(t *rapid.T, w *plantest.World, luck int) bool {
 	w.Watch(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	heal := luck > 0 && rapid.IntRange(0, 3).Draw(t, "heal") == 3
-	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *assess.Want) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
+	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *assess.Desired) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(t, "goes") > 0 {
 			return plantest.Well
 		}
@@ -303,13 +303,13 @@ func TestUnknownNeverAddsAStep(t *testing.T) {
 	t.Parallel()
 	check(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
-		seen := w.Seen()
-		w.History = assess.Of(w.Want(), seen, w.Now).Track()
-		base := allowedDeeds(plan.Make(w.Want(), seen, w.Now))
+		seen := w.Observed()
+		w.History = assess.Of(w.Desired(), seen, w.Now).Track()
+		base := allowedDeeds(plan.Make(w.Desired(), seen, w.Now))
 		what := forget(t, w, seen)
-		for id := range deeds(plan.Make(w.Want(), seen, w.Now)) {
+		for id := range deeds(plan.Make(w.Desired(), seen, w.Now)) {
 			if !base[id] {
-				t.Fatalf("without knowing %s, step %s is added to %v\n%s\n---\n%s", what, id, base, render(plan.Make(w.Want(), w.Seen(), w.Now)), render(plan.Make(w.Want(), seen, w.Now)))
+				t.Fatalf("without knowing %s, step %s is added to %v\n%s\n---\n%s", what, id, base, render(plan.Make(w.Desired(), w.Observed(), w.Now)), render(plan.Make(w.Desired(), seen, w.Now)))
 			}
 		}
 	})
@@ -355,7 +355,7 @@ func allowedDeeds(p *homelabv1.Plan) map[string]bool {
 }
 
 // forget makes one thing unknown: a host, a VM's power, a look or any Fact.
-func forget(t *rapid.T, w *plantest.World, seen assess.Seen) string {
+func forget(t *rapid.T, w *plantest.World, seen assess.Observed) string {
 	name := rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "forget")
 	h := seen.Hosts[name]
 	if h.Observation == nil {
@@ -430,8 +430,8 @@ func TestTheOrderOfWhatWasSeenDoesNotMatter(t *testing.T) {
 	t.Parallel()
 	check(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
-		seen := w.Seen()
-		want := w.Want()
+		seen := w.Observed()
+		want := w.Desired()
 		a := plan.Make(want, seen, w.Now)
 		r := rand.New(rand.NewSource(rapid.Int64().Draw(t, "seed")))
 		for name, h := range seen.Hosts {
@@ -485,7 +485,7 @@ func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 		if p := w.Plan(); len(p.GetSteps()) > 0 {
 			t.Fatalf("still to do after %d rounds: %v", rounds, p)
 		}
-		cluster := assess.ClusterOf(w.Want(), w.Seen())
+		cluster := assess.ClusterOf(w.Desired(), w.Observed())
 		if cluster.Healthy != cluster.Voters {
 			t.Fatalf("%d of %d voters are healthy", cluster.Healthy, cluster.Voters)
 		}
@@ -499,14 +499,14 @@ func TestTheDigestIgnoresTimesAndReasons(t *testing.T) {
 		w := drawWorld(t, true)
 		a := w.Plan()
 		w.Now = w.Now.Add(90 * time.Second)
-		b := plan.Make(w.Want(), w.Seen(), w.Now)
+		b := plan.Make(w.Desired(), w.Observed(), w.Now)
 		// With time evidence ripens and back-offs end: that is another plan.
 		if cmp.Equal(stepIDs(a), stepIDs(b)) != (a.GetDigest() == b.GetDigest()) {
 			t.Fatalf("the digest changes with time")
 		}
-		want := w.Want()
+		want := w.Desired()
 		want.SpecDigest = "another"
-		if plan.Make(want, w.Seen(), w.Now).GetDigest() == a.GetDigest() {
+		if plan.Make(want, w.Observed(), w.Now).GetDigest() == a.GetDigest() {
 			t.Fatal("the digest does not cover the Spec")
 		}
 	})

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -13,29 +13,29 @@ import (
 
 // Allowed says whether a step that takes something away may be carried out now: yes, no or unknown. The controller asks
 // with a fresh observation just before it sends the step.
-func Allowed(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
+func Allowed(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
 	return answer(recheck(want, seen, s, now))
 }
 
 // AllowedAgain is Allowed for a step that was sent before and did not end. A busy VM does not block it, because the
 // step itself may have started that work.
-func AllowedAgain(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
+func AllowedAgain(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
 	if v := recheck(want, seen, s, now); v.Kind != homelabv1.NoteKind_NOTE_KIND_BUSY {
 		return answer(v)
 	}
 	return fact.Yes("")
 }
 
-func recheck(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) block.Reason {
+func recheck(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) blocker.Reason {
 	if action.Of(s.GetAction()).Check == action.NoCheck {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return decide.Recheck(assess.Of(want, seen, now), s)
 }
 
 // answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no. A fact has
 // no ways out; the next plan shows them.
-func answer(v block.Reason) *homelabv1.Fact {
+func answer(v blocker.Reason) *homelabv1.Fact {
 	why := v.Worded().Fact()
 	switch {
 	case !v.Blocks():
@@ -53,21 +53,21 @@ func KeepsQuorum(st *assess.State, guest string) *homelabv1.Fact {
 
 // InitBlocked says why no cluster may be created now, or returns "". The controller asks just before it sends an init
 // step. created are the guests whose VMs this run has created.
-func InitBlocked(want assess.Want, seen assess.Seen, created map[string]bool, now time.Time) string {
+func InitBlocked(want assess.Desired, seen assess.Observed, created map[string]bool, now time.Time) string {
 	return decide.RecheckInit(assess.Of(want, seen, now), created)
 }
 
 // LosesAsPlanned says whether a guest's VM holds no more than the list in its destroy step. The controller asks
 // before each step that interrupts the guest. moved are the slots of the disks that go to the holder.
-func LosesAsPlanned(want assess.Want, seen assess.Seen, destroy *homelabv1.Step, moved []string, now time.Time) *homelabv1.Fact {
+func LosesAsPlanned(want assess.Desired, seen assess.Observed, destroy *homelabv1.Step, moved []string, now time.Time) *homelabv1.Fact {
 	return answer(decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved))
 }
 
 // AllowedInWindow says whether the controller may begin a guest's update by itself now. With the empty name, only a cordon counts.
-func AllowedInWindow(want assess.Want, seen assess.Seen, guest string, now time.Time) *homelabv1.Fact {
+func AllowedInWindow(want assess.Desired, seen assess.Observed, guest string, now time.Time) *homelabv1.Fact {
 	st := assess.Of(want, seen, now)
 	if g := st.Guest(guest); g != nil && st.InCluster(g) && !fact.IsYes(st.Cluster.API) {
-		return fact.Unknown("the k3s API does not answer" + block.Because(st.Cluster.API))
+		return fact.Unknown("the k3s API does not answer" + blocker.Because(st.Cluster.API))
 	}
-	return answer(decide.CordonedByOthers(st).As(block.Refused))
+	return answer(decide.CordonedByOthers(st).As(blocker.Refused))
 }

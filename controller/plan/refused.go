@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -16,7 +16,7 @@ import (
 // Some Specs are meant to cause refusals, and are accepted: one that changes protect or heal, that leaves an unhealthy
 // guest alone, or that does less than the last Spec would do now. A Spec with a guest that is still to be adopted is
 // accepted too, because the adoption needs it.
-func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time.Time) bool {
+func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, now time.Time) bool {
 	refused := refusals(p)
 	last := want.Last
 	onlyRefuses := len(p.GetSteps()) == 0 && len(refused) > 0
@@ -32,7 +32,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time
 		if st.Spec.Guests[name] != nil {
 			g := st.Guest(name)
 			awaitsAdoption := g.Host != nil && g.VM == nil && !st.AwaitsRename(g) && st.Conflict(g).Blocks()
-			if unwell := g.Host != nil && g.Condition.Health == assess.Unwell; unwell || awaitsAdoption {
+			if unwell := g.Host != nil && g.Condition.Health == assess.Unhealthy; unwell || awaitsAdoption {
 				return false
 			}
 		}
@@ -41,7 +41,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time
 }
 
 // RefusedVersion returns why a member cannot go to the Spec's version of k3s.
-func RefusedVersion(st *assess.State) block.Reason { return decide.RefusedVersion(st) }
+func RefusedVersion(st *assess.State) blocker.Reason { return decide.RefusedVersion(st) }
 
 // refusals returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
 func refusals(p *homelabv1.Plan) (guests []string) {

@@ -11,12 +11,12 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // For returns the ways out of a problem, the best first. It returns none if no command that runs a plan would help.
-func (a *Adviser) For(p problem.Problem) []wayout.Way {
+func (a *Adviser) For(p problem.Problem) []remediation.Way {
 	if p.Kind == problem.VolumeMissing {
 		return a.forVolume(p)
 	}
@@ -35,31 +35,31 @@ func (a *Adviser) For(p problem.Problem) []wayout.Way {
 
 // orOthersFirst returns the ways out for a guest. If none helps now, or only a restore, it puts the repair of another member before
 // them: the quorum and the safety limit depend on the others.
-func (a *Adviser) orOthersFirst(g *assess.Guest, ways []wayout.Way) []wayout.Way {
-	if len(ways) == 0 || g.Condition.Health != assess.Unwell {
+func (a *Adviser) orOthersFirst(g *assess.Guest, ways []remediation.Way) []remediation.Way {
+	if len(ways) == 0 || g.Condition.Health != assess.Unhealthy {
 		return ways
 	}
 	own := min(rankOf(ways[0], g), onlyShows)
-	if givesUpCluster := ways[0].Command == wayout.Snapshots; own < onlyShows && !givesUpCluster {
+	if givesUpCluster := ways[0].Command == remediation.Snapshots; own < onlyShows && !givesUpCluster {
 		return ways
 	}
 	for _, other := range a.st.Guests {
-		if other == g || other.Condition.Health != assess.Unwell || other.VM == nil {
+		if other == g || other.Condition.Health != assess.Unhealthy || other.VM == nil {
 			continue
 		}
 		theirs := a.search(other, a.repairs(other)...)
-		if i := slices.IndexFunc(theirs, func(w wayout.Way) bool { return slices.Contains(w.Names(), other.Name) && rankOf(w, other) < own }); i >= 0 {
+		if i := slices.IndexFunc(theirs, func(w remediation.Way) bool { return slices.Contains(w.Names(), other.Name) && rankOf(w, other) < own }); i >= 0 {
 			first := theirs[i]
 			first.Because = strings.TrimSuffix(other.Name+" comes first; "+first.Because, "; ")
-			return []wayout.Way{first, ways[0]}
+			return []remediation.Way{first, ways[0]}
 		}
 	}
 	return ways
 }
 
 // forGuest returns the commands that may end a problem of a guest.
-func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []wayout.Way {
-	apply := func(purpose string) []wayout.Way { return []wayout.Way{wayout.Apply.To(purpose)} }
+func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []remediation.Way {
+	apply := func(purpose string) []remediation.Way { return []remediation.Way{remediation.Apply.To(purpose)} }
 	switch kind {
 	case problem.GuestStopped, problem.GuestPaused, problem.GuestHangs, problem.K3sDown:
 		return a.repairs(g)
@@ -74,7 +74,7 @@ func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []wayout.Way {
 	case problem.VerifyFailed:
 		return apply("correct the cause, or the Spec; to run the commands again")
 	case problem.RebootNeeded:
-		return []wayout.Way{wayout.Update.To("to restart it", g.Name), wayout.Restart.To("to restart it without an update", g.Name)}
+		return []remediation.Way{remediation.Update.To("to restart it", g.Name), remediation.Restart.To("to restart it without an update", g.Name)}
 	case problem.NodeCordoned:
 		return apply("to uncordon it")
 	case problem.OldClusterData:
@@ -82,7 +82,7 @@ func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []wayout.Way {
 	case problem.SSHRefused, problem.CloudInitFailed:
 		return apply("to take it back")
 	case problem.NotMember:
-		return append(apply(joinPurpose(a.st, g)), wayout.K3sLogs.To("if that does not help", g.Name))
+		return append(apply(joinPurpose(a.st, g)), remediation.K3sLogs.To("if that does not help", g.Name))
 	case problem.PartlySilent, problem.K3sAtRisk:
 		if ways := g.Condition.Warning.Ways(); len(ways) > 0 {
 			ways = slices.Clone(ways)
@@ -91,7 +91,7 @@ func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []wayout.Way {
 			}
 			return ways
 		}
-		return []wayout.Way{wayout.Restart.To("if no firewall is the cause", g.Name)}
+		return []remediation.Way{remediation.Restart.To("if no firewall is the cause", g.Name)}
 	default:
 		return nil
 	}
@@ -108,14 +108,14 @@ func joinPurpose(st *assess.State, g *assess.Guest) string {
 }
 
 // repairs returns the commands for a guest that is off or does not work, the mildest first.
-func (a *Adviser) repairs(g *assess.Guest) (ways []wayout.Way) {
+func (a *Adviser) repairs(g *assess.Guest) (ways []remediation.Way) {
 	wake := decide.ToWake("to restart it", g)
-	recreate := wayout.Recreate.To("to recreate it", g.Name)
+	recreate := remediation.Recreate.To("to recreate it", g.Name)
 	switch {
 	case g.Off() && g.Record.Recreating: // it may have left the cluster, and is then not started
-		ways = append(ways, wayout.Apply.To("to continue"))
-	case wake.Command == wayout.Restart:
-		ways = append(ways, wayout.Apply.To("to repair it"))
+		ways = append(ways, remediation.Apply.To("to continue"))
+	case wake.Command == remediation.Restart:
+		ways = append(ways, remediation.Apply.To("to repair it"))
 		if g.Policy() != spec.PolicyReport {
 			wake.Purpose = "to stop and start it"
 		}
@@ -127,7 +127,7 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []wayout.Way) {
 		}
 		ways = append(ways, wake)
 		if a.applyRecreates(g) {
-			ways = append(ways, wayout.Apply.To("to replace it, as onUnhealthy says"))
+			ways = append(ways, remediation.Apply.To("to replace it, as onUnhealthy says"))
 		}
 	}
 	if g.Policy() == spec.PolicyReport || g.Attempts(homelabv1.Action_ACTION_START) > 0 {
@@ -137,41 +137,41 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []wayout.Way) {
 }
 
 func (a *Adviser) applyRecreates(g *assess.Guest) bool {
-	p, _ := a.plan(wayout.Apply.To(""))
+	p, _ := a.plan(remediation.Apply.To(""))
 	return slices.ContainsFunc(p.GetDecisions(), func(d *homelabv1.Decision) bool {
 		return d.GetGuest() == g.Name && d.GetKind() == homelabv1.DecisionKind_DECISION_KIND_RECREATE
 	})
 }
 
-func (a *Adviser) forHost(kind problem.Kind, host string) []wayout.Way {
+func (a *Adviser) forHost(kind problem.Kind, host string) []remediation.Way {
 	if a.st.Fleet.Hosts[host] == nil {
 		return nil
 	}
 	switch kind {
 	case problem.HostDrained:
-		return a.search(nil, wayout.Undrain.To("to start its guests", host))
+		return a.search(nil, remediation.Undrain.To("to start its guests", host))
 	case problem.HostBack:
 		const purpose = "to start its guests, and uncordon their Nodes"
-		if apply := wayout.Apply.To(purpose); len(a.st.Want.Others) == 0 && a.accepts(apply) { // it starts the guests of only one Spec
-			return []wayout.Way{apply}
+		if apply := remediation.Apply.To(purpose); len(a.st.Desired.Others) == 0 && a.accepts(apply) { // it starts the guests of only one Spec
+			return []remediation.Way{apply}
 		}
-		return a.search(nil, wayout.Undrain.To(purpose, host))
+		return a.search(nil, remediation.Undrain.To(purpose, host))
 	case problem.RootFull, problem.StorageFull, problem.StorageFilling:
-		prune := wayout.PruneImages.To("to remove images that no guest needs")
+		prune := remediation.PruneImages.To("to remove images that no guest needs")
 		if p, _ := a.plan(prune); slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetHost() == host }) {
-			return []wayout.Way{prune}
+			return []remediation.Way{prune}
 		}
 	default:
 	}
 	return nil
 }
 
-func (a *Adviser) accepts(w wayout.Way) bool {
+func (a *Adviser) accepts(w remediation.Way) bool {
 	_, accepted := a.try(w, nil)
 	return accepted
 }
 
-func (a *Adviser) forCluster(kind problem.Kind) []wayout.Way {
+func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 	st := a.st
 	c := a.st.Cluster
 	outage := slices.Contains([]problem.Kind{problem.ClusterDown, problem.ClusterSilent, problem.RestoreUnfinished}, kind)
@@ -182,46 +182,46 @@ func (a *Adviser) forCluster(kind problem.Kind) []wayout.Way {
 	case problem.ClusterDown, problem.ClusterSilent:
 		return a.forOutage()
 	case problem.ClusterLost:
-		return a.search(nil, wayout.RestoreSome("to bring it back"), wayout.NewCluster.To("to start a new, empty cluster"))
+		return a.search(nil, remediation.RestoreSome("to bring it back"), remediation.NewCluster.To("to start a new, empty cluster"))
 	case problem.ClusterSplit:
 		return a.search(nil, c.WaysFromSplit()...)
 	case problem.QuorumAtRisk:
 		for _, g := range st.Quorum.Voters {
 			if g.Want.Standby() && g.Off() {
-				return a.search(nil, wayout.Remove.To("to take it out of the cluster", g.Name))
+				return a.search(nil, remediation.Remove.To("to take it out of the cluster", g.Name))
 			}
 		}
 	case problem.EtcdFull, problem.EtcdFilling:
-		ways := []wayout.Way{wayout.Defrag.To("to free space")}
+		ways := []remediation.Way{remediation.Defrag.To("to free space")}
 		// Old versions of objects count as used too, so only defrag can tell whether it helps.
 		if quota := c.Space.GetQuotaBytes(); k3s.NearQuota(c.Space.GetUsedBytes(), quota) {
-			ways = append(ways, wayout.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(wayout.Apply))
+			ways = append(ways, remediation.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(remediation.Apply))
 		}
 		return a.search(nil, ways...)
 	case problem.VIPSilent: // a restart of its holder makes kube-vip elect another one
 		if len(st.Quorum.Voters) > 0 {
-			return a.search(nil, wayout.Restart.To("to have kube-vip announce it again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
+			return a.search(nil, remediation.Restart.To("to have kube-vip announce it again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
 		}
 	case problem.RestoreUnfinished:
-		return []wayout.Way{wayout.Restore.To("to continue it", st.UnfinishedRestore())}
+		return []remediation.Way{remediation.Restore.To("to continue it", st.UnfinishedRestore())}
 	case problem.SnapshotOverdue:
-		return a.search(nil, wayout.Snapshot.To("to take one now"))
+		return a.search(nil, remediation.Snapshot.To("to take one now"))
 	case problem.NoCNI:
-		return []wayout.Way{assess.AddCNI}
+		return []remediation.Way{assess.AddCNI}
 	case problem.ImagesOutdated:
-		return a.search(nil, wayout.Renew.To("to recreate what is outdated"))
+		return a.search(nil, remediation.Renew.To("to recreate what is outdated"))
 	default:
 	}
 	return nil
 }
 
 // toEndRecreation returns the ways on and back for the only server, while the cluster's data are only in a snapshot.
-func (a *Adviser) toEndRecreation(g *assess.Guest) []wayout.Way {
-	ways := []wayout.Way{wayout.Apply.To("to finish the recreation of " + g.Name)}
+func (a *Adviser) toEndRecreation(g *assess.Guest) []remediation.Way {
+	ways := []remediation.Way{remediation.Apply.To("to finish the recreation of " + g.Name)}
 	if g.Condition.Signal == assess.SignalCloudInit {
-		ways[0] = wayout.Manual("correct the cloudInit of "+g.Name).Then(wayout.Apply).Then(wayout.Recreate, g.Name)
+		ways[0] = remediation.Manual("correct the cloudInit of "+g.Name).Then(remediation.Apply).Then(remediation.Recreate, g.Name)
 	}
-	if undo := wayout.Undo.To("to go back to its old disk", g.Name); a.accepts(undo) {
+	if undo := remediation.Undo.To("to go back to its old disk", g.Name); a.accepts(undo) {
 		ways = append(ways, undo)
 	}
 	return ways
@@ -229,43 +229,43 @@ func (a *Adviser) toEndRecreation(g *assess.Guest) []wayout.Way {
 
 // forOutage returns the way to bring back the voters: those that are off together, and others one by one. It returns none if
 // the cause is outside the guests.
-func (a *Adviser) forOutage() []wayout.Way {
+func (a *Adviser) forOutage() []remediation.Way {
 	if apart := a.st.Quorum.Apart; apart.Blocks() {
 		return apart.Ways()
 	}
 	var off []string
-	var repairs []wayout.Way
+	var repairs []remediation.Way
 	hopeless := false
 	for _, g := range possibleVoters(a.st) {
 		wake := decide.ToWake("k3s does not run in "+g.Name, g)
-		var ways []wayout.Way
+		var ways []remediation.Way
 		switch {
-		case g.Condition.Health == assess.Unwell:
+		case g.Condition.Health == assess.Unhealthy:
 			ways = a.search(g, a.repairs(g)...)
 		case (g.Off() || g.K3sDead()) && a.accepts(wake):
-			ways = []wayout.Way{wake}
+			ways = []remediation.Way{wake}
 		}
 		switch {
 		case len(ways) == 0 || rankOf(ways[0], g) >= onlyShows:
 			hopeless = hopeless || (len(ways) > 0 && tried(wake, g))
-		case ways[0].Line() == wake.Line() && wake.Command == wayout.Start:
+		case ways[0].Line() == wake.Line() && wake.Command == remediation.Start:
 			off = append(off, g.Name)
 		default:
 			repairs = append(repairs, ways[0])
 		}
 	}
-	slices.SortStableFunc(repairs, func(x, y wayout.Way) int { return cmp.Compare(rankOf(x, nil), rankOf(y, nil)) })
-	logs := wayout.K3sLogs.To("to see why")
-	startAll := wayout.Start.To("to start all guests in order", "--all")
+	slices.SortStableFunc(repairs, func(x, y remediation.Way) int { return cmp.Compare(rankOf(x, nil), rankOf(y, nil)) })
+	logs := remediation.K3sLogs.To("to see why")
+	startAll := remediation.Start.To("to start all guests in order", "--all")
 	switch {
 	case len(off) > 0 && len(off) < len(a.st.Guests) && allResting(a.st) && a.accepts(startAll):
-		return []wayout.Way{startAll}
+		return []remediation.Way{startAll}
 	case len(off) > 0:
-		return []wayout.Way{wayout.Start.To("to start its servers", off...)}
+		return []remediation.Way{remediation.Start.To("to start its servers", off...)}
 	case len(repairs) > 0:
-		return []wayout.Way{repairs[0], logs}
+		return []remediation.Way{repairs[0], logs}
 	case hopeless && len(a.st.UnseenHosts()) == 0:
-		return []wayout.Way{logs, wayout.RestoreSome("if too many servers are beyond repair")}
+		return []remediation.Way{logs, remediation.RestoreSome("if too many servers are beyond repair")}
 	}
 	return nil
 }

@@ -7,28 +7,28 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // forKept returns the undo that brings a disk back. If that is refused, it returns the way past the refusal, and the way to read
 // the disk. It returns none if too many plans were made.
-func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []wayout.Way {
+func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way {
 	read := decide.ToRead(k)
 	if next := a.diskForUndo(k.Kept.Guest); next != nil && next.VM != k.VM {
 		read.Because = fmt.Sprintf("undo takes the one in VM %d", next.VM.GetVmid())
-		return []wayout.Way{read}
+		return []remediation.Way{read}
 	}
-	undo := wayout.Undo.To(purpose, k.Kept.Guest)
+	undo := remediation.Undo.To(purpose, k.Kept.Guest)
 	g := a.st.Guest(k.Kept.Guest)
 	obstacles, accepted := a.try(undo, g)
 	switch {
 	case accepted:
-		return []wayout.Way{undo}
+		return []remediation.Way{undo}
 	case len(obstacles) == 0:
 		return nil
 	}
-	ways := slices.DeleteFunc(a.search(g, undo), func(w wayout.Way) bool {
-		losesMore := destroys(w) && w.Command != wayout.Undo
+	ways := slices.DeleteFunc(a.search(g, undo), func(w remediation.Way) bool {
+		losesMore := destroys(w) && w.Command != remediation.Undo
 		return losesMore || w.Command.OnlyShows() || w.Line() == read.Line()
 	})
 	ways = ways[:min(len(ways), 1)]
@@ -54,7 +54,7 @@ func (a *Adviser) diskForUndo(guest string) *assess.KeptDisk {
 }
 
 // forVolume returns the ways to the files of a claim whose Node or folder is gone.
-func (a *Adviser) forVolume(p problem.Problem) []wayout.Way {
+func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
 	missing := a.st.MissingVolumes()
 	i := slices.IndexFunc(missing, func(v assess.MissingVolume) bool { return problem.Labelled(p.Label, v.Claim) == p.Subject.Name })
 	if i < 0 || missing[i].Guest == "" {
@@ -79,17 +79,17 @@ func (a *Adviser) forVolume(p problem.Problem) []wayout.Way {
 }
 
 // toBringNodeBack returns the way for a volume whose files need no undo.
-func (a *Adviser) toBringNodeBack(g *assess.Guest, node string) []wayout.Way {
+func (a *Adviser) toBringNodeBack(g *assess.Guest, node string) []remediation.Way {
 	key := "guests." + g.Name
 	switch {
 	case g.Stated == nil || g.Stated.K3s == nil:
-		return []wayout.Way{wayout.Edit(key, "", "put "+key+" back, as a member of the cluster").Then(wayout.Apply)}
+		return []remediation.Way{remediation.Edit(key, "", "put "+key+" back, as a member of the cluster").Then(remediation.Apply)}
 	case g.Want.NodeName() == node:
-		return a.search(g, wayout.Apply.To("to bring its Node back"))
+		return a.search(g, remediation.Apply.To("to bring its Node back"))
 	}
-	undo := wayout.Undo.To("to give "+g.Name+" its old system disk, and with that its old Node", g.Name)
+	undo := remediation.Undo.To("to give "+g.Name+" its old system disk, and with that its old Node", g.Name)
 	if k := a.st.DiskForUndo(g); k != nil && g.Record.KeptSystems[k.Owner.Generation].NodeName == node && a.accepts(undo) {
-		return []wayout.Way{undo}
+		return []remediation.Way{undo}
 	}
-	return []wayout.Way{wayout.Manual("copy its files into the folder of a new claim on Node " + g.Want.NodeName())}
+	return []remediation.Way{remediation.Manual("copy its files into the folder of a new claim on Node " + g.Want.NodeName())}
 }

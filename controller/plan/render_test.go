@@ -87,7 +87,7 @@ func prose(p *homelabv1.Plan) string {
 	return b.String()
 }
 
-// title returns the line above a part of an agenda.
+// title returns the line above a stage.
 func title(p *homelabv1.Plan) string {
 	if p.GetTitle() == "" {
 		return ""

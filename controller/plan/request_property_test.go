@@ -58,7 +58,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 }
 
 // drawEdits changes the Spec and the records in ways that the model cannot carry out, but the planner must handle.
-func drawEdits(t *rapid.T, want *assess.Want, now time.Time) {
+func drawEdits(t *rapid.T, want *assess.Desired, now time.Time) {
 	sp := *want.Spec
 	sp.Guests, want.Guests, want.Spec = maps.Clone(sp.Guests), maps.Clone(want.Guests), &sp
 	for range rapid.IntRange(0, 3).Draw(t, "edits") {
@@ -113,7 +113,7 @@ var operationKinds = []assess.OperationKind{
 }
 
 // drawRequest draws an apply, a run of heal or an operation, with any flags.
-func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
+func drawRequest(t *rapid.T, want *assess.Desired, now time.Time) {
 	guest := rapid.SampledFrom(slices.Concat(want.Spec.GuestNames(), slices.Sorted(maps.Keys(want.Guests))))
 	flag := func(name string) bool { return rapid.IntRange(0, 3).Draw(t, name) == 3 }
 	want.Operation = nil
@@ -157,23 +157,23 @@ func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
 }
 
 // drawPart completes a part of an update or a reboot.
-func drawPart(t *rapid.T, want *assess.Want, op *assess.Operation, now time.Time) {
+func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.Time) {
 	host := rapid.SampledFrom(want.Spec.HostNames()).Draw(t, "host")
 	op.Guests = want.Spec.GuestNames()
 	op.Everyone = true
-	op.Upkeep = &assess.Upkeep{Hosts: []string{host}}
+	op.Maintenance = &assess.MaintenanceStage{Hosts: []string{host}}
 	switch op.Kind {
 	case assess.OpUpdate:
 		want.NoRestart = rapid.Bool().Draw(t, "--no-restart")
 		if !want.NoRestart && rapid.Bool().Draw(t, "window") {
-			op.Upkeep.WindowCloses = now.Add(time.Hour)
+			op.Maintenance.WindowCloses = now.Add(time.Hour)
 		}
 	case assess.OpHostTurn, assess.OpGate:
 		op.Host = host
 		op.Guests = slices.DeleteFunc(slices.Clone(op.Guests), func(name string) bool { return want.Guests[name].Host != host })
 		if op.Kind == assess.OpHostTurn {
-			op.Upkeep.Downloaded = true
-			op.Upkeep.Reboot = &assess.Reboot{BootID: "boot-0", Begins: true}
+			op.Maintenance.Downloaded = true
+			op.Maintenance.Reboot = &assess.Reboot{BootID: "boot-0", Begins: true}
 		}
 	default:
 	}
@@ -185,8 +185,8 @@ func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
 	t.Parallel()
 	check(t, worlds/2, func(t *rapid.T) {
 		w := drawAnyWorld(t)
-		want := w.Want()
-		seen := w.Seen()
+		want := w.Desired()
+		seen := w.Observed()
 		want.Inspection = w.Inspect(true)
 		drawEdits(t, &want, w.Now)
 		drawRequest(t, &want, w.Now)

@@ -7,7 +7,7 @@ import (
 )
 
 // RunOf returns the rules by which the steps of a plan change the records. want and seen are those of the plan.
-func RunOf(want assess.Want, seen assess.Seen, p *homelabv1.Plan) *records.Run {
+func RunOf(want assess.Desired, seen assess.Observed, p *homelabv1.Plan) *records.Run {
 	op := want.Operation
 	purpose := records.Purpose{Operation: op != nil, Destroys: op.Is(assess.OpDestroy), Removes: op.Is(assess.OpRemove), Reboots: op.Reboot() != nil}
 	if op.Is(assess.OpDelete) {

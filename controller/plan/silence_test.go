@@ -12,8 +12,8 @@ import (
 )
 
 // seenWith returns what is seen in w, after change has edited the answer of each server.
-func seenWith(w *plantest.World, change func(*homelabv1.K3SLook)) assess.Seen {
-	seen := w.Seen()
+func seenWith(w *plantest.World, change func(*homelabv1.K3SLook)) assess.Observed {
+	seen := w.Observed()
 	for _, h := range seen.Hosts {
 		for _, l := range h.Looked {
 			if l.GetK3S().GetNodes() != nil {
@@ -31,15 +31,15 @@ func silentEtcd(k *homelabv1.K3SLook) { k.Etcd = &homelabv1.EtcdView{Known: fact
 func TestNoServerIsDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
 	w := threeServers(t)
 	for _, op := range []*assess.Operation{{Kind: assess.OpDrain, Host: "pve1"}, {Kind: assess.OpRestart, Guest: "k3s-1"}, {Kind: assess.OpRecreate, Guest: "k3s-1"}} {
-		want := w.Want()
+		want := w.Desired()
 		want.Operation = op
 		checked := 0
-		for _, s := range plan.Make(want, w.Seen(), w.Now).GetSteps() {
+		for _, s := range plan.Make(want, w.Observed(), w.Now).GetSteps() {
 			if s.GetAction() != homelabv1.Action_ACTION_DRAIN && s.GetAction() != homelabv1.Action_ACTION_STOP {
 				continue
 			}
 			checked++
-			for what, seen := range map[string]assess.Seen{"the API": seenWith(w, silentAPI), "etcd": seenWith(w, silentEtcd)} {
+			for what, seen := range map[string]assess.Observed{"the API": seenWith(w, silentAPI), "etcd": seenWith(w, silentEtcd)} {
 				if got := plan.Allowed(want, seen, s, w.Now); !fact.IsUnknown(got) {
 					t.Errorf("%s, %s without %s: %v", op.Kind, s.GetId(), what, got)
 				}
@@ -53,8 +53,8 @@ func TestNoServerIsDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
 
 func TestAMissingVoteIsANoOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 	w := threeServers(t)
-	keeps := func(seen assess.Seen) *homelabv1.Fact {
-		return plan.KeepsQuorum(assess.Of(w.Want(), seen, w.Now), "k3s-1")
+	keeps := func(seen assess.Observed) *homelabv1.Fact {
+		return plan.KeepsQuorum(assess.Of(w.Desired(), seen, w.Now), "k3s-1")
 	}
 	if got := keeps(seenWith(w, silentEtcd)); !fact.IsUnknown(got) {
 		t.Errorf("all are silent: %v", got)
@@ -65,7 +65,7 @@ func TestAMissingVoteIsANoOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 		t.Errorf("one is silent: %v", got)
 	}
 	stop(w, "pve3", 203)
-	if got := keeps(w.Seen()); !fact.IsNo(got) {
+	if got := keeps(w.Observed()); !fact.IsNo(got) {
 		t.Errorf("one is stopped: %v", got)
 	}
 }
@@ -73,8 +73,8 @@ func TestAMissingVoteIsANoOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
-	stops := func(seen assess.Seen, withoutQuorum bool) bool {
-		want := w.Want()
+	stops := func(seen assess.Observed, withoutQuorum bool) bool {
+		want := w.Desired()
 		want.Operation = &assess.Operation{Kind: assess.OpDrain, Host: "pve3", WithoutQuorum: withoutQuorum}
 		return len(plan.Make(want, seen, w.Now).GetSteps()) > 0
 	}
@@ -86,7 +86,7 @@ func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) 
 			w.Hosts[host].Off = off
 			w.Hosts[host].AgentGone = !off
 		}
-		if stops(w.Seen(), false) != off {
+		if stops(w.Observed(), false) != off {
 			t.Errorf("the servers' hosts are off: %t; it stops: %t", off, !off)
 		}
 	}
@@ -94,7 +94,7 @@ func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) 
 
 func TestNoTurnBeginsInAWindowWhileCordonsAreUnknown(t *testing.T) {
 	w := threeServers(t)
-	if got := plan.AllowedInWindow(w.Want(), seenWith(w, silentAPI), "k3s-1", w.Now); !fact.IsUnknown(got) {
+	if got := plan.AllowedInWindow(w.Desired(), seenWith(w, silentAPI), "k3s-1", w.Now); !fact.IsUnknown(got) {
 		t.Error(got)
 	}
 }
@@ -103,7 +103,7 @@ func TestNoDiskIsDestroyedWhileItsVolumesAreUnknown(t *testing.T) {
 	w := threeServers(t)
 	w.History = nil
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Nodes.VolumesKnown = fact.Unknown("timeout") })
-	if got := plan.LosesAsPlanned(w.Want(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
+	if got := plan.LosesAsPlanned(w.Desired(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
 		t.Error(got)
 	}
 }
@@ -114,7 +114,7 @@ func TestASilentKubeletIsAwaitedOnlyForAMoment(t *testing.T) {
 		seen := seenWith(w, func(k *homelabv1.K3SLook) {
 			k.Nodes.Nodes[1].Ready = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Cause: homelabv1.Cause_CAUSE_KUBELET_SILENT}
 		})
-		st := assess.Of(w.Want(), seen, w.Now)
+		st := assess.Of(w.Desired(), seen, w.Now)
 		if why := st.AnySilence(); (why != "") != awaited {
 			t.Errorf("at %s: %q", w.Now, why)
 		}

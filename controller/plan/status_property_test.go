@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/status"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A person reads only status, and always takes its first way out. The planner refuses none of its commands, and they end in
@@ -26,8 +26,8 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 		last := problem.ID("")
 		for round := range 60 {
 			u.Pass(6 * time.Minute)
-			want := u.Want()
-			seen := u.Seen()
+			want := u.Desired()
+			seen := u.Observed()
 			problems := problemsOf(want, seen, u.Now)
 			for _, p := range problems {
 				if why, refusal := refusedAdvice(p, want, seen, u.Now); why != "" {
@@ -50,11 +50,11 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 				u.mendOutside()
 			case first.Kind == problem.NotMember && u.failsInRuinedGuest(u.Plan()):
 				return
-			case u.take(first.Fix), first.Fix.Command == wayout.Plan && u.followPlan():
+			case u.take(first.Fix), first.Fix.Command == remediation.Plan && u.followPlan():
 			case !mended:
 				mended = true
 				u.mendOutside()
-			case u.beyondRepair(first.Ways()...), first.Fix.Command == wayout.Plan && u.beyondRepair(slices.Concat(waysOf(u.Plan()), waysOf(u.refusal))...):
+			case u.beyondRepair(first.Ways()...), first.Fix.Command == remediation.Plan && u.beyondRepair(slices.Concat(waysOf(u.Plan()), waysOf(u.refusal))...):
 				return
 			default:
 				u.fail("nothing outside is broken, and the way out changes nothing", u.Plan())
@@ -65,7 +65,7 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 }
 
 // problemsOf returns the list that hlctl status shows.
-func problemsOf(want assess.Want, seen assess.Seen, now time.Time) problem.List {
+func problemsOf(want assess.Desired, seen assess.Observed, now time.Time) problem.List {
 	facts := status.Facts{
 		Fleet: want.Spec.Name, Now: now, Paused: want.Paused, Busy: func(string) bool { return false },
 		Specs: []status.Spec{{Assessed: assess.Of(want, seen, now), Seen: seen}}, VerifyMark: want.VerifyMark,
@@ -89,18 +89,18 @@ func firstProblem(list problem.List) (problem.Problem, bool) {
 
 // refusedAdvice plans the command with which a problem's first way out begins. It says so if that does nothing and waits for
 // nothing, or if a note refuses a guest that it is about.
-func refusedAdvice(of problem.Problem, want assess.Want, seen assess.Seen, now time.Time) (string, *homelabv1.Plan) {
+func refusedAdvice(of problem.Problem, want assess.Desired, seen assess.Observed, now time.Time) (string, *homelabv1.Plan) {
 	w := of.Fix
-	want, planned := plan.Asking(want, w)
+	want, planned := plan.DesiredFor(want, w)
 	if !planned {
 		return "", nil
 	}
 	p := plan.Make(want, seen, now)
 	named := w.Names()
-	if w.Command == wayout.Apply && of.Subject.Type == problem.Guest {
+	if w.Command == remediation.Apply && of.Subject.Type == problem.Guest {
 		named = []string{of.Subject.Name}
 	}
-	acts := len(p.GetSteps()) > 0 || p.GetForgetsCluster() || w.Command == wayout.Undrain
+	acts := len(p.GetSteps()) > 0 || p.GetForgetsCluster() || w.Command == remediation.Undrain
 	for _, n := range p.GetNotes() {
 		acts = acts || n.GetUntil() != nil
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED && slices.Contains(named, n.GetGuest()) {
@@ -125,7 +125,7 @@ func (u *user) followPlan() bool {
 }
 
 func (u *user) mustBeHealthy() {
-	for _, g := range assess.Of(u.Want(), u.Seen(), u.Now).Guests {
+	for _, g := range assess.Of(u.Desired(), u.Observed(), u.Now).Guests {
 		if h := g.Condition.Health; h != assess.Healthy && h != assess.Standby {
 			u.fail("status names no problem, but "+g.Name+" is "+string(h), u.Plan())
 		}

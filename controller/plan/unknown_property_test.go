@@ -18,11 +18,11 @@ func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 	t.Parallel()
 	check(t, worlds/10, func(t *rapid.T) {
 		w := drawFailedFleet(t)
-		w.History = assess.Of(w.Want(), w.Seen(), w.Now).Track()
-		known := plan.Make(w.Want(), w.Seen(), w.Now)
+		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
+		known := plan.Make(w.Desired(), w.Observed(), w.Now)
 		base := allowedDeeds(known)
-		mustAddNothing := func(what string, seen assess.Seen) {
-			p := plan.Make(w.Want(), seen, w.Now)
+		mustAddNothing := func(what string, seen assess.Observed) {
+			p := plan.Make(w.Desired(), seen, w.Now)
 			for id := range deeds(p) {
 				if !base[id] {
 					t.Fatalf("without knowing %s, step %s is added\n%s\n---\n%s", what, id, prose(known), prose(p))
@@ -30,14 +30,14 @@ func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 			}
 		}
 		for _, name := range w.Spec.GuestNames() {
-			seen := w.Seen()
+			seen := w.Observed()
 			if looked := seen.Hosts[w.Spec.Guests[name].Host].Looked; looked[name] != nil {
 				delete(looked, name)
 				mustAddNothing("look into "+name, seen)
 			}
 		}
 		for range 6 {
-			seen := w.Seen()
+			seen := w.Observed()
 			mustAddNothing(forget(t, w, seen), seen)
 		}
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Once nothing breaks any more, a person who repeats apply and types what its notes print gets a healthy fleet. Only a
@@ -64,7 +64,7 @@ func drawTroubledUser(t *rapid.T) *user {
 // mendOutside ends the faults that only a person can end.
 func (u *user) mendOutside() {
 	mend(u.World)
-	mendUpkeep(u.World)
+	repairMaintenance(u.World)
 	clear(u.typed)              // what was refused may work now
 	for _, h := range u.Hosts { // somebody else's VM may have taken a guest's VMID
 		maps.DeleteFunc(h.VMs, func(_ int32, vm *plantest.VM) bool { return vm.Name == "web" })
@@ -73,24 +73,24 @@ func (u *user) mendOutside() {
 
 // beyondRepair reports whether one of the ways rightly asks for what the model lacks: a snapshot for a cluster with too many
 // ruined servers, or a third server.
-func (u *user) beyondRepair(ways ...wayout.Way) bool {
+func (u *user) beyondRepair(ways ...remediation.Way) bool {
 	voters, _, _ := u.Quorum()
-	return slices.ContainsFunc(ways, func(w wayout.Way) bool {
-		restores := w.Command == wayout.Snapshots
-		addsServer := w.Kind == wayout.KindEdit && w.Key == "guests"
+	return slices.ContainsFunc(ways, func(w remediation.Way) bool {
+		restores := w.Command == remediation.Snapshots
+		addsServer := w.Kind == remediation.KindEdit && w.Key == "guests"
 		return (restores && u.QuorumIsRuined()) || (addsServer && voters == 2)
 	})
 }
 
-func waysOf(p *homelabv1.Plan) (ways []wayout.Way) {
+func waysOf(p *homelabv1.Plan) (ways []remediation.Way) {
 	for _, n := range p.GetNotes() {
-		ways = append(ways, wayout.Of(n.GetWaysOut())...)
+		ways = append(ways, remediation.Of(n.GetWaysOut())...)
 	}
 	return ways
 }
 
 func asksForPatience(n *homelabv1.Note) bool {
-	waits := slices.ContainsFunc(n.GetWaysOut(), func(w *homelabv1.WayOut) bool { return w.GetKind() == wayout.KindWait })
+	waits := slices.ContainsFunc(n.GetWaysOut(), func(w *homelabv1.WayOut) bool { return w.GetKind() == remediation.KindWait })
 	return waits || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
 }
 
@@ -195,9 +195,9 @@ const often = 3
 
 // followNotes takes one way out of a plan's notes, the least used first. It reports whether there was one.
 func (u *user) followNotes(p *homelabv1.Plan) bool {
-	var best wayout.Way
+	var best remediation.Way
 	for _, w := range waysOf(p) {
-		plainApply := w.Command == wayout.Apply && len(w.Args) == 0
+		plainApply := w.Command == remediation.Apply && len(w.Args) == 0
 		if u.canTake(w) && !plainApply && (!best.Exists() || u.typed[w.String()] < u.typed[best.String()]) {
 			best = w
 		}
@@ -208,7 +208,7 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 	}
 	for w := &best; w != nil; w = w.Next {
 		u.story = append(u.story, cmp.Or(w.Line(), w.Purpose))
-		if p := u.step(*w); p != nil && len(p.GetSteps()) == 0 && w.Command != wayout.Apply {
+		if p := u.step(*w); p != nil && len(p.GetSteps()) == 0 && w.Command != remediation.Apply {
 			u.refusal = p
 			u.followNotes(p)
 		}
@@ -217,15 +217,15 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 }
 
 // canTake reports whether the model knows the first step of a way.
-func (u *user) canTake(w wayout.Way) bool {
-	_, planned := plan.Asking(u.Want(), w)
-	known := w.Command == wayout.Resume || slices.Contains(w.Args, "uncordon") || (w.Key == "k3s.version" && w.Value != "")
-	return (planned && w.Command != wayout.NewCluster) || known
+func (u *user) canTake(w remediation.Way) bool {
+	_, planned := plan.DesiredFor(u.Desired(), w)
+	known := w.Command == remediation.Resume || slices.Contains(w.Args, "uncordon") || (w.Key == "k3s.version" && w.Value != "")
+	return (planned && w.Command != remediation.NewCluster) || known
 }
 
 // take takes all steps of a way, and reports whether the model knows them. A wait counts while time may still end a problem.
-func (u *user) take(w wayout.Way) bool {
-	if w.Kind == wayout.KindWait {
+func (u *user) take(w remediation.Way) bool {
+	if w.Kind == remediation.KindWait {
 		u.Pass(max(w.Until.Sub(u.Now), 0))
 		u.typed[w.Because]++
 		return !w.Until.IsZero() || u.typed[w.Because] <= often
@@ -240,10 +240,10 @@ func (u *user) take(w wayout.Way) bool {
 }
 
 // step takes the first step of a way. It returns its plan, if it has one.
-func (u *user) step(w wayout.Way) *homelabv1.Plan {
-	want, planned := plan.Asking(u.Want(), w)
+func (u *user) step(w remediation.Way) *homelabv1.Plan {
+	want, planned := plan.DesiredFor(u.Desired(), w)
 	switch destroyed := w.Flag("--destroy"); {
-	case w.Command == wayout.Resume:
+	case w.Command == remediation.Resume:
 		r := u.Memory[w.Args[0]]
 		r.Failures = 0
 		r.Attempts = nil

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // maxEarlyStops is how many stops are remembered for goals that have not arrived yet.
@@ -32,7 +32,7 @@ func (r *Reconciler) Detach(ctx context.Context, id string) (detached context.Co
 	case slices.Contains(g.earlyStops, id):
 		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the request was stopped before it started")
 	case g.running[id] != nil:
-		return nil, nil, errdefs.Errorf(errdefs.ErrBusy, "this request is already running; %v", wayout.FollowRun.To("to watch it"))
+		return nil, nil, errdefs.Errorf(errdefs.ErrBusy, "this request is already running; %v", remediation.FollowRun.To("to watch it"))
 	case g.running == nil:
 		g.running = make(map[string]context.CancelCauseFunc)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // end stores what has become of the request. first is its first stage, and runErr the error of its last run. If the controller
@@ -40,7 +40,7 @@ func (t *goalTracker) lastEvent(ctx context.Context, runErr error) goal.Event {
 	case t.stored.Operation.InWindow(): // no step has failed, so the next window may try
 		return goal.Event{Kind: goal.Stop}
 	}
-	return goal.Event{Kind: goal.Fail, Cause: wayout.TextOf(runErr).Fact()}
+	return goal.Event{Kind: goal.Fail, Cause: remediation.TextOf(runErr).Fact()}
 }
 
 // isPaused is false if the pause cannot be read. That stops a run too, but nobody has asked for it.

@@ -18,7 +18,7 @@ const (
 // Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	if w.Specs.Own.Heals() {
-		w.Request = fleet.Request{Heal: true}
+		w.Request = fleet.PlanOptions{Heal: true}
 		r.repair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
 	}
 }
@@ -26,7 +26,7 @@ func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 // PlaceSnippets starts a run in the background if Proxmox has moved a VM away from its cloud-init snippet. That needs
 // no heal: auto, because it changes no VM, and because the next boot of the host would leave the guest off.
 func (r *Reconciler) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnippets}}
+	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnippets}}
 	r.repair(ctx, &r.tasksOf(w.SpecID()).placing, BySnippets, r.engine.Timing.SnapshotRetry, sp, w)
 }
 

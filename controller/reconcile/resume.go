@@ -46,7 +46,7 @@ func (r *Reconciler) resume(ctx context.Context, sp *spec.Spec, w fleet.State) {
 		w.Request = next.Options
 		p = r.planner.Make(sp, w)
 	}
-	untouched := p.GetForgetsCluster() && w.Specs.Own.GivenUpFor == "" && fact.IsYes(assess.ClusterOf(r.fleet.Want(sp, w), fleet.Seen(sp, w)).API)
+	untouched := p.GetForgetsCluster() && w.Specs.Own.GivenUpFor == "" && fact.IsYes(assess.ClusterOf(r.fleet.Desired(sp, w), fleet.Observed(sp, w)).API)
 	if why := g.WhyExpired(plan.SpecDigest(sp), untouched, r.fleet.Now()); why != "" {
 		r.giveUpGoal(ctx, next, why)
 		return
@@ -99,7 +99,7 @@ func (r *Reconciler) giveUpGoal(ctx context.Context, p request.Stage, why string
 
 // onceOnly returns the options with which an interrupted goal goes on. The recreation of the only server is a goal, and must
 // not replace the VM that it has created.
-func onceOnly(o fleet.Request, g *goal.Goal, w fleet.State) fleet.Request {
+func onceOnly(o fleet.PlanOptions, g *goal.Goal, w fleet.State) fleet.PlanOptions {
 	stillThere := func(s *homelabv1.Step) bool {
 		return s.GetAction() == homelabv1.Action_ACTION_DESTROY && s.GetGeneration() == w.Guests[s.GetGuest()].Generation
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // BySnapshots is the requester of the runs that take periodic etcd snapshots.
@@ -26,7 +26,7 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 	if err != nil || !r.snapshotDue(sp, w, last.Of(w.Cluster)) || !r.lockIsFree(ctx) {
 		return
 	}
-	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnapshot}}
+	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnapshot}}
 	p := r.planner.Make(sp, w)
 	running.Store(true)
 	r.runs.Go(func() {
@@ -34,10 +34,10 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 		failure := ""
 		if len(p.GetSteps()) > 0 {
 			if err := r.runUnattended(ctx, BySnapshots, "snapshot", sp, p, w.Request); err != nil {
-				failure = wayout.TextOf(err).Fact()
+				failure = remediation.TextOf(err).Fact()
 			}
 		} else if notes := p.GetNotes(); len(notes) > 0 {
-			failure = wayout.TextIn(notes[0]).Fact()
+			failure = remediation.TextIn(notes[0]).Fact()
 		}
 		if failure != "" { // otherwise the run has recorded the snapshot
 			engine.RecordSnapshotFailure(context.WithoutCancel(ctx), r.fleet, w.SpecID(), last, failure)

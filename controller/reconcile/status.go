@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/verifytext"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // goalWait says why a goal does not go on yet.
@@ -40,6 +40,6 @@ func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *contro
 	return s
 }
 
-func statusOf(g *goal.Goal, ways ...wayout.Way) *controllerv1.GoalStatus {
-	return &controllerv1.GoalStatus{What: g.What, By: g.By, Since: timestamppb.New(g.Since), WaysOut: wayout.Messages(ways)}
+func statusOf(g *goal.Goal, ways ...remediation.Way) *controllerv1.GoalStatus {
+	return &controllerv1.GoalStatus{What: g.What, By: g.By, Since: timestamppb.New(g.Since), WaysOut: remediation.Messages(ways)}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // runUnattended runs and audits a plan that no person asked for. It returns an error unless the run ends as done.
 // Only Shutdown interrupts the run; the end of ctx does not.
-func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spec.Spec, p *homelabv1.Plan, options fleet.Request) error {
+func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spec.Spec, p *homelabv1.Plan, options fleet.PlanOptions) error {
 	return r.runAudited(context.WithoutCancel(ctx), by, p, request.Stage{Request: request.Request{Spec: sp, Options: options, Digest: p.GetDigest(), Yes: true, By: by, What: what, Unattended: true}, Number: 1})
 }
 
@@ -34,7 +34,7 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 	failure := ""
 	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
 		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
-			failure = wayout.TextIn(event).Fact()
+			failure = remediation.TextIn(event).Fact()
 		}
 		if sum := resp.GetSummary(); sum != nil {
 			state = engine.FinalState(sum)

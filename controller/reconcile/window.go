@@ -34,8 +34,8 @@ func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.
 	if fact.IsNo(r.planner.MayUseWindow(sp, w, "")) || !r.lockIsFree(ctx) {
 		return
 	}
-	op := &assess.Operation{Kind: assess.OpUpdate, Guests: sp.GuestNames(), Everyone: true, Upkeep: &assess.Upkeep{WindowCloses: closes.UTC()}}
-	req := request.Request{Spec: sp, Options: fleet.Request{Op: op}, Yes: true, GoalID: rand.Text(), By: ByWindow, What: "update", Unattended: true}
+	op := &assess.Operation{Kind: assess.OpUpdate, Guests: sp.GuestNames(), Everyone: true, Maintenance: &assess.MaintenanceStage{WindowCloses: closes.UTC()}}
+	req := request.Request{Spec: sp, Options: fleet.PlanOptions{Op: op}, Yes: true, GoalID: rand.Text(), By: ByWindow, What: "update", Unattended: true}
 	u.running.Store(true)
 	r.runs.Go(func() {
 		defer u.running.Store(false)

@@ -38,7 +38,7 @@ func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change)
 	applied := r.LastApplied()
 	r.Applied = want
 	if slices.ContainsFunc(change.Diff(change.Target(want, had, applied), had), func(c *homelabv1.Change) bool { return !made(c.GetSetting()) }) {
-		r.Applied = change.Both(want, applied)
+		r.Applied = change.Union(want, applied)
 	}
 	r.DataDisks = slices.Clone(r.DataDisks)
 	for _, d := range want.GetDataDisks() {
@@ -92,7 +92,7 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 			rec.DataDisks = DataDisks(r.sp, &here)
 		}
 	}
-	inside := change.Inside(r.sp, g)
+	inside := change.GuestSettings(r.sp, g)
 	for _, c := range s.GetChanges() {
 		switch setting := c.GetSetting(); {
 		case rec.Inside == nil:

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Beginning holds what only the caller knows, or can draw at random, when a step begins.
-type Beginning struct {
+// StepInput holds what only the caller knows, or can draw at random, when a step begins.
+type StepInput struct {
 	Now time.Time
 	// UUID is for a VM that the step creates: the guest's, a holder or a keeper. All attempts of a create pass the same one.
 	UUID string
@@ -25,12 +25,12 @@ type Beginning struct {
 
 // Begin returns what must be stored before a step is sent. Every further attempt then makes the same VM, holder or
 // interface, and the next run finishes what was interrupted.
-func (r *Run) Begin(s *homelabv1.Step, known Lookup, b Beginning) ([]Write, error) {
+func (r *Run) Begin(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	writes, err := r.prepare(s, known, b)
 	return append(writes, r.closeGate(s, known)...), err
 }
 
-func (r *Run) prepare(s *homelabv1.Step, known Lookup, b Beginning) ([]Write, error) {
+func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	if subject := action.Of(s.GetAction()).Subject; (subject != action.VM && subject != action.Cluster) || RenamesHolder(s) {
 		return nil, nil
 	}
@@ -55,7 +55,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b Beginning) ([]Write, er
 		undo, err := r.undo(s)
 		return append(writes, undo), err
 	case s.GetKept() != nil && s.GetHolderUuid() == "" && (a == homelabv1.Action_ACTION_DETACH || a == homelabv1.Action_ACTION_DESTROY):
-		return append(writes, newKeeper(s, b)), nil
+		return append(writes, newRollbackDiskVM(s, b)), nil
 	case a == homelabv1.Action_ACTION_DETACH && s.GetKept() == nil && needsHolder(s, rec):
 		return append(writes, Update(guest, func(rec *Guest) {
 			rec.Holder = Holder{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: rec.Generation}
@@ -86,7 +86,7 @@ func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
 
 // settings notes the MAC of a new interface, and both the old and the new settings. Until the result arrives, the VM may have
 // either, and either must be removed when it leaves the Spec.
-func (r *Run) settings(s *homelabv1.Step, b Beginning) Change {
+func (r *Run) settings(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
 		stated := r.sp.Guests[s.GetGuest()]
 		have := r.VM(s).GetHardware()
@@ -102,8 +102,8 @@ func (r *Run) settings(s *homelabv1.Step, b Beginning) Change {
 		if err != nil {
 			return err
 		}
-		rec.Applied = change.Both(want, rec.LastApplied())
-		inside := change.Inside(r.sp, stated)
+		rec.Applied = change.Union(want, rec.LastApplied())
+		inside := change.GuestSettings(r.sp, stated)
 		for _, c := range s.GetChanges() {
 			if setting := c.GetSetting(); change.InGuest(setting) && rec.Inside != nil {
 				rec.Inside[setting] = change.Sent(setting, rec.Inside[setting], inside[setting])
@@ -153,36 +153,36 @@ func needsHolder(s *homelabv1.Step, rec Guest) bool {
 	return s.GetHolderVmid() != 0 && s.GetHolderUuid() == "" && !recorded
 }
 
-// newKeeper notes the VM that is to keep the present system disk, unless an earlier attempt has.
-func newKeeper(s *homelabv1.Step, b Beginning) Write {
+// newRollbackDiskVM notes the VM that is to keep the present system disk, unless an earlier attempt has.
+func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 	return Update(s.GetGuest(), func(rec *Guest) {
 		of := rec.SystemDiskOf(s.GetUuid(), s.GetGeneration())
-		old, ok := mark.KeptOf(rec.Keeper.Name)
-		sameDisk := ok && rec.Keeper.Generation == of.Generation && old.UUID == of.UUID
-		if sameDisk && rec.Keeper.VMID == s.GetHolderVmid() && old.Until.After(b.Now) {
+		old, ok := mark.KeptOf(rec.RollbackDiskVM.Name)
+		sameDisk := ok && rec.RollbackDiskVM.Generation == of.Generation && old.UUID == of.UUID
+		if sameDisk && rec.RollbackDiskVM.VMID == s.GetHolderVmid() && old.Until.After(b.Now) {
 			rec.keepSystem(of.Generation) // the guest may have run since
 			return
 		}
 		name := mark.Kept{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, Member: rec.Role != ""}.Name()
-		rec.Keeper = Keeper{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name, ByUndo: s.GetAction() == homelabv1.Action_ACTION_DETACH}
+		rec.RollbackDiskVM = RollbackDiskVM{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name, ByUndo: s.GetAction() == homelabv1.Action_ACTION_DETACH}
 		rec.keepSystem(of.Generation)
 	})
 }
 
-// ObservedKeeper returns the keeper VM that a step names. It refuses a VM that keeps no disk of the step's guest.
-func (r *Run) ObservedKeeper(s *homelabv1.Step) (Keeper, error) {
+// ObservedRollbackDiskVM returns the keeper VM that a step names. It refuses a VM that keeps no disk of the step's guest.
+func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) {
 	vm := r.HolderVM(s)
 	m, err := mark.Parse(vm.GetMark())
 	kept, ok := mark.KeptOf(m.Guest)
 	if err != nil || !ok || kept.Guest != s.GetGuest() {
-		return Keeper{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s does not keep a disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetGuest())
+		return RollbackDiskVM{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s does not keep a disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetGuest())
 	}
-	return Keeper{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
+	return RollbackDiskVM{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
 }
 
 // undo notes the origin of the system disk that the guest gets back, and clears what the record says about the present one.
 func (r *Run) undo(s *homelabv1.Step) (Write, error) {
-	keeper, err := r.ObservedKeeper(s)
+	keeper, err := r.ObservedRollbackDiskVM(s)
 	kept, _ := mark.KeptOf(keeper.Name)
 	return Update(s.GetGuest(), func(rec *Guest) {
 		rec.Disk = DiskOf{UUID: kept.UUID, Generation: keeper.Generation}

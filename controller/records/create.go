@@ -18,7 +18,7 @@ type NewVM struct {
 }
 
 // creation turns a guest's record into that of the VM which a step creates.
-func (r *Run) creation(s *homelabv1.Step, b Beginning) Change {
+func (r *Run) creation(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
 		g := r.sp.Guests[s.GetGuest()]
 		if g == nil {
@@ -27,7 +27,7 @@ func (r *Run) creation(s *homelabv1.Step, b Beginning) Change {
 		if b.VM.Replaces != "" && rec.UUID == b.VM.Replaces {
 			// They were on the same host.
 			rec.Holder = Holder{}
-			rec.Keeper = Keeper{}
+			rec.RollbackDiskVM = RollbackDiskVM{}
 			rec.KeptHostKeys = nil
 			rec.KeptSystems = nil
 		}
@@ -45,7 +45,7 @@ func (r *Run) creation(s *homelabv1.Step, b Beginning) Change {
 		rec.Role = RoleOf(g)
 		rec.User = g.User
 		rec.OwnNetworkData = b.VM.OwnNetworkData
-		rec.Inside = change.Inside(r.sp, g)
+		rec.Inside = change.GuestSettings(r.sp, g)
 		rec.DataDisks = DataDisks(r.sp, g)
 		rec.MACs = assignMACs(g, rec.MACs, b.NewMAC)
 		if b.VM.MemoryBytes > 0 {
@@ -86,7 +86,7 @@ func identify(rec Guest, s *homelabv1.Step, newUUID string, now time.Time) (Gues
 	// The MACs stay, because DHCP leases and reservations depend on them.
 	return Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: newUUID, Generation: generation,
-		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, KeptSystems: rec.KeptSystems,
+		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, RollbackDiskVM: rec.RollbackDiskVM, KeptHostKeys: rec.KeptHostKeys, KeptSystems: rec.KeptSystems,
 		EtcdMembers: rec.EtcdMembers, OldNode: rec.OldNode, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
@@ -96,7 +96,7 @@ func identify(rec Guest, s *homelabv1.Step, newUUID string, now time.Time) (Gues
 func nextGeneration(old Guest, now time.Time) Guest {
 	next := Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
-		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
+		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, RollbackDiskVM: old.RollbackDiskVM, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays

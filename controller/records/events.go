@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The functions here are for what happens to a guest besides the beginning and the success of a step.
@@ -45,7 +45,7 @@ func Uncordoned(guest string) Write {
 func Resumed(guest string) Write {
 	return Write{Guest: guest, Change: func(rec *Guest) error {
 		if rec.UUID == "" {
-			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; %v", guest, wayout.Guests.See())
+			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; %v", guest, remediation.Guests.See())
 		}
 		rec.Failures = 0
 		rec.Attempts = nil
@@ -61,8 +61,8 @@ func Restored(guest string) Write {
 	})
 }
 
-// GiveUp notes that a member's cluster was given up, and that it may still have that cluster's k3s.
-func GiveUp(rec *Guest) error {
+// MarkClusterAbandoned notes that a member's cluster was given up, and that it may still have that cluster's k3s.
+func MarkClusterAbandoned(rec *Guest) error {
 	rec.Joined = false
 	rec.GivenUp = true
 	return nil

@@ -27,7 +27,7 @@ func TestAnInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 		}
 		rec := Guest{Name: "w-1", ReadyAt: noon, Joined: c.joined}
 		run := NewRun("lab", sp, Purpose{Reboots: c.reboots}, steps, nil)
-		writes, err := run.Begin(run.StepOf("w-1", stop), func(string) (Guest, bool) { return rec, true }, Beginning{})
+		writes, err := run.Begin(run.StepOf("w-1", stop), func(string) (Guest, bool) { return rec, true }, StepInput{})
 		for _, w := range writes {
 			if err == nil {
 				err = w.Change(&rec)

@@ -86,7 +86,7 @@ type Guest struct {
 	// was recreated, so that manual settings from Proxmox survive. Both are nil if unknown.
 	Applied *homelabv1.Hardware `json:"applied,omitempty"`
 	Found   *homelabv1.Hardware `json:"found,omitempty"`
-	// Inside holds the in-guest settings (change.Inside) applied at creation or later; nil if unknown.
+	// Inside holds the in-guest settings (change.GuestSettings) applied at creation or later; nil if unknown.
 	Inside map[string]string `json:"inside,omitempty"`
 	// AtAdoption holds the digests of the Spec's settings (change.Digests) when the VM was adopted; nil if unknown.
 	AtAdoption map[string]string `json:"atAdoption,omitempty"`
@@ -98,8 +98,8 @@ type Guest struct {
 	// Holder is the VM that receives the data disks. It is recorded before the move, and cleared when the disks
 	// are seen back on the guest's VM.
 	Holder Holder `json:"holder,omitzero"`
-	// Keeper is the VM that was last chosen to keep the system disk. It is recorded before the move.
-	Keeper Keeper `json:"keeper,omitzero"`
+	// RollbackDiskVM is the VM that was last chosen to keep the system disk. It is recorded before the move.
+	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
 	// KeptHostKeys are the public SSH host keys of the system disks that are kept, by the disk's generation.
 	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
 	// KeptSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
@@ -228,9 +228,9 @@ func (r Guest) Fresh() bool { return r.Made && r.MachineID == "" && !r.Joined }
 // Renamed returns the record under another name.
 func (r Guest) Renamed(name string) Guest {
 	r.Name = name
-	if k, ok := mark.KeptOf(r.Keeper.Name); ok {
+	if k, ok := mark.KeptOf(r.RollbackDiskVM.Name); ok {
 		k.Guest = name
-		r.Keeper.Name = k.Name()
+		r.RollbackDiskVM.Name = k.Name()
 	}
 	return r
 }
@@ -253,9 +253,9 @@ type System struct {
 	NodeName string `json:"nodeName"`
 	User     string `json:"user"`
 	Image    string `json:"image,omitempty"`
-	// Mounts are those that the disk had when it went to the VM with the uuid Keeper; nil if they are unknown.
-	Mounts map[string]string `json:"mounts,omitzero"`
-	Keeper string            `json:"keeper,omitempty"`
+	// Mounts are those that the disk had when it went to the VM with the uuid RollbackDiskVM; nil if they are unknown.
+	Mounts         map[string]string `json:"mounts,omitzero"`
+	RollbackDiskVM string            `json:"keeper,omitempty"`
 }
 
 // keepSystem notes what is needed to reach the present system disk again, which has that generation.
@@ -266,7 +266,7 @@ func (r *Guest) keepSystem(generation int32) {
 	maps.Copy(keys, r.KeptHostKeys)
 	maps.Copy(systems, r.KeptSystems)
 	keys[generation] = r.HostKeys
-	systems[generation] = System{NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), Keeper: r.Keeper.UUID}
+	systems[generation] = System{NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), RollbackDiskVM: r.RollbackDiskVM.UUID}
 	r.KeptHostKeys = keys
 	r.KeptSystems = systems
 }
@@ -293,11 +293,11 @@ func (r *Guest) forgetSystem(generation int32) {
 }
 
 // restoreSystem gives the guest the keys, names and mounts of the kept system disk that it gets back.
-func (r *Guest) restoreSystem(from Keeper) {
+func (r *Guest) restoreSystem(from RollbackDiskVM) {
 	r.HostKeys = r.KeptHostKeys[from.Generation]
 	kept := r.KeptSystems[from.Generation]
 	r.Mounts = nil
-	if kept.Keeper == from.UUID {
+	if kept.RollbackDiskVM == from.UUID {
 		r.Mounts = kept.Mounts
 	}
 	if kept.NodeName == "" || kept.User == "" {
@@ -331,8 +331,8 @@ type Holder struct {
 	Generation int32 `json:"generation"`
 }
 
-// Keeper is a VM that keeps an earlier system disk of a guest.
-type Keeper struct {
+// RollbackDiskVM is a VM that keeps an earlier system disk of a guest.
+type RollbackDiskVM struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`

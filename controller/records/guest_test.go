@@ -20,7 +20,7 @@ func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
 		"from a backup":    {Guest{Mounts: mounts, Stale: true}, "k", nil},
 		"kept again since": {Guest{Mounts: mounts}, "other", nil},
 	} {
-		c.rec.Keeper.UUID = "k"
+		c.rec.RollbackDiskVM.UUID = "k"
 		c.rec.keepSystem(1)
 		text, err := json.Marshal(c.rec)
 		if err != nil {
@@ -30,7 +30,7 @@ func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
 		if err := json.Unmarshal(text, &stored); err != nil {
 			t.Fatal(err)
 		}
-		stored.restoreSystem(Keeper{UUID: c.keeper, Generation: 1})
+		stored.restoreSystem(RollbackDiskVM{UUID: c.keeper, Generation: 1})
 		if diff := cmp.Diff(c.want, stored.Mounts); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}

@@ -165,8 +165,8 @@ func (m *Maintenance) Fail(why string) {
 	m.Failure, _, _ = strings.Cut(why, "\n")
 }
 
-// Miss notes that a run could not begin an installation that a person had confirmed.
-func (m *Maintenance) Miss(run int64, system int32, why string) {
+// MarkMissed notes that a run could not begin an installation that a person had confirmed.
+func (m *Maintenance) MarkMissed(run int64, system int32, why string) {
 	if m.Open() {
 		return // an interrupted attempt has begun it
 	}
@@ -174,8 +174,8 @@ func (m *Maintenance) Miss(run int64, system int32, why string) {
 	m.Fail(why)
 }
 
-// GoDown notes that a system does not work after its update. The first reason stays.
-func (m *Maintenance) GoDown(system int32, why string) {
+// MarkDown notes that a system does not work after its update. The first reason stays.
+func (m *Maintenance) MarkDown(system int32, why string) {
 	if m.Open() && !m.Down && system == m.System {
 		m.Fail(why)
 		m.Down = true

@@ -12,20 +12,20 @@ import (
 func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 	type event func(*Maintenance)
 	now := time.Now()
-	sees := func(s MachineSeen) event { return func(m *Maintenance) { *m = m.Seen(s, now) } }
+	sees := func(s MachineObservation) event { return func(m *Maintenance) { *m = m.Observe(s, now) } }
 	works := func(pk *homelabv1.Packages) event {
 		pk.Known = fact.Yes("")
 		pk.Manager = "apt"
-		return sees(MachineSeen{Works: true, Packages: pk})
+		return sees(MachineObservation{Works: true, Packages: pk})
 	}
 	var (
 		installed event = (*Maintenance).EndInstall
 		released  event = (*Maintenance).Release
 		starts    event = func(m *Maintenance) { m.BeginStart(0, now) }
 
-		hangs     = sees(MachineSeen{Fault: "it hangs"})
-		unread    = sees(MachineSeen{Works: true})
-		recreated = sees(MachineSeen{Works: true, System: 2})
+		hangs     = sees(MachineObservation{Fault: "it hangs"})
+		unread    = sees(MachineObservation{Works: true})
+		recreated = sees(MachineObservation{Works: true, System: 2})
 		runsNew   = works(&homelabv1.Packages{RunningKernel: "6.10"})
 		pinned    = works(&homelabv1.Packages{RunningKernel: "6.9", KernelPinned: true})
 		deferred  = works(&homelabv1.Packages{RunningKernel: "6.9", RebootNeeded: "for a kernel"})
@@ -37,7 +37,7 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 		holds  bool
 	}{
 		"it runs":                    {[]event{installed, starts, runsNew}, UpdateDone, false},
-		"it is away":                 {[]event{installed, starts, sees(MachineSeen{})}, Rebooting, true},
+		"it is away":                 {[]event{installed, starts, sees(MachineObservation{})}, Rebooting, true},
 		"it only answers":            {[]event{installed, starts, unread}, Installed, false},
 		"its restart is deferred":    {[]event{installed, deferred}, Installed, false},
 		"a power cut":                {[]event{hangs, half}, UpdateFailed, false},

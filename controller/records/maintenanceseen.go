@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// MachineSeen is what an observation shows of a machine. If it neither works nor has a fault, that is unknown, or it is off on purpose.
-type MachineSeen struct {
+// MachineObservation is what an observation shows of a machine. If it neither works nor has a fault, that is unknown, or it is off on purpose.
+type MachineObservation struct {
 	Works bool
 	Fault string
 	// Packages is nil until they were read in this boot.
@@ -24,8 +24,8 @@ type MachineSeen struct {
 // Watched reports whether an observation can change the record.
 func (m Maintenance) Watched() bool { return m.Open() || !m.Suspect.IsZero() || !m.DueBy.IsZero() }
 
-// Seen returns the record after an observation.
-func (m Maintenance) Seen(s MachineSeen, now time.Time) Maintenance {
+// Observe returns the record after an observation.
+func (m Maintenance) Observe(s MachineObservation, now time.Time) Maintenance {
 	sameBoot := m.BootID != "" && s.BootID == m.BootID
 	switch {
 	case !m.Watched():
@@ -39,9 +39,9 @@ func (m Maintenance) Seen(s MachineSeen, now time.Time) Maintenance {
 		}
 		m.seeWorking(s.Packages)
 	case s.Fault != "" && !m.Trial.IsZero():
-		m.GoDown(s.System, s.Fault)
+		m.MarkDown(s.System, s.Fault)
 	case m.BootID != "" && m.Overdue(now):
-		m.GoDown(s.System, "it did not come back in time")
+		m.MarkDown(s.System, "it did not come back in time")
 	}
 	return m
 }

@@ -74,8 +74,8 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		})
 	case homelabv1.Action_ACTION_DESTROY:
 		switch purged := r.Purges(guest); {
-		case purged && old.Keeper.UUID == "": // a kept system disk needs the recorded MACs for its network
-			return []Write{Forget(guest)}
+		case purged && old.RollbackDiskVM.UUID == "": // a kept system disk needs the recorded MACs for its network
+			return []Write{Delete(guest)}
 		case purged:
 			return []Write{Update(guest, func(rec *Guest) {
 				rec.Deleted = true
@@ -98,7 +98,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	}
 	writes := []Write{r.worked(s, old, res)}
 	if was := s.GetWas(); was != "" {
-		writes = append(writes, Forget(was))
+		writes = append(writes, Delete(was))
 	}
 	return writes
 }
@@ -110,9 +110,9 @@ func carried(s *homelabv1.Step, known Lookup) []Write {
 		return nil
 	}
 	if present, _ := known(s.GetGuest()); old.UUID != "" && present.UUID == "" {
-		return []Write{Put(old.Renamed(s.GetGuest())), Forget(s.GetWas())}
+		return []Write{Put(old.Renamed(s.GetGuest())), Delete(s.GetWas())}
 	}
-	return []Write{Forget(s.GetWas())}
+	return []Write{Delete(s.GetWas())}
 }
 
 // freed notes that a guest's kept disk or holder is gone. With the holder of a deleted guest go all its data disks.
@@ -174,7 +174,7 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 			rec.Attach(s.GetSlots(), DataDisks(r.sp, g))
 		}
 	case homelabv1.Action_ACTION_BOOT:
-		if inside := change.Seen(rec.Inside, rec.Addresses, started); inside != nil {
+		if inside := change.ResolveAddresses(rec.Inside, rec.Addresses, started); inside != nil {
 			rec.Inside = inside
 		}
 	case homelabv1.Action_ACTION_ADOPT:
@@ -208,7 +208,7 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	if r.Inside == nil {
 		return
 	}
-	inside := change.Inside(sp, g)
+	inside := change.GuestSettings(sp, g)
 	for _, setting := range []string{"k3s.role", "k3s.labels"} {
 		r.Inside[setting] = inside[setting]
 	}

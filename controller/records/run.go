@@ -29,8 +29,8 @@ func Update(guest string, change func(*Guest)) Write {
 // Put returns the write of a whole record.
 func Put(rec Guest) Write { return Write{Guest: rec.Name, Put: &rec} }
 
-// Forget returns the write that removes a record.
-func Forget(guest string) Write { return Write{Guest: guest} }
+// Delete returns the write that removes a record.
+func Delete(guest string) Write { return Write{Guest: guest} }
 
 // Lookup returns a guest's present record, and whether it has one.
 type Lookup func(guest string) (Guest, bool)

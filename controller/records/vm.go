@@ -36,7 +36,7 @@ func (f Found) Record(sp *spec.Spec, old Guest) Guest {
 	rec := Guest{
 		Name: f.Guest, Host: f.Host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: f.Generation,
 		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
-		Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
+		Holder: old.Holder, RollbackDiskVM: old.RollbackDiskVM, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 	}
 	if sp.Guests[f.Guest] != nil {
 		g := *sp.Guests[f.Guest]

@@ -72,9 +72,9 @@ func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 	return all
 }
 
-// Seen takes in the states of the workloads in asked, and drops those that are back. One that a run has moved again since
+// Observe takes in the states of the workloads in asked, and drops those that are back. One that a run has moved again since
 // stays as it is. overdue judges the others, by how long they have been missing.
-func (all Workloads) Seen(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue Overdue) Workloads {
+func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue Overdue) Workloads {
 	all = slices.Clone(all)
 	for _, s := range states {
 		id := workload.IDOf(s.GetWorkload())

@@ -21,10 +21,10 @@ func TestASecondDrainKeepsTheFirstCountAndOutdatesAnEarlierLook(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	first := Workloads{}.Add(shopMoved(2, "a"), now)
 	second := first.Add(shopMoved(1, "b"), now.Add(time.Second))
-	if got := second.Seen(first, shopIs(workload.Back), now, NotYet); len(got) != 1 || got[0].ReadyBefore != 2 || len(got[0].Nodes) != 2 {
+	if got := second.Observe(first, shopIs(workload.Back), now, NotYet); len(got) != 1 || got[0].ReadyBefore != 2 || len(got[0].Nodes) != 2 {
 		t.Errorf("after an earlier look: %+v", got)
 	}
-	if got := second.Seen(second, shopIs(workload.Back), now, NotYet); len(got) != 0 {
+	if got := second.Observe(second, shopIs(workload.Back), now, NotYet); len(got) != 0 {
 		t.Errorf("after a later look: %+v", got)
 	}
 }
@@ -46,7 +46,7 @@ func TestTheTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 		{0, workload.Back, 0},
 	} {
 		now = now.Add(look.after)
-		all = all.Seen(all, shopIs(look.is), now, After(2*time.Minute, workload.ExtraTime))
+		all = all.Observe(all, shopIs(look.is), now, After(2*time.Minute, workload.ExtraTime))
 		if len(all.Missing()) != look.missing {
 			t.Errorf("look %d: %+v", i, all)
 		}

@@ -7,11 +7,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // impactTimeout is how long a plan waits for the cost of its drains.
@@ -44,9 +44,9 @@ func (pl *Planner) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State,
 	}
 }
 
-func unknownImpact(err error) block.Reason {
+func unknownImpact(err error) blocker.Reason {
 	if errors.Is(err, errdefs.ErrUnsupported) {
-		return block.Warning("nothing waits for applications: " + err.Error()).With(wayout.UpgradeHosts.To("to upgrade it"))
+		return blocker.Warning("nothing waits for applications: " + err.Error()).With(remediation.UpgradeHosts.To("to upgrade it"))
 	}
-	return block.Warning("it is unknown which applications go down\n" + err.Error())
+	return blocker.Warning("it is unknown which applications go down\n" + err.Error())
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
-// An update or a reboot is a goal whose stages are known in advance (plan.Agenda). One inspection with new lists of packages
+// An update or a reboot is a goal whose stages are known in advance (plan.Stages). One inspection with new lists of packages
 // serves the first stage and the preview of all others. Each later stage inspects its own machines again.
 
 // WithStages inspects the machines, and returns req as the first stage of an update or a reboot.
-func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Upkeep, all []*spec.Spec) (_ Request, err error) {
+func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.MaintenanceRequest, all []*spec.Spec) (_ Request, err error) {
 	req.Options.Op = nil
 	req.Options.Inspection, err = pl.fleet.Inspect(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true})
 	if err != nil {
@@ -34,7 +34,7 @@ func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Upkeep,
 		}
 		states = append(states, pl.fleet.Assess(sp, w))
 	}
-	parts := plan.Agenda(ask, states)
+	parts := plan.Stages(ask, states)
 	req.Spec = parts[0].Spec
 	req.Options.Op = parts[0].Op
 	req.Stages = parts[1:]
@@ -48,7 +48,7 @@ func (pl *Planner) Inspect(ctx context.Context, req *Request, poll, limit time.D
 	if !op.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
 		return nil
 	}
-	m := fleet.Machines{Guests: op.On(), Hosts: op.Upkeep.Hosts, HostPackages: len(op.Upkeep.Hosts) > 0}
+	m := fleet.Machines{Guests: op.On(), Hosts: op.Maintenance.Hosts, HostPackages: len(op.Maintenance.Hosts) > 0}
 	if op.Is(assess.OpHostTurn) {
 		m.Hosts = []string{op.Host}
 	}
@@ -63,9 +63,9 @@ func (req *Request) AwaitUntil(t time.Time) {
 		return
 	}
 	op := *req.Options.Op // others may still read the old one
-	op.Upkeep = new(*op.Upkeep)
-	op.Upkeep.Reboot = new(*reboot)
-	op.Upkeep.Reboot.BackBy = t.UTC()
+	op.Maintenance = new(*op.Maintenance)
+	op.Maintenance.Reboot = new(*reboot)
+	op.Maintenance.Reboot.BackBy = t.UTC()
 	req.Options.Op = &op
 }
 
@@ -139,12 +139,12 @@ func refusals(p *homelabv1.Plan) []*homelabv1.Note {
 }
 
 // previewPart plans a stage. states has the state of each Spec so far.
-func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
+func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Stage, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
 	w, known := states[part.Spec]
 	if !known {
 		var err error
 		if w, err = pl.fleet.Observe(ctx, part.Spec, req.Options, false); err != nil {
-			return &homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: wayout.Messages(wayout.In(err))}}}
+			return &homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: remediation.Messages(remediation.In(err))}}}
 		}
 		states[part.Spec] = w
 	}
@@ -152,7 +152,7 @@ func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part,
 	p := pl.Make(part.Spec, w)
 	for _, n := range p.GetNotes() {
 		if len(w.Others) > 0 {
-			n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(part.Spec.Name).Fields()
+			n.Text, n.WaysOut = remediation.TextIn(n).ForSpec(part.Spec.Name).Fields()
 		}
 	}
 	return p
@@ -160,5 +160,5 @@ func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part,
 
 // MayUseWindow says whether a window may update a guest now. The empty name stands for any guest.
 func (pl *Planner) MayUseWindow(sp *spec.Spec, w fleet.State, guest string) *homelabv1.Fact {
-	return plan.AllowedInWindow(pl.fleet.Want(sp, w), fleet.Seen(sp, w), guest, pl.fleet.Now())
+	return plan.AllowedInWindow(pl.fleet.Desired(sp, w), fleet.Observed(sp, w), guest, pl.fleet.Now())
 }

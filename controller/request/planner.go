@@ -12,13 +12,13 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Planner plans the requests of one fleet.
 type Planner struct {
-	MakePlan func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan // plan.Make, except in tests
+	MakePlan func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan // plan.Make, except in tests
 
 	fleet *fleet.Fleet
 	idle  atomic.Pointer[idlePlan]
@@ -50,7 +50,7 @@ func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, flee
 
 // Make plans the request in w, on the state in w.
 func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
-	return pl.MakePlan(pl.fleet.Want(sp, w), fleet.Seen(sp, w), pl.fleet.Now())
+	return pl.MakePlan(pl.fleet.Desired(sp, w), fleet.Observed(sp, w), pl.fleet.Now())
 }
 
 // Complete adds what the planner does not know: what its drains cost, the stage that follows, how the Spec changes, and its new choices.
@@ -72,7 +72,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		return // --spec would not find it yet
 	}
 	for _, n := range p.GetNotes() {
-		n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(p.GetSpec()).Fields()
+		n.Text, n.WaysOut = remediation.TextIn(n).ForSpec(p.GetSpec()).Fields()
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // addNextPart sets p.Next if another stage follows p, and extends the digest to cover it. The preview is planned on the
@@ -192,7 +192,7 @@ func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homela
 		w, err := pl.fleet.Observe(ctx, sp, req.Options, false)
 		theirs := &homelabv1.Plan{}
 		if err != nil {
-			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: wayout.Messages(wayout.In(err))}}
+			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error(), WaysOut: remediation.Messages(remediation.In(err))}}
 		} else {
 			theirs = pl.Make(sp, w)
 			pl.addImpacts(ctx, sp, w, theirs)
@@ -201,7 +201,7 @@ func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homela
 			return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || slices.ContainsFunc(p.GetNotes(), func(own *homelabv1.Note) bool { return proto.Equal(own, n) })
 		})
 		for _, n := range notes {
-			n.Text, n.WaysOut = wayout.TextIn(n).ForSpec(sp.Name).Fields()
+			n.Text, n.WaysOut = remediation.TextIn(n).ForSpec(sp.Name).Fields()
 			if n.GetGuest() == "" {
 				n.Text = "Spec " + sp.Name + ": " + n.GetText()
 			}

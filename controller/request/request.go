@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Request says what to plan. For Apply, it also says what was confirmed, and by whom.
@@ -23,19 +23,19 @@ type Request struct {
 	Spec *spec.Spec // complete
 	// Written is the parsed Text, or nil.
 	Written *spec.Spec
-	// Short is nil unless the Spec was written short.
-	Short *Short
+	// Defaulting is nil unless the Spec was written short.
+	Defaulting *Defaulting
 	// File and Text are the name and the content of the Spec's file. Text is empty for a stored Spec.
 	File string
 	Text []byte
 	// Options hold the operation, if there is one, and the names whose destruction is confirmed.
-	Options fleet.Request
+	Options fleet.PlanOptions
 	// KeepsDefault is true if the caller has named the Spec. Otherwise a Spec whose file is applied becomes the default.
 	KeepsDefault bool
 	// Then are the Specs for which the same operation on a host follows.
 	Then []*spec.Spec
 	// Stages has the stages of an update or a reboot that follow.
-	Stages []plan.Part
+	Stages []plan.Stage
 	// AllParts includes the stage that follows the plan, if there is one.
 	AllParts bool
 
@@ -118,9 +118,9 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 	slices.Sort(names)
 	if op != nil && op.Kind == assess.OpAdopt {
 		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; if your file has it, add -f homelab.yaml; %v",
-			named[i], wayout.Import.To("to add the VM to the file first", "VMID", "-f", "homelab.yaml", "--write"))
+			named[i], remediation.Import.To("to add the VM to the file first", "VMID", "-f", "homelab.yaml", "--write"))
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); %v", named[i], strings.Join(names, ", "), wayout.Guests.See())
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); %v", named[i], strings.Join(names, ", "), remediation.Guests.See())
 }
 
 // checkImagesAndHost returns an error if the Spec lacks an image or the host of an operation.

@@ -28,7 +28,7 @@ func (s Stage) AsGoal() *goal.Goal {
 func StageOf(g *goal.Goal, sp *spec.Spec, set *specs.Set) Stage {
 	req := Request{
 		Spec: sp, AllParts: g.AllParts, GoalID: g.ID, By: g.By, What: g.What, Command: g.Command, Stored: g, Continues: true,
-		Options: fleet.Request{
+		Options: fleet.PlanOptions{
 			Op: g.Operation, Destroy: g.Destroy, IgnoreBudgets: g.IgnoreBudgets, Delete: g.Delete, NoRestart: g.NoRestart, Prune: g.Prune, Escalate: g.Escalate,
 		},
 	}
@@ -39,7 +39,7 @@ func StageOf(g *goal.Goal, sp *spec.Spec, set *specs.Set) Stage {
 	}
 	for _, part := range g.Stages {
 		if one := set.Named(part.Spec); one != nil && one.Complete != nil {
-			req.Stages = append(req.Stages, plan.Part{Spec: one.Complete, Op: part.Operation})
+			req.Stages = append(req.Stages, plan.Stage{Spec: one.Complete, Op: part.Operation})
 		}
 	}
 	return Stage{Request: req, Number: g.Part, Approval: g.Confirmed, Resumed: true}

@@ -6,19 +6,19 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // RefusedVersion returns why the cluster cannot go to the new k3s.version of an applied file. A version that is stored already
 // holds up nothing, so that repairs go on.
-func (req Request) RefusedVersion(f *fleet.Fleet, w fleet.State) block.Reason {
+func (req Request) RefusedVersion(f *fleet.Fleet, w fleet.State) blocker.Reason {
 	last := w.Specs.Own.Complete
 	if req.Options.Op != nil || len(req.Text) == 0 || last == nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if last.K3s == nil || req.Spec.K3s == nil || last.K3s.Version == req.Spec.K3s.Version {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return plan.RefusedVersion(f.Assess(req.Spec, w))
 }
@@ -36,7 +36,7 @@ func (pl *Planner) holdForVersion(req Request, w fleet.State, p *homelabv1.Plan)
 	if len(p.GetSteps()) == 0 {
 		return
 	}
-	notes := append(p.GetNotes(), block.Info("nothing else is changed until k3s.version is corrected").Note("", ""))
+	notes := append(p.GetNotes(), blocker.Info("nothing else is changed until k3s.version is corrected").Note("", ""))
 	p.Reset()
 	p.Notes = notes
 	p.Digest = "refused"

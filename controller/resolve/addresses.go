@@ -10,11 +10,11 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -228,19 +228,19 @@ func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) neti
 func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]string) {
 	h := g.host
 	name := p.network.Name
-	byHand := func() wayout.Way {
+	byHand := func() remediation.Way {
 		key := "guests." + g.Name + ".networks"
-		return wayout.Edit(key, "", "or write its ip under "+key)
+		return remediation.Edit(key, "", "or write its ip under "+key)
 	}
 	switch {
 	case h.Obs == nil:
-		r.leaveOut(g, block.Skipped("it gets no address yet, because its host must check that it is free\n"+h.away.Text))
+		r.leaveOut(g, blocker.Skipped("it gets no address yet, because its host must check that it is free\n"+h.away.Text))
 		return
 	case !h.Obs.GetReportsNetworks():
 		r.leaveOut(g, assess.OldAgent(h.Name, "to check that an address is free").With(byHand()))
 		return
 	case r.Unprobed[h.Name] != "":
-		r.leaveOut(g, block.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s", h.Name, r.Unprobed[h.Name])).With(wayout.Plan.To("to try again"), byHand()))
+		r.leaveOut(g, blocker.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s", h.Name, r.Unprobed[h.Name])).With(remediation.Plan.To("to try again"), byHand()))
 		return
 	case len(g.NICs) == 1 && g.K3s != nil && !p.network.Gateway.IsValid():
 		r.ask(fmt.Sprintf("k3s needs a default route, and no host has a gateway in network %s", name), p.network.Subnet.Addr().Next().String(), "networks", name, "gateway")
@@ -251,9 +251,9 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 		key := "networks." + name + ".range"
 		why := fmt.Sprintf("no address of %s is free", p.addresses)
 		if len(p.answering) > 0 {
-			why += "; other machines answer at " + block.Few(p.answering, 5)
+			why += "; other machines answer at " + blocker.JoinFirst(p.answering, 5)
 		}
-		r.leaveOut(g, block.Refused(why).With(wayout.Edit(key, "", "widen "+key+" in "+r.at(key)).Then(wayout.Plan)))
+		r.leaveOut(g, blocker.Refused(why).With(remediation.Edit(key, "", "widen "+key+" in "+r.at(key)).Then(remediation.Plan)))
 		return
 	}
 	if _, probed := r.InUse[a]; !probed {
@@ -264,7 +264,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 	}
 	why := ""
 	if skipped := p.answering[answering:]; len(skipped) > 0 {
-		why = "another machine answers at " + block.Few(skipped, 3)
+		why = "another machine answers at " + blocker.JoinFirst(skipped, 3)
 	}
 	g.choice.IPs[nic] = netip.PrefixFrom(a, p.network.Subnet.Bits()).String()
 	g.chose("networks["+strconv.Itoa(nic)+"].ip", a.String(), why)

@@ -22,8 +22,8 @@ func TestBenchResolvingCostsLessThanPlanning(t *testing.T) {
 	short := f.parse(largeSpec(9997, ""))
 	in := f.input(short)
 	f.answer(in) // fills in.InUse
-	want := f.Want()
-	seen := f.Seen()
+	want := f.Desired()
+	seen := f.Observed()
 	resolving := time.Hour
 	planning := time.Hour
 	allocated := uint64(0)
@@ -85,8 +85,8 @@ func TestBenchAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne(t *testing.T
 	measure := func(text string, op *assess.Operation) (took time.Duration, steps int) {
 		short := f.parse(text)
 		in := f.input(short)
-		want := f.Want()
-		seen := f.Seen()
+		want := f.Desired()
+		seen := f.Observed()
 		runtime.GC()
 		start := plantest.ProcessorTime(t)
 		r := resolve.Resolve(in)

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/space"
@@ -19,7 +19,7 @@ func (r *resolver) take(h *host, g *guest) {
 	if assess.TakesMemory(g.Guest) {
 		r.account.TakeMemory(h.Host, r.memoryOn(h, g))
 	}
-	need := account.Room{}
+	need := capacity.StorageBytes{}
 	if isNew := r.addDisks(need, h, g); isNew {
 		r.account.TakeNewVM(h.Host, new(r.newVM(h, g)))
 	}
@@ -27,9 +27,9 @@ func (r *resolver) take(h *host, g *guest) {
 }
 
 // memoryOn returns what a guest asks of a host once that host's boot is over. The planner has the guest wait until then.
-func (r *resolver) memoryOn(h *host, g *guest) account.Memory {
+func (r *resolver) memoryOn(h *host, g *guest) capacity.Memory {
 	vm := g.earlier.vm
-	m := account.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil, Later: true}
+	m := capacity.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil, Later: true}
 	if g.earlier.vmHost == h.Name && space.Counted(vm) {
 		m.Has = vm.GetMemoryBytes()
 	}
@@ -40,7 +40,7 @@ func (r *resolver) memoryOn(h *host, g *guest) account.Memory {
 }
 
 // addDisks adds what a guest's disks need on a host. If it gets a new VM there, that leaves out the system disk.
-func (r *resolver) addDisks(need account.Room, h *host, g *guest) (isNew bool) {
+func (r *resolver) addDisks(need capacity.StorageBytes, h *host, g *guest) (isNew bool) {
 	e := g.earlier
 	from := r.hostsBy[g.earlier.vmHost]
 	migrates := e.vm != nil && from != h && r.fleet.SamePVE(from.Host, h.Host)
@@ -74,8 +74,8 @@ func (r *resolver) addDisks(need account.Room, h *host, g *guest) (isNew bool) {
 
 // newVM describes a guest's new VM on a host. The first guest of an image there counts as imported, which needs no less
 // room than the clone that it may become.
-func (r *resolver) newVM(h *host, g *guest) account.NewVM {
-	vm := account.NewVM{Storage: h.Want.Storages[disksKey.name], Size: g.Disk, Image: r.file(g.Image).FileOn(h.Host), CD: r.file(g.CDROM).FileOn(h.Host)}
+func (r *resolver) newVM(h *host, g *guest) capacity.NewVM {
+	vm := capacity.NewVM{Storage: h.Want.Storages[disksKey.name], Size: g.Disk, Image: r.file(g.Image).FileOn(h.Host), CD: r.file(g.CDROM).FileOn(h.Host)}
 	vm.Clone = assess.CloneKindOn(h.Storages[vm.Storage], g.Guest, h.images[g.Image] > 0)
 	vm.HasTemplate = vm.Image.VirtualBytes > 0 && slices.ContainsFunc(r.fleet.Ours[mark.TemplateName(vm.Image.SHA256)], func(p inventory.Place) bool {
 		disks := p.VM.GetDisks()
@@ -89,7 +89,7 @@ func (r *resolver) file(name string) *assess.ImageChoice {
 	c, known := r.files[name]
 	if !known {
 		if image := r.image(name); image != nil {
-			c = &assess.ImageChoice{Entry: image, Image: assess.Want{Images: r.Images}.Present(image)}
+			c = &assess.ImageChoice{Entry: image, Image: assess.Desired{Images: r.Images}.Present(image)}
 		}
 		r.files[name] = c
 	}

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // socketOf returns the first PCI address or USB port of a guest, or "". Those name no device: another host may have its
@@ -29,10 +29,10 @@ func socketOf(g *guest) string {
 
 // whyDeviceUnclear refuses to choose among hosts that may each have another device in a guest's socket. Nothing is chosen
 // if a count names its hosts, and has a member for each.
-func (r *resolver) whyDeviceUnclear(g *guest) block.Reason {
+func (r *resolver) whyDeviceUnclear(g *guest) blocker.Reason {
 	socket := socketOf(g)
 	if socket == "" {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	var may []string
 	for _, h := range r.hosts {
@@ -46,13 +46,13 @@ func (r *resolver) whyDeviceUnclear(g *guest) block.Reason {
 	differs := func(other *guest) bool { return other.entry == g.entry && socketOf(other) != socket }
 	oneEach := len(g.open.Hosts) > 0 && r.open.Counts[g.entry] >= len(may) && !slices.ContainsFunc(r.guests, differs)
 	if len(may) < 2 || oneEach {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	key := "guests." + g.Name + ".host"
 	forCount := ""
 	if r.open.Counts[g.entry] > 1 {
 		forCount = " (or guests." + g.entry + ".hosts, with one host for each member)"
 	}
-	way := wayout.Edit(key, "", fmt.Sprintf("write %s%s into %s, or use a resource mapping", key, forCount, r.at("guests."+g.Name)))
-	return block.Refused(fmt.Sprintf("its host is not clear: %s may each have another device at the %s", block.Few(may, 5), socket)).With(way.Then(wayout.Plan))
+	way := remediation.Edit(key, "", fmt.Sprintf("write %s%s into %s, or use a resource mapping", key, forCount, r.at("guests."+g.Name)))
+	return blocker.Refused(fmt.Sprintf("its host is not clear: %s may each have another device at the %s", blocker.JoinFirst(may, 5), socket)).With(way.Then(remediation.Plan))
 }

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // resolversOf returns the DNS servers of a host that its guests in a network reach too. The agent has left out those on the
@@ -82,7 +82,7 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 	key := "networks." + n.Name + ".dns"
 	more, from := r.otherResolvers(n, g.fixedAddresses())
 	if stated := r.Spec.Networks[n.Name]; len(more) == 0 || (stated != nil && len(stated.DNS) > 0) {
-		r.note(g.Name, block.Warning(lack).With(wayout.Edit(key, "", "add one to "+key)))
+		r.note(g.Name, blocker.Warning(lack).With(remediation.Edit(key, "", "add one to "+key)))
 		return
 	}
 	servers := slices.Concat(has, more)
@@ -93,7 +93,7 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 	reason := "as on " + from
 	if from == "" {
 		reason = "with its gateway"
-		r.note(g.Name, block.Warning(lack+"\nso the gateway "+n.Gateway.String()+" is used").With(wayout.Edit(key, "", "for another server, set "+key)))
+		r.note(g.Name, blocker.Warning(lack+"\nso the gateway "+n.Gateway.String()+" is used").With(remediation.Edit(key, "", "for another server, set "+key)))
 	}
 	r.setDNS(n, servers)
 	r.result.New = slices.DeleteFunc(r.result.New, func(c *homelabv1.Choice) bool { return c.GetName() == n.Name && c.GetKey() == "dns" })

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
@@ -30,9 +30,9 @@ func (r *resolver) lacks(h *host, g *guest) []string {
 	m := r.memoryOn(h, g)
 	need := m.Needs
 	free := r.account.Free(h.Host, m)
-	if shareTooSmall := g.Memory.Percent > 0 && need < account.LeastShare; need > free || shareTooSmall {
-		need = max(need, account.LeastShare)
-		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.Less(max(free, 0), need), r.account.MemoryText(h.Host, m)))
+	if shareTooSmall := g.Memory.Percent > 0 && need < capacity.LeastShare; need > free || shareTooSmall {
+		need = max(need, capacity.LeastShare)
+		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.SizeBelow(max(free, 0), need), r.account.MemoryText(h.Host, m)))
 	}
 	if image := r.file(g.Image); image != nil {
 		if why := assess.WhyHostTooOld(h.Obs, image.Entry); why != "" {
@@ -103,7 +103,7 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 			all = append(all, "it has no hook script "+name)
 		}
 	}
-	need := account.Room{}
+	need := capacity.StorageBytes{}
 	if isNew := r.addDisks(need, h, g); isNew {
 		r.account.AddNewVM(need, h.Host, new(r.newVM(h, g)))
 	}
@@ -114,10 +114,10 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 		switch s := h.Storages[name]; {
 		case !fact.IsYes(s.GetActive()):
 			all = append(all, "storage "+name+" is not active")
-		case space.LackOf(s.GetThinPool()).Why != "":
-			all = append(all, space.LackOf(s.GetThinPool()).Why)
+		case space.ShortageOf(s.GetThinPool()).Why != "":
+			all = append(all, space.ShortageOf(s.GetThinPool()).Why)
 		case bytes > 0 && fact.IsYes(s.GetSpaceKnown()) && bytes > r.account.Left(h.Host, name):
-			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.Less(max(r.account.Left(h.Host, name), 0), bytes)))
+			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.SizeBelow(max(r.account.Left(h.Host, name), 0), bytes)))
 		}
 	}
 	slices.Sort(all)

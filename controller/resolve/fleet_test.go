@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/resolve"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -79,7 +79,7 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 		all.Hosts[name] = &spec.Host{Name: name, Enabled: true}
 	}
 	f.Spec = &all
-	hosts := f.Seen().Hosts
+	hosts := f.Observed().Hosts
 	f.Spec = followed
 	for name, h := range hosts {
 		if f.removed[name] {
@@ -93,7 +93,7 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 		}
 	}
 	return resolve.Input{
-		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Memory), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Want().VerifyMark, SSHKeys: f.keys, Now: f.Now,
+		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Memory), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Desired().VerifyMark, SSHKeys: f.keys, Now: f.Now,
 		Answers: resolve.Answers{InUse: map[netip.Addr]bool{}},
 	}
 }
@@ -106,7 +106,7 @@ func (f *fleet) answer(in resolve.Input) resolve.Result {
 			return r
 		}
 		if r.Needs.Inside {
-			in.Inside = resolve.InsideOf(assess.Of(f.Want(), f.Seen(), f.Now))
+			in.Inside = resolve.GuestFactsOf(assess.Of(f.Desired(), f.Observed(), f.Now))
 		}
 		in.K3sVersion = f.version
 		for _, p := range r.Needs.Probes {
@@ -150,7 +150,7 @@ func (f *fleet) apply(text string) resolve.Result {
 	maps.DeleteFunc(f.Dropped, func(name string, _ *spec.Guest) bool { return sp.Guests[name] != nil })
 	before := f.last
 	f.Spec, f.last, f.written = sp, sp, f.parse(text)
-	p := f.PlanWith(func(w *assess.Want) {
+	p := f.PlanWith(func(w *assess.Desired) {
 		w.Last = before
 		w.Delete = r.Surplus
 		w.Destroy = map[string]bool{}
@@ -192,7 +192,7 @@ func said(r resolve.Result) string {
 	for _, n := range r.Notes {
 		lines = append(lines, fmt.Sprintf("%s %s: %s", strings.TrimPrefix(n.GetKind().String(), "NOTE_KIND_"), n.GetGuest(), n.GetText()))
 		rest := n.GetText()
-		for _, w := range wayout.Of(n.GetWaysOut()) {
+		for _, w := range remediation.Of(n.GetWaysOut()) {
 			rest = strings.Replace(rest, w.String(), "", 1)
 		}
 		if strings.Contains(rest, "hlctl") {

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // guest is a guest of the short Spec.
@@ -33,7 +33,7 @@ type guest struct {
 	earlier earlier
 	takers  int // how many hosts would take it, up to manyHosts
 	host    *host
-	waits   block.Reason // why it is left out of the complete Spec
+	waits   blocker.Reason // why it is left out of the complete Spec
 	choice  spec.GuestChoice
 	chosen  []*homelabv1.Choice
 }
@@ -162,7 +162,7 @@ func (r *resolver) askAboutUnseenVMs() {
 			r.ask(fmt.Sprintf(unseen+"  start its agent; if the Spec has a hosts section, name the host there", g.Name, r.fleet.Ours[g.Name][elsewhere].Host), "")
 		case e.exists() && e.hardware == nil:
 			host := cmp.Or(e.vmHost, e.record.Host)
-			remove := r.advise(wayout.RemoveHost.To("if it is gone for good", host, "--no-ssh"))
+			remove := r.advise(remediation.RemoveHost.To("if it is gone for good", host, "--no-ssh"))
 			r.ask(fmt.Sprintf(unseen+"  switch the host on, or upgrade its agent; ", g.Name, host)+remove, "")
 		case e.vm != nil:
 			lost = lost || e.record.UUID == ""
@@ -172,7 +172,7 @@ func (r *resolver) askAboutUnseenVMs() {
 	}
 	if lost && len(r.Last.Guests) == 0 && r.open.AllHosts && len(missing) > 0 { // the records also named the hosts that are off
 		r.ask(fmt.Sprintf("the controller's records are lost, and no host shows a VM of %s\n  switch all hosts on; if there is no other host, name those below once",
-			block.Few(missing, 5)), "", "hosts")
+			blocker.JoinFirst(missing, 5)), "", "hosts")
 	}
 }
 
@@ -305,7 +305,7 @@ func (r *resolver) askAboutLeftServers() {
 			was = entry
 		}
 		r.ask(fmt.Sprintf("all servers of the cluster have left the Spec (%s), and %s would be new\n  to replace them, keep them until the new ones have joined; if you only renamed them:",
-			block.Few(left, 5), g.Name), was, "guests", g.entryKey(r), "was")
+			blocker.JoinFirst(left, 5), g.Name), was, "guests", g.entryKey(r), "was")
 	}
 }
 
@@ -334,13 +334,13 @@ func (r *resolver) holdBackAgents() {
 	}
 	for _, g := range r.guests {
 		if g.IsAgent() && !g.waits.Blocks() {
-			r.leaveOut(g, block.Skipped("it is not created, because no server has a place yet"))
+			r.leaveOut(g, blocker.Skipped("it is not created, because no server has a place yet"))
 		}
 	}
 }
 
 // leaveOut keeps a new guest out of the complete Spec. For a guest that exists, it ends the resolution with the reason.
-func (r *resolver) leaveOut(g *guest, why block.Reason) {
+func (r *resolver) leaveOut(g *guest, why blocker.Reason) {
 	g.waits = why
 	if g.earlier.exists() {
 		r.ask(g.Name+": "+why.Text, "")

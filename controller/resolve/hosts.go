@@ -8,20 +8,20 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // host is a host of the complete Spec. Want has its stated and its chosen keys.
 type host struct {
 	*inventory.Host
 	removed bool
-	listed  bool         // new guests may go to it
-	away    block.Reason // why it takes no guest now, although it may later
+	listed  bool           // new guests may go to it
+	away    blocker.Reason // why it takes no guest now, although it may later
 	// gaps are the bridges and storages that could not be chosen.
 	gaps   map[hostKey]gap
 	choice spec.HostChoice
@@ -36,10 +36,10 @@ type hostKey struct{ section, name string }
 // and ways says what helps.
 type gap struct {
 	fact, example string
-	ways          []wayout.Way
+	ways          []remediation.Way
 }
 
-func noCandidate(fact string, ways ...wayout.Way) gap { return gap{fact: fact, ways: ways} }
+func noCandidate(fact string, ways ...remediation.Way) gap { return gap{fact: fact, ways: ways} }
 
 // findHosts finds the hosts of the complete Spec: those that it names, or else the fleet's. A host also stays while a guest
 // is placed on it, or has its VM there.
@@ -132,24 +132,24 @@ func clone(m map[string]string) map[string]string {
 	return out
 }
 
-func (r *resolver) whyAway(h *host) block.Reason {
+func (r *resolver) whyAway(h *host) blocker.Reason {
 	_, drained := r.Drained[h.Name]
 	switch {
 	case h.removed:
-		return block.Refused(h.Name + " was removed")
+		return blocker.Refused(h.Name + " was removed")
 	case !h.Want.Enabled:
-		return block.Refused(h.Name + " has enabled: false")
+		return blocker.Refused(h.Name + " has enabled: false")
 	case h.Obs == nil:
-		return block.Skipped(h.Name + ": " + h.Silence(r.Now))
+		return blocker.Skipped(h.Name + ": " + h.Silence(r.Now))
 	case drained:
-		return block.Skipped(h.Name + " is drained")
+		return blocker.Skipped(h.Name + " is drained")
 	case h.Blocked.Blocks():
 		fact, _, _ := strings.Cut(h.Blocked.Text, "\n")
-		return block.Skipped(fact)
+		return blocker.Skipped(fact)
 	case !fact.IsYes(h.Obs.GetBridgesKnown()) || !fact.IsYes(h.Obs.GetStoragesKnown()) || h.Obs.GetMemoryBytes() == 0:
-		return block.Skipped("the bridges, the storages or the memory of " + h.Name + " are unknown")
+		return blocker.Skipped("the bridges, the storages or the memory of " + h.Name + " are unknown")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // awaitStorages counts a host as away while a storage that its guests need may still come up after its boot.
@@ -163,7 +163,7 @@ func (h *host) awaitStorages() {
 	for _, s := range h.Obs.GetStorages() {
 		candidate := noneForDisks && slices.Contains(s.GetContent(), "images") && s.GetAssignment() != homelabv1.Assignment_ASSIGNMENT_NONE
 		if !fact.IsYes(s.GetActive()) && (candidate || slices.Contains(needed, s.GetName())) {
-			h.away = block.Skipped(h.Name + " has just booted, and its storage " + s.GetName() + " is not active yet")
+			h.away = blocker.Skipped(h.Name + " has just booted, and its storage " + s.GetName() + " is not active yet")
 			return
 		}
 	}

@@ -44,8 +44,8 @@ func installed(t tester, memory ...int64) *fleet {
 
 // planOf plans a complete Spec as the controller would, with the probes of its stated addresses.
 func (f *fleet) planOf(sp *spec.Spec, r resolve.Result, op *assess.Operation) *homelabv1.Plan {
-	seen := assess.Seen{Hosts: f.input(sp).Hosts}
-	want := f.Want()
+	seen := assess.Observed{Hosts: f.input(sp).Hosts}
+	want := f.Desired()
 	want.Spec = sp
 	want.Last = f.last
 	want.Operation = op

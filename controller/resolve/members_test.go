@@ -195,7 +195,7 @@ func TestMembersStayWhileTheirSuccessorIsRefused(t *testing.T) {
 		sp, r := f.resolve(head + lan + servers + c.guests)
 		f.Dropped = f.Spec.Guests
 		f.Spec = sp
-		p := f.PlanWith(func(w *assess.Want) {
+		p := f.PlanWith(func(w *assess.Desired) {
 			w.Prune = true
 			w.Delete = r.Surplus
 		})

@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // attachment is an address that a host has on a bridge.
@@ -71,7 +71,7 @@ func (r *resolver) chooseNetworks() {
 func (r *resolver) askAboutLeftNetworks() {
 	for _, g := range r.guests {
 		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.statedVLAN(last.NICs[0].Network) != 0) {
-			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  write them again; "+r.advise(wayout.ShowSpec.To("to see them", "--resolved")), "")
+			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  write them again; "+r.advise(remediation.ShowSpec.To("to see them", "--resolved")), "")
 			return
 		}
 	}
@@ -226,9 +226,9 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		what = "in a subnet with " + ranged.String()
 		example = netip.PrefixFrom(ranged.First(), 24).Masked().String()
 	}
-	seen := block.FewReasons(has, 3)
+	seen := blocker.FewReasons(has, 3)
 	if seen == "" {
-		seen = r.advise(wayout.AddHost.To("the fleet has no host yet"))
+		seen = r.advise(remediation.AddHost.To("the fleet has no host yet"))
 	}
 	r.ask(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, seen),
 		example, "networks", n.Name, "subnet")
@@ -239,7 +239,9 @@ func tooOld(h *host) string {
 }
 
 // upgradeAgent names the host, because a refusal may be about several.
-func (h *host) upgradeAgent() wayout.Way { return wayout.UpgradeHosts.To("to upgrade "+h.Name, h.Name) }
+func (h *host) upgradeAgent() remediation.Way {
+	return remediation.UpgradeHosts.To("to upgrade "+h.Name, h.Name)
+}
 
 func addressList(h *host) string {
 	var all []string
@@ -272,12 +274,12 @@ func (r *resolver) chooseBridges(h *host) {
 			continue
 		}
 		path := "hosts." + h.Name + ".bridges." + name
-		none := noCandidate("it has no address in "+n.Subnet.String(), wayout.Edit(path, "", "name the bridge as "+path))
+		none := noCandidate("it has no address in "+n.Subnet.String(), remediation.Edit(path, "", "name the bridge as "+path))
 		if other := r.inAnyVLAN(h, n); len(other) > 0 && other[0].vlan != 0 {
 			path := "networks." + name + ".vlan"
 			vlan := strconv.Itoa(other[0].vlan)
 			none = noCandidate(fmt.Sprintf("it has %s in VLAN %s, which network %s is not in", other[0].subnet, vlan, name),
-				wayout.Edit(path, vlan, "if the network is in that VLAN, set "+path+" to "+vlan))
+				remediation.Edit(path, vlan, "if the network is in that VLAN, set "+path+" to "+vlan))
 		}
 		if !h.Obs.GetReportsNetworks() {
 			none = noCandidate(tooOld(h), h.upgradeAgent())

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/account"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // load is what the guests of the Spec take of a host.
@@ -31,7 +31,7 @@ func (r *resolver) place() {
 		h.entries = map[string]int{}
 		h.images = map[string]int{}
 		h.devices = map[string]string{}
-		h.unpromised = r.account.Unpromised(h.Host)
+		h.unpromised = r.account.Uncommitted(h.Host)
 	}
 	var named, promised, open []*guest
 	for _, g := range r.guests {
@@ -91,8 +91,8 @@ func (r *resolver) checkHostNames(g *guest) bool {
 		for _, h := range r.hosts {
 			all = append(all, h.Name)
 		}
-		g.waits = block.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
-			r.at("guests."+g.Name+key), name, cmp.Or(block.Few(all, 8), "none"), r.advise(wayout.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
+		g.waits = blocker.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
+			r.at("guests."+g.Name+key), name, cmp.Or(blocker.JoinFirst(all, 8), "none"), r.advise(remediation.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
 		r.ask(g.waits.Text, "")
 		return false
 	}
@@ -102,10 +102,10 @@ func (r *resolver) checkHostNames(g *guest) bool {
 // placeAgain chooses the best host for a guest. Without one, a guest that exists stays where it was.
 func (r *resolver) placeAgain(g *guest, ranked []*host) {
 	best := r.firstFit(g, ranked)
-	var why block.Reason
+	var why blocker.Reason
 	switch unclear := r.whyDeviceUnclear(g); {
 	case len(r.fleet.Unseen) > 0 && g.earlier.host == "":
-		why = block.Skipped("it gets no host yet, because it may exist on one that cannot be checked: " + block.FewReasons(r.fleet.Unseen, 3))
+		why = blocker.Skipped("it gets no host yet, because it may exist on one that cannot be checked: " + blocker.FewReasons(r.fleet.Unseen, 3))
 	case unclear.Blocks():
 		why = unclear
 	case best == nil:
@@ -116,8 +116,8 @@ func (r *resolver) placeAgain(g *guest, ranked []*host) {
 	case g.IsServer() && !g.Standby() && r.awaitedFor(g, best) != nil:
 		away := r.awaitedFor(g, best)
 		key := "guests." + g.entryKey(r) + ".hosts"
-		why = block.Skipped(fmt.Sprintf("it waits for %s, because every other host that fits has a server already\n%s", away.Name, away.away.Text)).
-			With(wayout.Edit(key, "", "to place it without that host, list the others in "+key))
+		why = blocker.Skipped(fmt.Sprintf("it waits for %s, because every other host that fits has a server already\n%s", away.Name, away.away.Text)).
+			With(remediation.Edit(key, "", "to place it without that host, list the others in "+key))
 	default:
 		g.chose("host", best.Name, r.whyThere(g, best))
 		r.put(g, best)
@@ -184,16 +184,16 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 	default:
 		why = append(why, "no host that fits has more memory")
 	}
-	return strings.Join(append(why, human.Size(r.account.Free(h.Host, account.Memory{Later: true}))+" free"), ", ")
+	return strings.Join(append(why, human.Size(r.account.Free(h.Host, capacity.Memory{Later: true}))+" free"), ", ")
 }
 
 // fitsNowhere says what each host lacks. It is a refusal unless a host is only away.
-func (r *resolver) fitsNowhere(g *guest) block.Reason {
+func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	const most = 10
-	why := block.Refused("")
+	why := blocker.Refused("")
 	lines := []string{"it fits on no host"}
 	more := 0
-	var ways []wayout.Way
+	var ways []remediation.Way
 	for _, h := range r.hosts {
 		if !g.mayGoTo(h) {
 			continue
@@ -217,13 +217,13 @@ func (r *resolver) fitsNowhere(g *guest) block.Reason {
 		lines = append(lines, fmt.Sprintf("  and %d more hosts", more))
 	}
 	if len(r.result.Surplus) > 0 {
-		ways = append(ways, wayout.Apply.To("the guests that this plan deletes still count; to use their room afterwards"))
+		ways = append(ways, remediation.Apply.To("the guests that this plan deletes still count; to use their room afterwards"))
 	}
 	key := "guests." + g.entryKey(r)
-	ways = append(ways, wayout.Edit(key, "", "change "+key+" in "+r.at("guests."+g.Name)+", make room, or add a host").Then(wayout.Plan))
+	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.at("guests."+g.Name)+", make room, or add a host").Then(remediation.Plan))
 	why.Text = strings.Join(lines, "\n")
 	for _, w := range ways {
-		if !slices.ContainsFunc(why.Ways(), func(have wayout.Way) bool { return have.Purpose == w.Purpose }) {
+		if !slices.ContainsFunc(why.Ways(), func(have remediation.Way) bool { return have.Purpose == w.Purpose }) {
 			why.Offer(w)
 		}
 	}
@@ -250,7 +250,7 @@ func (r *resolver) put(g *guest, h *host) {
 	}
 	r.take(h, g)
 	h.images[g.Image]++
-	h.unpromised = r.account.Unpromised(h.Host)
+	h.unpromised = r.account.Uncommitted(h.Host)
 }
 
 // fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be chosen. It reports
@@ -264,10 +264,10 @@ func (r *resolver) fillGaps(g *guest, h *host) bool {
 		case gap.example != "":
 			r.ask(gap.fact, gap.example, "hosts", h.Name, key.section, key.name)
 		case gap.fact != "":
-			r.leaveOut(g, block.Refused(h.Name+": "+gap.fact).With(gap.ways...))
+			r.leaveOut(g, blocker.Refused(h.Name+": "+gap.fact).With(gap.ways...))
 			return false
 		default:
-			r.leaveOut(g, block.Skipped("the bridges and storages of its host are not known yet\n"+h.away.Text).With(wayout.Apply.To("once it is back")))
+			r.leaveOut(g, blocker.Skipped("the bridges and storages of its host are not known yet\n"+h.away.Text).With(remediation.Apply.To("once it is back")))
 			return false
 		}
 	}

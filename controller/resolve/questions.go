@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // question is a choice that the facts do not make clear.
@@ -20,7 +20,7 @@ type question struct {
 // Questions are the choices that a person must make.
 type Questions struct {
 	// Ways are the ways out that String words.
-	Ways []wayout.Way
+	Ways []remediation.Way
 
 	spec  *spec.Spec
 	hosts []string // of the complete Spec
@@ -32,7 +32,7 @@ func (r *resolver) ask(fact, example string, path ...string) {
 }
 
 // advise returns the words of a way out in a question, and keeps its value.
-func (r *resolver) advise(way wayout.Way) string {
+func (r *resolver) advise(way remediation.Way) string {
 	r.result.Questions.Ways = append(r.result.Questions.Ways, way)
 	return way.String()
 }

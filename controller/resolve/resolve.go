@@ -15,15 +15,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Input holds a short Spec, and all that a choice may depend on.
@@ -70,11 +70,11 @@ type Answers struct {
 	K3sRuns    bool                // K3sVersion is what the cluster runs, and not the release of the channel
 	InUse      map[netip.Addr]bool // has every address that was probed
 	Unprobed   map[string]string   // why a host could not probe, by host
-	Inside     *Inside             // nil until it was needed
+	Inside     *GuestFacts         // nil until it was needed
 }
 
-// Inside is what the guests themselves show.
-type Inside struct {
+// GuestFacts is what the guests themselves show.
+type GuestFacts struct {
 	K3sVersion string                   // the highest of the members; empty if none shows one
 	Mounts     map[string]assess.Mounts // by guest, for those whose /etc/fstab was read
 }
@@ -105,7 +105,7 @@ type resolver struct {
 	networkNames []string          // sorted
 	guests       []*guest          // see inOrder
 	keptOn       map[string]string // the host with a guest's old system disk
-	account      *account.Account
+	account      *capacity.Account
 	files        map[string]*assess.ImageChoice // by the name of the image
 	misfits      []*guest                       // the new guests that fit on no host
 	trial        bool                           // it only tries other numbers
@@ -132,7 +132,7 @@ func Resolve(in Input) Result {
 
 // newResolver makes the choices that placement depends on.
 func newResolver(in Input) *resolver {
-	r := &resolver{Input: in, open: in.Spec.Open, account: account.New(), files: map[string]*assess.ImageChoice{}}
+	r := &resolver{Input: in, open: in.Spec.Open, account: capacity.New(), files: map[string]*assess.ImageChoice{}}
 	if r.Last == nil {
 		r.Last = &spec.Spec{}
 		r.Written = &spec.Spec{}
@@ -183,7 +183,7 @@ func (r *resolver) finish() {
 	}
 }
 
-func (r *resolver) note(guest string, why block.Reason) {
+func (r *resolver) note(guest string, why blocker.Reason) {
 	r.result.Notes = append(r.result.Notes, why.Note(guest, ""))
 }
 
@@ -261,7 +261,7 @@ func (r *resolver) chooseVersion() {
 		if r.K3sRuns {
 			from = "as the cluster runs"
 		}
-		r.result.New = append(r.result.New, choice("k3s", "", "version", r.K3sVersion, from+"; "+wayout.Upgrade.To("it stays until").String()))
+		r.result.New = append(r.result.New, choice("k3s", "", "version", r.K3sVersion, from+"; "+remediation.Upgrade.To("it stays until").String()))
 	}
 }
 
@@ -274,7 +274,7 @@ func (r *resolver) keepVersion(last string) {
 	}
 	if runs := r.Inside.K3sVersion; runs != "" && runs != last && r.open.Channel.Allows(runs) {
 		r.result.Choices.K3sVersion = runs
-		r.result.New = append(r.result.New, choice("k3s", "", "version", runs, "as the cluster runs; "+wayout.Upgrade.To("it stays until").String()))
+		r.result.New = append(r.result.New, choice("k3s", "", "version", runs, "as the cluster runs; "+remediation.Upgrade.To("it stays until").String()))
 	}
 }
 
@@ -284,9 +284,9 @@ func (r *resolver) lookedInside() bool {
 	return r.Inside != nil
 }
 
-// InsideOf returns what an assessment has found inside the guests.
-func InsideOf(st *assess.State) *Inside {
-	inside := &Inside{Mounts: map[string]assess.Mounts{}}
+// GuestFactsOf returns what an assessment has found inside the guests.
+func GuestFactsOf(st *assess.State) *GuestFacts {
+	inside := &GuestFacts{Mounts: map[string]assess.Mounts{}}
 	if all, _ := st.MemberVersions(); len(all) > 0 {
 		inside.K3sVersion = all[len(all)-1].String()
 	}

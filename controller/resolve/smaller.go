@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // mostAdvised is the size of the largest fleet, in guests and hosts, for which smaller numbers are searched.
@@ -40,7 +40,7 @@ func (r *resolver) adviseMisfits() {
 	if !r.fitsWith(numbers) {
 		return
 	}
-	var edits []wayout.Way
+	var edits []remediation.Way
 	for i := range numbers {
 		if n := r.raise(numbers, i); n.tried < n.wanted {
 			edits = append(edits, n.edit())
@@ -49,7 +49,7 @@ func (r *resolver) adviseMisfits() {
 	if len(edits) == 0 {
 		return
 	}
-	slices.SortFunc(edits, func(a, b wayout.Way) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(edits, func(a, b remediation.Way) int { return strings.Compare(a.Key, b.Key) })
 	way := edits[0]
 	way.Purpose = "all guests fit with " + way.Purpose
 	for _, next := range edits[1:] {
@@ -61,13 +61,13 @@ func (r *resolver) adviseMisfits() {
 }
 
 // edit returns the way of writing the tried value into the Spec.
-func (n number) edit() wayout.Way {
+func (n number) edit() remediation.Way {
 	key := "guests." + n.entry + "." + string(n.key)
 	value := strconv.FormatInt(n.tried, 10)
 	if n.key == memoryKey || n.key == diskKey {
 		value = spec.FormatSize(n.tried)
 	}
-	return wayout.Edit(key, value, key+": "+value)
+	return remediation.Edit(key, value, key+": "+value)
 }
 
 // leastNumbers returns the numbers that can be lowered without a change to a guest that exists, at their lowest. Those

@@ -7,8 +7,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/storagerule"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var (
@@ -52,7 +52,7 @@ func (h *host) chooseStorage(key hostKey, candidates []*homelabv1.Storage, what 
 	}
 	if len(candidates) == 1 && !fact.IsYes(candidates[0].GetActive()) {
 		path := assess.StorageKey(h.Host, key.name)
-		none = noCandidate("storage "+names[0]+" is not active", wayout.Edit(path, "", "activate "+names[0]+" in Proxmox, or name another storage as "+path))
+		none = noCandidate("storage "+names[0]+" is not active", remediation.Edit(path, "", "activate "+names[0]+" in Proxmox, or name another storage as "+path))
 		names = nil
 	}
 	h.choose(key, names, what, none)

@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If
@@ -72,5 +72,5 @@ func RefuseUnconfirmed(change *homelabv1.SpecChange, newSpec string, renameConfi
 		return nil
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, the one applied last is named %s; %v",
-		change.GetName(), change.GetReplaces(), wayout.Apply.To("to add it as a new Spec", "--new-spec", change.GetName()))
+		change.GetName(), change.GetReplaces(), remediation.Apply.To("to add it as a new Spec", "--new-spec", change.GetName()))
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // defaultAmong returns the Spec with the id, or else the oldest, or nil. A destroyed one counts only if all are destroyed.
@@ -33,18 +33,18 @@ func (s *Set) RefuseMovedDefault(holder string) error {
 	left, hasApplied := s.stored.LeftBy[holder]
 	moved := left != s.Default.ID
 	if !hasApplied {
-		moved = s.stored.MovedBy != "" && len(undestroyed(s.Lasting())) > 1
+		moved = s.stored.MovedBy != "" && len(undestroyed(s.Permanent())) > 1
 	}
 	if !moved || s.Default.Complete == nil {
 		return nil
 	}
 	var flags []string
-	for _, one := range s.Lasting() {
+	for _, one := range s.Permanent() {
 		flags = append(flags, "--spec "+one.Name)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: %s has made %s the default Spec\n  say which one you mean: add %s\n  %v",
 		cmp.Or(s.stored.MovedBy, "somebody else"), s.Default.Name, strings.Join(flags, " or "),
-		wayout.Apply.To("or make one your default", "-f", "FILE"))
+		remediation.Apply.To("or make one your default", "-f", "FILE"))
 }
 
 // DefaultSetBy returns the record of the default once a holder has made it the Spec with the id.

@@ -80,8 +80,8 @@ func (s *Set) guestsOf(one *Spec, use Usage) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(guest string) bool { return s.ownerOf(guest) != one })
 }
 
-// Lives reports whether a Spec may have a VM or data disks.
-func (s *Set) Lives(one *Spec, use Usage) bool {
+// HasResources reports whether a Spec may have a VM or data disks.
+func (s *Set) HasResources(one *Spec, use Usage) bool {
 	return slices.ContainsFunc(s.guestsOf(one, use), use.inUse)
 }
 
@@ -89,7 +89,7 @@ func (s *Set) Lives(one *Spec, use Usage) bool {
 func (sc Scope) Superseded(sp *spec.Spec) (all []*Spec) {
 	for _, one := range sc.All {
 		takes := func(guest string) bool { return sp.Guests[guest] != nil }
-		if one != sc.Own && slices.ContainsFunc(one.listed(), takes) && !sc.Lives(one, sc.Use) {
+		if one != sc.Own && slices.ContainsFunc(one.listed(), takes) && !sc.HasResources(one, sc.Use) {
 			all = append(all, one)
 		}
 	}

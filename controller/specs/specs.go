@@ -16,12 +16,12 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // ErrNone is the error of a call that needs a Spec, before the first apply.
-var ErrNone = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; %v", wayout.Apply.To("start with", "-f", "homelab.yaml"))
+var ErrNone = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
 
 // Spec is one Spec of the fleet. Callers share it, and must not modify it.
 type Spec struct {
@@ -139,8 +139,8 @@ func (s *Set) Managed() (all []*Spec) {
 	return all
 }
 
-// Lasting is Managed without the temporary Spec.
-func (s *Set) Lasting() []*Spec { return slices.DeleteFunc(s.Managed(), (*Spec).Temporary) }
+// Permanent is Managed without the temporary Spec.
+func (s *Set) Permanent() []*Spec { return slices.DeleteFunc(s.Managed(), (*Spec).Temporary) }
 
 // On returns the Specs that use a host, the default first.
 func (s *Set) On(host string) []*Spec {
@@ -148,7 +148,7 @@ func (s *Set) On(host string) []*Spec {
 }
 
 // Several reports whether a command must say which Spec it means.
-func (s *Set) Several() bool { return len(s.Lasting()) > 1 }
+func (s *Set) Several() bool { return len(s.Permanent()) > 1 }
 
 // Owner returns the Spec of a guest, or nil.
 func (s *Set) Owner(guest string) *Spec { return s.owners[guest] }
@@ -183,7 +183,7 @@ func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
 	}
 	if chosen != nil && chosen.SetAside {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "an earlier release set Spec %s aside, and did not keep its text\n  %v",
-			chosen.Name, wayout.Apply.To("to manage it again, apply its file", "-f", "FILE"))
+			chosen.Name, remediation.Apply.To("to manage it again, apply its file", "-f", "FILE"))
 	}
 	return cmp.Or(chosen, s.Default), nil
 }
@@ -196,7 +196,7 @@ func (s *Set) unknown(name string) error {
 	if len(names) == 0 {
 		return ErrNone
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no Spec %s (there are %s); %v", name, strings.Join(names, ", "), wayout.Status.See())
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no Spec %s (there are %s); %v", name, strings.Join(names, ", "), remediation.Status.See())
 }
 
 // Continued returns the Spec of which sp is a version, or a new one. sp continues the Spec with its name, or else the

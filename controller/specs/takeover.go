@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -23,7 +23,7 @@ func (s *Set) takenNames(sp *spec.Spec, own *Spec, use Usage) (all []takeover) {
 		if other == own {
 			continue
 		}
-		lives := s.Lives(other, use)
+		lives := s.HasResources(other, use)
 		t := takeover{owner: other}
 		has := func(name string) bool {
 			listed := lives && other.lists(name)
@@ -61,7 +61,7 @@ func (sc Scope) RefuseTakeover(sp *spec.Spec, applies bool) error {
 	}
 	line, _ := sp.Line("guests." + t.guests[0])
 	return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, but Spec %s has %s\n  for guests of its own, give them other names in %s:%d%s",
-		sp.Name, t.owner.Name, block.Few(t.guests, 3), sp.File, line, rename)
+		sp.Name, t.owner.Name, blocker.JoinFirst(t.guests, 3), sp.File, line, rename)
 }
 
 func sameGuestsAndAddresses(a, b *spec.Spec) bool {

@@ -7,7 +7,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // advise adds all that the planner advises to a status. The problems come first, because the number of plans is limited.
@@ -45,13 +45,13 @@ func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
 }
 
 // messages converts ways out. Among several Specs, they name theirs.
-func (f Facts) messages(ways []wayout.Way, spec string) []*homelabv1.WayOut {
+func (f Facts) messages(ways []remediation.Way, spec string) []*homelabv1.WayOut {
 	if len(f.Specs) > 1 {
 		for i, w := range ways {
 			ways[i] = w.ForSpec(spec)
 		}
 	}
-	return wayout.Messages(ways)
+	return remediation.Messages(ways)
 }
 
 // advice returns the ways out of each problem of a status.

@@ -10,7 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // clusterStatus returns the status of the cluster, or nil if the Spec has none.
@@ -61,7 +61,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 
 func findings(st *assess.State) (all []*controllerv1.ClusterFinding) {
 	for _, f := range st.Findings() {
-		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: wayout.Messages(f.Ways)})
+		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: remediation.Messages(f.Ways)})
 	}
 	return all
 }
@@ -77,7 +77,7 @@ func member(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatu
 		}
 	}
 	for _, name := range sp.GuestNames() {
-		rec := st.Want.Guests[name]
+		rec := st.Desired.Guests[name]
 		g := rec.AsCreated(sp.Guests[name])
 		if !g.IsServer() {
 			continue
@@ -115,6 +115,6 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 	if reason != "" {
 		text += ": " + reason
 	}
-	text, ways := st.Advise(wayout.Textf("%s; %v", text, wayout.Snapshot.To("to take one now"))).Fields()
+	text, ways := st.Advise(remediation.Textf("%s; %v", text, remediation.Snapshot.To("to take one now"))).Fields()
 	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text, WaysOut: ways, Bad: true})
 }

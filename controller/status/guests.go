@@ -19,7 +19,7 @@ import (
 func Guests(st *assess.State) []*controllerv1.GuestStatus {
 	var list []*controllerv1.GuestStatus
 	for _, g := range st.Guests {
-		s := guestStatus(g, st.Want.Guests[g.Name])
+		s := guestStatus(g, st.Desired.Guests[g.Name])
 		c := g.Condition
 		s.Health = healths[c.Health]
 		s.Reason = c.Reason
@@ -69,7 +69,7 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 // looks into them, so their health is unknown.
 func unmanaged(st *assess.State, reasons map[string]string) (list []*controllerv1.GuestStatus) {
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
-		s := guestStatus(st.Guest(name), st.Want.Guests[name])
+		s := guestStatus(st.Guest(name), st.Desired.Guests[name])
 		s.Dropped = true
 		s.Health = controllerv1.Health_HEALTH_UNKNOWN
 		s.Reason = reasons[name]
@@ -110,11 +110,11 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 }
 
 var healths = map[assess.Health]controllerv1.Health{
-	assess.Healthy:  controllerv1.Health_HEALTH_HEALTHY,
-	assess.OnItsWay: controllerv1.Health_HEALTH_BOOTING,
-	assess.Unwell:   controllerv1.Health_HEALTH_UNWELL,
-	assess.Standby:  controllerv1.Health_HEALTH_STANDBY,
-	assess.Unknown:  controllerv1.Health_HEALTH_UNKNOWN,
+	assess.Healthy:   controllerv1.Health_HEALTH_HEALTHY,
+	assess.Booting:   controllerv1.Health_HEALTH_BOOTING,
+	assess.Unhealthy: controllerv1.Health_HEALTH_UNWELL,
+	assess.Standby:   controllerv1.Health_HEALTH_STANDBY,
+	assess.Unknown:   controllerv1.Health_HEALTH_UNKNOWN,
 }
 
 // withoutSecrets returns a look that viewers may see. An agent removes only the usual secrets from k3s's settings,

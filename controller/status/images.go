@@ -54,7 +54,7 @@ func (f Facts) isCurrent(name, sha256 string) bool {
 		return sha256 != "" && f.Images[name].SHA256 == sha256
 	}
 	return sha256 != "" && slices.ContainsFunc(f.Specs, func(s Spec) bool {
-		want := s.Assessed.Want
+		want := s.Assessed.Desired
 		if image := want.Spec.Images[name]; image != nil {
 			return want.Present(image).SHA256 == sha256
 		}

@@ -13,7 +13,7 @@ import (
 
 // maintenance returns the outcome of a machine's last update or reboot, or nil.
 func (f Facts) maintenance(st *assess.State, of records.Machine) *homelabv1.Maintenance {
-	m, recorded := st.Want.Maintenance[of]
+	m, recorded := st.Desired.Maintenance[of]
 	if !recorded {
 		return nil
 	}

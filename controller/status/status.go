@@ -38,7 +38,7 @@ type Facts struct {
 // Spec is what is known of one Spec.
 type Spec struct {
 	Assessed   *assess.State
-	Seen       assess.Seen
+	Seen       assess.Observed
 	Written    *spec.Spec
 	State      *controllerv1.SpecState
 	Snapshots  Snapshots
@@ -94,7 +94,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	st := s.Assessed
 	resp := &controllerv1.StatusResponse{
 		Spec: st.Spec.Name, SpecState: s.State, Guests: withUnplaced(Guests(st), s.Written, st.Spec), Cluster: clusterStatus(st, s.NewerPatch),
-		Kept: slices.DeleteFunc(st.KeptDisks(), func(k *homelabv1.KeptDisk) bool { return st.Want.OfOthers[k.GetGuest()] }),
+		Kept: slices.DeleteFunc(st.KeptDisks(), func(k *homelabv1.KeptDisk) bool { return st.Desired.OfOthers[k.GetGuest()] }),
 	}
 	resp.Dropped = unmanaged(st, st.Dropped())
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
@@ -121,7 +121,7 @@ func (f Facts) addSetAside(resp *controllerv1.StatusResponse, s SetAside) {
 
 // addDrains marks the hosts that are drained for a Spec.
 func addDrains(hosts []*homelabv1.HostStatus, s Spec, now time.Time) {
-	want := s.Assessed.Want
+	want := s.Assessed.Desired
 	off, back := assess.Drained(want, s.Seen, now)
 	for _, h := range hosts {
 		_, drained := off[h.GetName()]

@@ -61,8 +61,8 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 	return nil // other controllers are storing the same certificate
 }
 
-// Forget removes the record of a certificate.
-func (t CertificateTable) Forget(ctx context.Context, serial string) error {
+// Delete removes the record of a certificate.
+func (t CertificateTable) Delete(ctx context.Context, serial string) error {
 	_, err := t.db.commit(ctx, "forget a certificate", nil, deleteOp(t.db.key(issuedPrefix+serial)))
 	return err
 }

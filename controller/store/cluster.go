@@ -28,9 +28,9 @@ func (t ClusterTable) Put(ctx context.Context, lock *Lock, id SpecID, record *ho
 	return t.db.putMessage(ctx, lock, id.key("cluster"), record)
 }
 
-// Forget replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
+// Delete replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
 // members, and that their k3s belongs to a cluster that was given up.
-func (t ClusterTable) Forget(ctx context.Context, lock *Lock, id SpecID, guests []string, next *homelabv1.ClusterRecord) error {
+func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests []string, next *homelabv1.ClusterRecord) error {
 	known, err := GuestTable(t).All(ctx)
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (t ClusterTable) Forget(ctx context.Context, lock *Lock, id SpecID, guests 
 		if !known[name].Joined {
 			continue
 		}
-		if _, err := GuestTable(t).Change(ctx, lock, name, records.GiveUp); err != nil {
+		if _, err := GuestTable(t).Change(ctx, lock, name, records.MarkClusterAbandoned); err != nil {
 			return err
 		}
 	}

@@ -42,8 +42,8 @@ func (t DrainTable) End(ctx context.Context, host string, at time.Time) error {
 	return err
 }
 
-// Forget removes the drain of a host.
-func (t DrainTable) Forget(ctx context.Context, lock *Lock, host string) error {
+// Delete removes the drain of a host.
+func (t DrainTable) Delete(ctx context.Context, lock *Lock, host string) error {
 	ok, err := t.db.commit(ctx, "forget drain of "+host, lock.guard(), deleteOp(t.db.key("drains/"+host)))
 	if err == nil && !ok {
 		err = ErrLockLost

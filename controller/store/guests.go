@@ -48,7 +48,7 @@ func (t GuestTable) Write(ctx context.Context, lock *Lock, w records.Write) (rec
 	case w.Put != nil:
 		return *w.Put, true, t.Put(ctx, lock, *w.Put)
 	}
-	return rec, false, t.Forget(ctx, lock, w.Guest)
+	return rec, false, t.Delete(ctx, lock, w.Guest)
 }
 
 func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists bool, change func(g *records.Guest) error) (records.Guest, error) {
@@ -101,8 +101,8 @@ func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists 
 	return records.Guest{}, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing %s", record)
 }
 
-// Forget removes the record of a guest, but keeps its highest generation.
-func (t GuestTable) Forget(ctx context.Context, lock *Lock, name string) error {
+// Delete removes the record of a guest, but keeps its highest generation.
+func (t GuestTable) Delete(ctx context.Context, lock *Lock, name string) error {
 	ok, err := t.db.commit(ctx, "forget guest "+name, lock.guard(), deleteOp(t.db.key("guests/"+name)))
 	if err == nil && !ok {
 		err = ErrLockLost

@@ -41,8 +41,8 @@ func (t HostTable) Put(ctx context.Context, name string, h Host) error {
 	return t.db.putLocked(ctx, nil, "hosts/"+name, data)
 }
 
-// Forget removes a host, its drain and the samples of its storages. An unknown host is not an error.
-func (t HostTable) Forget(ctx context.Context, name string) error {
+// Delete removes a host, its drain and the samples of its storages. An unknown host is not an error.
+func (t HostTable) Delete(ctx context.Context, name string) error {
 	_, err := t.db.commit(ctx, "forget host "+name, nil, deleteOp(t.db.key("hosts/"+name)), deleteOp(t.db.key("drains/"+name)), deleteOp(t.db.key("storage-use/"+name)))
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -36,7 +36,7 @@ type LockHolder struct {
 }
 
 // ErrLockLost is returned by a write under a lock that is no longer held. Another run may have begun.
-var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so another run may have started; %v", wayout.Runs.To("to see it"))
+var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so another run may have started; %v", remediation.Runs.To("to see it"))
 
 // Lock is the right to carry out a run. There is one per fleet.
 type Lock struct {
@@ -123,7 +123,7 @@ func (l *Lock) take(ctx context.Context, data []byte) error {
 
 func busyError(h LockHolder) error {
 	return errdefs.Errorf(errdefs.ErrBusy, "another run is still running, started by %s at %s (%s); %v",
-		h.By, h.Since.Local().Format("15:04:05"), h.Controller, wayout.FollowRun.To("to watch it"))
+		h.By, h.Since.Local().Format("15:04:05"), h.Controller, remediation.FollowRun.To("to watch it"))
 }
 
 // Holder returns the holder of the run lock. ok is false if the lock is free.

@@ -11,7 +11,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -150,7 +150,7 @@ func (t RunTable) Get(ctx context.Context, run int64) (*controllerv1.RunRecord, 
 		return nil, err
 	}
 	if v.rev == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not stored (the last %d are); %v", run, keepRuns, wayout.Runs.See())
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not stored (the last %d are); %v", run, keepRuns, remediation.Runs.See())
 	}
 	return decodeRun(v.data)
 }

@@ -11,7 +11,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const sessionsPrefix = "sessions/"
@@ -62,7 +62,7 @@ func (t SessionTable) Get(ctx context.Context, id string) (Session, error) {
 		return Session{}, err
 	}
 	if v.rev == 0 {
-		return Session{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no session %s; %v", id, wayout.Sessions.See())
+		return Session{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no session %s; %v", id, remediation.Sessions.See())
 	}
 	return readSession(v)
 }
@@ -93,8 +93,8 @@ func (t SessionTable) All(ctx context.Context) ([]Session, error) {
 	return all, nil
 }
 
-// Forget removes a session.
-func (t SessionTable) Forget(ctx context.Context, id string) error {
+// Delete removes a session.
+func (t SessionTable) Delete(ctx context.Context, id string) error {
 	_, err := t.db.commit(ctx, "forget a session", nil, deleteOp(t.db.key(sessionsPrefix+id)))
 	return err
 }

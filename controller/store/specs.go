@@ -130,8 +130,8 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 	return t.db.commitLocked(ctx, lock, "write spec", slices.Concat(more, t.dropPartsExcept(spec.ID, head.Digest), own)...)
 }
 
-// Forget removes a Spec with all its own records. Those of its guests stay.
-func (t SpecTable) Forget(ctx context.Context, lock *Lock, id SpecID) error {
+// Delete removes a Spec with all its own records. Those of its guests stay.
+func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
 	ops := []clientv3.Op{deleteOp(t.db.key(setAsidePrefix + string(id)))}
 	for _, kind := range []string{"spec", "cluster", "snapshots", goalKind, failedGoalsKind, windowKind, workloadsKind} {
 		ops = append(ops, deleteOp(t.db.key(id.key(kind))))
@@ -142,14 +142,14 @@ func (t SpecTable) Forget(ctx context.Context, lock *Lock, id SpecID) error {
 	return t.db.commitLocked(ctx, lock, "forget spec", ops...)
 }
 
-// ForgetWithGuests is Forget, after removing all that is remembered of the guests but their highest generations.
-func (t SpecTable) ForgetWithGuests(ctx context.Context, lock *Lock, o Owner) error {
+// DeleteWithGuests is Delete, after removing all that is remembered of the guests but their highest generations.
+func (t SpecTable) DeleteWithGuests(ctx context.Context, lock *Lock, o Owner) error {
 	for _, guest := range o.Guests {
 		err := t.db.commitLocked(ctx, lock, "forget guest "+guest,
-			deleteOp(t.db.key("guests/"+guest)), deleteOp(t.db.key("history/"+guest)), deleteOp(t.db.key(storyPrefix(guest)), clientv3.WithPrefix()))
+			deleteOp(t.db.key("guests/"+guest)), deleteOp(t.db.key("history/"+guest)), deleteOp(t.db.key(guestEventPrefix(guest)), clientv3.WithPrefix()))
 		if err != nil {
 			return err
 		}
 	}
-	return t.Forget(ctx, lock, o.ID)
+	return t.Delete(ctx, lock, o.ID)
 }

@@ -45,7 +45,7 @@ type Store struct {
 	Replaced     ReplacedTable
 	StorageUse   StorageUseTable
 	Histories    HistoryTable
-	Stories      StoryTable
+	GuestEvents  GuestEventTable
 	Snapshots    SnapshotTable
 	Windows      WindowTable
 	Maintenance  MaintenanceTable
@@ -107,7 +107,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Replaced:     ReplacedTable{d},
 		StorageUse:   StorageUseTable{d},
 		Histories:    HistoryTable{d},
-		Stories:      StoryTable{d},
+		GuestEvents:  GuestEventTable{d},
 		Snapshots:    SnapshotTable{d},
 		Windows:      WindowTable{d},
 		Maintenance:  MaintenanceTable{d},

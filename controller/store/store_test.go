@@ -227,7 +227,7 @@ func TestAGenerationNeverComesBack(t *testing.T) {
 	if err := set(2); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("back to generation 2: %v", err)
 	}
-	if err := s.Guests.Forget(ctx, nil, "k3s-1"); err != nil {
+	if err := s.Guests.Delete(ctx, nil, "k3s-1"); err != nil {
 		t.Fatal(err)
 	}
 	g, err := s.Guests.Change(ctx, nil, "k3s-1", func(*records.Guest) error { return nil })

@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -66,7 +66,7 @@ func (t TokenTable) Get(ctx context.Context, id string) (Token, error) {
 		return Token{}, err
 	}
 	if v.rev == 0 {
-		return Token{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no token %s; %v", id, wayout.Tokens.See())
+		return Token{}, errdefs.Errorf(errdefs.ErrNotFound, "there is no token %s; %v", id, remediation.Tokens.See())
 	}
 	return readToken(v)
 }
@@ -115,8 +115,8 @@ func (t TokenTable) Use(ctx context.Context, token Token, given Certificate) (ok
 		t.db.put(tokensPrefix+token.ID, data), t.db.put(issuedPrefix+given.Serial, issued))
 }
 
-// Forget removes a token.
-func (t TokenTable) Forget(ctx context.Context, id string) error {
+// Delete removes a token.
+func (t TokenTable) Delete(ctx context.Context, id string) error {
 	_, err := t.db.commit(ctx, "forget a token", nil, deleteOp(t.db.key(tokensPrefix+id)))
 	return err
 }

@@ -42,7 +42,7 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 		return nil, nil, err
 	}
 	began := w.fleet.Now()
-	all := set.Lasting()
+	all := set.Permanent()
 	if len(all) == 0 {
 		all = []*specs.Spec{set.Default}
 	}
@@ -141,7 +141,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 	}
 	last = last.Of(v.state.Cluster)
 	s := status.Spec{
-		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Seen(sp, v.state), Written: v.spec.Written,
+		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Observed(sp, v.state), Written: v.spec.Written,
 		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last)},
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,

@@ -39,6 +39,6 @@ func (w *Watcher) movedWorkloads(ctx context.Context, v view, looks bool) (recor
 	}
 	now := w.fleet.Now()
 	return table.Change(ctx, v.spec.ID, func(all records.Workloads) records.Workloads {
-		return all.Seen(moved, resp.GetStates(), now, records.After(spec.DefaultVerify, workload.ExtraTime))
+		return all.Observe(moved, resp.GetStates(), now, records.After(spec.DefaultVerify, workload.ExtraTime))
 	})
 }

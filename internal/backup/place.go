@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Source supplies backups.
@@ -39,7 +39,7 @@ var errAppendOnly = errors.New("the key may not delete")
 
 func checkName(name string) error {
 	if _, ok := ParseName(name); !ok {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not the name of a backup; %v", name, wayout.Backups.See())
+		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not the name of a backup; %v", name, remediation.Backups.See())
 	}
 	return nil
 }

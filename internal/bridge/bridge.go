@@ -9,7 +9,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // maxName is the length of the longest interface name in Linux.
@@ -41,7 +41,7 @@ func Refusal(b *homelabv1.Bridge, nic *homelabv1.Nic, first bool) string {
 func tagRefusal(b *homelabv1.Bridge, tag int32) string {
 	switch {
 	case b.GetKind() == homelabv1.BridgeKind_BRIDGE_KIND_UNSPECIFIED:
-		return "the agent of its host is too old for that (" + wayout.UpgradeHosts.To("").Line() + ")"
+		return "the agent of its host is too old for that (" + remediation.UpgradeHosts.To("").Line() + ")"
 	case b.GetKind() == homelabv1.BridgeKind_BRIDGE_KIND_VNET:
 		return "it is an SDN VNet"
 	case len(b.GetPorts()) == 0:

@@ -23,9 +23,9 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/manual"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/tracing"
 	"github.com/homeiac/homelab/internal/version"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Command returns a daemon's root command, with --config FILE (default: file), --verbose and the
@@ -105,7 +105,7 @@ func exitStatus(err error) (text string, code int) {
 	case !errors.Is(err, errdefs.ErrInvalid):
 		return text, 1
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, config.ErrEmpty):
-		text += "\n  " + wayout.AddHost.To("if this host is not enrolled yet", "root@HOST").String()
+		text += "\n  " + remediation.AddHost.To("if this host is not enrolled yet", "root@HOST").String()
 	}
 	return text, exitUnusable
 }

@@ -22,9 +22,9 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Request holds the arguments of the enrol command.
@@ -67,7 +67,7 @@ type Daemon struct {
 	// Program is the daemon's command name. WrongRoleHint ends the error about a token for another
 	// role.
 	Program       string
-	WrongRoleHint wayout.Text
+	WrongRoleHint remediation.Text
 	// State is the default state folder.
 	State string
 	// LoadConfig reads an existing configuration. Defaults prepares the remaining settings of a new

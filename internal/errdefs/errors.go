@@ -5,7 +5,7 @@ package errdefs
 import (
 	"errors"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Kind classifies an error, so that code need not parse its text: errors.Is(err, errdefs.ErrBusy).
@@ -48,10 +48,10 @@ type kindError struct {
 func (e *kindError) Error() string   { return e.err.Error() }
 func (e *kindError) Unwrap() []error { return []error{e.kind, e.err} }
 
-// Errorf is like wayout.Errorf, including %w, but attaches a kind. The kind is not part of the text.
+// Errorf is like remediation.Errorf, including %w, but attaches a kind. The kind is not part of the text.
 // If kinds are nested, KindOf returns the outermost.
 func Errorf(kind Kind, format string, args ...any) error {
-	return &kindError{kind: kind, err: wayout.Errorf(format, args...)}
+	return &kindError{kind: kind, err: remediation.Errorf(format, args...)}
 }
 
 // KindOf returns the outermost kind of err, or "" if err is nil or has no kind. An error without a

@@ -25,9 +25,9 @@ func Size(bytes int64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(value, 'f', 1, 64), ".0") + " " + unit
 }
 
-// Less formats a size that is smaller than needed. It adds "just under" if both would print the
+// SizeBelow formats a size that is smaller than needed. It adds "just under" if both would print the
 // same. A negative size prints as 0.
-func Less(bytes, needed int64) string {
+func SizeBelow(bytes, needed int64) string {
 	text := Size(max(bytes, 0))
 	if text == Size(needed) {
 		return "just under " + text

@@ -11,7 +11,7 @@ func TestAnObservationNamesItsCauseOnce(t *testing.T) {
 		"healthy":                                       "healthy",
 		"unknown words stay (all): of them":             "unknown words stay (all): of them",
 	} {
-		if got := Seen(stored); got != want {
+		if got := Observation(stored); got != want {
 			t.Errorf("%q is shown as %q, want %q", stored, got, want)
 		}
 	}

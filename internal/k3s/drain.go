@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // FieldManager is the field manager name for our changes to a Node, and marks our cordons. The API
@@ -33,12 +33,12 @@ func DrainScript(node string, deadline time.Duration) string {
 
 // DrainRefusal returns the message for a guest that is not removed because its Node could not be
 // drained, or that is not restarted for that reason. why explains what blocked the eviction.
-func DrainRefusal(guest, why string, onlyRestarts bool) wayout.Text {
+func DrainRefusal(guest, why string, onlyRestarts bool) remediation.Text {
 	if onlyRestarts {
-		return wayout.Textf("its Node is Ready and still has pods, so %s is not restarted: %s\n"+
-			"to wait longer, raise timeouts.drain in the Spec\n%v", guest, why, wayout.Update.To("to restart it all the same", guest))
+		return remediation.Textf("its Node is Ready and still has pods, so %s is not restarted: %s\n"+
+			"to wait longer, raise timeouts.drain in the Spec\n%v", guest, why, remediation.Update.To("to restart it all the same", guest))
 	}
-	return wayout.Textf("its Node is Ready and still has pods, so %s keeps its disk and its place in the cluster: %s\n"+
+	return remediation.Textf("its Node is Ready and still has pods, so %s keeps its disk and its place in the cluster: %s\n"+
 		"to wait longer, raise timeouts.drain in the Spec\n%v",
-		guest, why, wayout.Manual("to go on, and lose what only this Node has, add to the hlctl command: --ignore-budgets "+guest))
+		guest, why, remediation.Manual("to go on, and lose what only this Node has, add to the hlctl command: --ignore-budgets "+guest))
 }

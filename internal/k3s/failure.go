@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // FailureKind classifies a failed install or join.
@@ -48,9 +48,9 @@ type FailureContext struct {
 // A Failure explains to the user why an install or join failed.
 type Failure struct {
 	Kind   FailureKind
-	Reason string     // the cause in plain words
-	Line   string     // the log line that shows the cause; may be empty
-	Next   wayout.Way // the command to run next
+	Reason string          // the cause in plain words
+	Line   string          // the log line that shows the cause; may be empty
+	Next   remediation.Way // the command to run next
 }
 
 // rule recognizes one failure in the output of k3s or its install script.
@@ -58,27 +58,27 @@ type rule struct {
 	texts  []string // any one of these matches, ignoring case
 	kind   FailureKind
 	reason string
-	next   wayout.Way // {guest}, {node} and {server} are substituted
+	next   remediation.Way // {guest}, {node} and {server} are substituted
 }
 
 var (
-	nextNode   = wayout.InGuest("{server}", "next", "sudo k3s kubectl get node {node}")
-	nextLogs   = wayout.K3sLogs.To("next", "{guest}")
-	nextStatus = wayout.K3sStatus.To("next")
-	nextMember = wayout.K3sMembers.To("next")
+	nextNode   = remediation.InGuest("{server}", "next", "sudo k3s kubectl get node {node}")
+	nextLogs   = remediation.K3sLogs.To("next", "{guest}")
+	nextStatus = remediation.K3sStatus.To("next")
+	nextMember = remediation.K3sMembers.To("next")
 )
 
 // rules are ordered from specific to general, because k3s often prints the specific reason after a
 // general one on the same line ("server is not ready: not authorized").
 var rules = []rule{
 	{[]string{"was the raft log corrupted, truncated, or lost"}, FailureLogLost,
-		"its etcd data is older than the cluster expects, as after a restore of its VM", wayout.Apply.To("next")},
+		"its etcd data is older than the cluster expects, as after a restore of its VM", remediation.Apply.To("next")},
 	{[]string{"critical configuration mismatched"}, FailureConfig,
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
 	{[]string{"critical configuration value mismatch"}, FailureConfig,
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
 	{[]string{"failed to parse kubelet flag"}, FailureConfig,
-		"its kubelet does not accept a flag: correct kubelet-arg in the Spec", wayout.Apply.To("next")},
+		"its kubelet does not accept a flag: correct kubelet-arg in the Spec", remediation.Apply.To("next")},
 	{[]string{"encrypted with different token"}, FailureToken,
 		"it has an old token: after k3s token rotate, " + TokenPath + " needs the one from " + ServerToken + " on the server where that ran", nextStatus},
 	{[]string{"token ca hash does not match the cluster ca certificate hash"}, FailureCA,
@@ -96,21 +96,21 @@ var rules = []rule{
 	{[]string{"this member has been permanently removed from the cluster", "this node has been removed from the cluster", "the member has been permanently removed"}, FailureRemoved,
 		"its etcd member was removed while it was running", nextMember},
 	{[]string{"certificate has expired or is not yet valid", "x509: certificate is not yet valid"}, FailureClock,
-		"a certificate is not valid at this time: the clocks differ", wayout.InGuest("{guest}", "next", "date")},
+		"a certificate is not valid at this time: the clocks differ", remediation.InGuest("{guest}", "next", "date")},
 	{[]string{"401 unauthorized", "403 forbidden", "not authorized", "invalid token format", "failed to normalize server token"}, FailureToken,
 		"the token was refused", nextStatus},
 	{[]string{"download sha256 does not match"}, FailureChecksum,
-		"the downloaded k3s does not match its checksum", wayout.Apply.To("next", "-f", "homelab.yaml")},
+		"the downloaded k3s does not match its checksum", remediation.Apply.To("next", "-f", "homelab.yaml")},
 	{[]string{"can not find curl or wget for downloading files"}, FailureSystem,
-		"the guest has neither curl nor wget: put one into its image, or give k3s.source a binary", wayout.Validate.To("next", "-f", "homelab.yaml")},
+		"the guest has neither curl nor wget: put one into its image, or give k3s.source a binary", remediation.Validate.To("next", "-f", "homelab.yaml")},
 	{[]string{"[error]  download failed", "could not resolve host", "failed to download"}, FailureDownload,
-		"k3s could not be downloaded: the guest has no internet access, or the version does not exist", wayout.InGuest("{guest}", "next", "curl -sSI https://github.com/k3s-io/k3s/releases")},
+		"k3s could not be downloaded: the guest has no internet access, or the version does not exist", remediation.InGuest("{guest}", "next", "curl -sSI https://github.com/k3s-io/k3s/releases")},
 	{[]string{"can not find systemd or openrc"}, FailureSystem, "the guest has neither systemd nor openrc", nextLogs},
 	{[]string{"unsupported architecture"}, FailureSystem, "k3s does not exist for the guest's architecture", nextLogs},
 	{[]string{"no default routes found", "unable to select an ip from default routes"}, FailureSystem,
-		"the guest has no default route", wayout.InGuest("{guest}", "next", "ip route")},
+		"the guest has no default route", remediation.InGuest("{guest}", "next", "ip route")},
 	{[]string{"executable k3s binary not found at"}, FailureSetup,
-		"the k3s binary is missing in the guest", wayout.InGuest("{guest}", "next", "ls -l /usr/local/bin")},
+		"the k3s binary is missing in the guest", remediation.InGuest("{guest}", "next", "ls -l /usr/local/bin")},
 	{[]string{"only https:// urls are supported for k3s_url", "defaulted k3s exec command to 'agent'", "invalid characters for system name"}, FailureSetup,
 		"the install script was called in a way it refuses", nextLogs},
 	// etcd prints this at every shutdown, not only after its member was removed.
@@ -229,10 +229,10 @@ func (f Failure) Error() string {
 	return fmt.Sprintf("%s\n  %v", text, f.Next)
 }
 
-// WaysOut implements wayout.Error.
-func (f Failure) WaysOut() []wayout.Way { return []wayout.Way{f.Next} }
+// WaysOut implements remediation.Error.
+func (f Failure) WaysOut() []remediation.Way { return []remediation.Way{f.Next} }
 
-func (w FailureContext) fillArgs(way wayout.Way) wayout.Way {
+func (w FailureContext) fillArgs(way remediation.Way) remediation.Way {
 	way.Args = slices.Clone(way.Args)
 	for i, arg := range way.Args {
 		way.Args[i] = w.fill(arg)

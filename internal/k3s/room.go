@@ -10,9 +10,9 @@ import (
 // new k3s, the temporary copy of the old binary, and new images for k3s's own pods.
 const UpgradeSpace = 1 << 30
 
-// RoomScript checks a guest's free disk space before an upgrade. If url is not empty, it also
+// DiskSpaceScript checks a guest's free disk space before an upgrade. If url is not empty, it also
 // checks that the guest can download that file.
-func RoomScript(url string) string {
+func DiskSpaceScript(url string) string {
 	script := prologue + "section room 10 df -Pk /usr/local/bin /var/lib/rancher/k3s\n"
 	if url != "" {
 		url = quote(url)
@@ -21,18 +21,18 @@ func RoomScript(url string) string {
 	return script + "exit 0\n"
 }
 
-// Room is the output of RoomScript.
-type Room struct {
+// DiskSpace is the output of DiskSpaceScript.
+type DiskSpace struct {
 	Free    int64  // free bytes on the file system with the least space
 	At      string // that file system's mount point
 	Missing bool   // the version cannot be downloaded
 }
 
-// ParseRoom reads the output of RoomScript.
-func ParseRoom(out []byte) (Room, error) {
+// ParseDiskSpace reads the output of DiskSpaceScript.
+func ParseDiskSpace(out []byte) (DiskSpace, error) {
 	sections := ParseSections(out)
 	text, reason := read(sections, "room")
-	var r Room
+	var r DiskSpace
 	for line := range strings.SplitSeq(text, "\n") {
 		f := strings.Fields(line)
 		if len(f) < 6 {

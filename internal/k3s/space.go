@@ -9,7 +9,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The alarms of etcd. Under AlarmNoSpace the whole cluster takes no writes, and under AlarmCorrupt no reads either.
@@ -74,8 +74,8 @@ func Fuller(a, b *homelabv1.EtcdSpace) bool {
 }
 
 // RaiseQuotaAdvice says how to double a quota.
-func RaiseQuotaAdvice(quota int64) wayout.Way {
-	return wayout.Manual("to raise the quota, write " + DoubledQuota(quota) + " in the Spec").Then(wayout.Apply)
+func RaiseQuotaAdvice(quota int64) remediation.Way {
+	return remediation.Manual("to raise the quota, write " + DoubledQuota(quota) + " in the Spec").Then(remediation.Apply)
 }
 
 // DoubledQuota names the flag that doubles a quota, and its key in the Spec.

@@ -26,9 +26,9 @@ func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
 	return l
 }
 
-// Beyond describes the losses in now that listed lacks, or returns "" if there are none. A nil
+// Unlisted describes the losses in now that listed lacks, or returns "" if there are none. A nil
 // listed comes from an older controller, and allows any loss.
-func Beyond(listed, now *homelabv1.Loss) string {
+func Unlisted(listed, now *homelabv1.Loss) string {
 	if listed == nil {
 		return ""
 	}

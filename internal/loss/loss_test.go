@@ -31,7 +31,7 @@ func TestWhatIsLostBeyondAList(t *testing.T) {
 		{"another disk in its place", expecting(2 << 30), loss.Of(vm), dataDisk},
 		{"a new snapshot and a new claim", &homelabv1.Loss{Snapshots: []string{"a"}}, &homelabv1.Loss{Snapshots: []string{"a", "b"}, Claims: []string{"default/db"}}, "snapshot b, the data of claim default/db"},
 	} {
-		if got := loss.Beyond(c.listed, c.now); got != c.want {
+		if got := loss.Unlisted(c.listed, c.now); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -1,5 +1,5 @@
 // Package packages has the scripts that read and update the packages of a guest or a host, with apt or dnf, and reads
-// their output. It also judges whether a machine needs a reboot. Package upkeep of the agent runs the scripts.
+// their output. It also judges whether a machine needs a reboot. Package osupdate of the agent runs the scripts.
 package packages
 
 import (

@@ -61,10 +61,10 @@ func readSpace(o output, k kernels) space {
 func (s space) lack(newKernel bool) string {
 	switch needed := s.download + s.growth + unpackMargin; {
 	case s.freeUsr >= 0 && s.freeUsr < needed:
-		return fmt.Sprintf("the update needs %s, and the system disk has %s free; free some space there", human.Size(needed), human.Less(s.freeUsr, needed))
+		return fmt.Sprintf("the update needs %s, and the system disk has %s free; free some space there", human.Size(needed), human.SizeBelow(s.freeUsr, needed))
 	case newKernel && s.freeBoot >= 0 && s.freeBoot < s.kernel:
 		return fmt.Sprintf("the new kernel needs %s, and /boot has %s free; to remove old kernels, run there: apt autoremove",
-			human.Size(s.kernel), human.Less(s.freeBoot, s.kernel))
+			human.Size(s.kernel), human.SizeBelow(s.freeBoot, s.kernel))
 	}
 	return ""
 }

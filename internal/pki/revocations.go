@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // crlLifetime sets a CRL's NextUpdate. The format requires that date, but our CRLs stay valid until
@@ -103,7 +103,7 @@ func (ca *CA) SignRevocations(number int64, revoked map[string]time.Time, now ti
 	for serial, at := range revoked {
 		n, ok := new(big.Int).SetString(serial, 16)
 		if !ok || n.Sign() <= 0 {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not the serial number of a certificate; %v", serial, wayout.Trust.See())
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not the serial number of a certificate; %v", serial, remediation.Trust.See())
 		}
 		template.RevokedCertificateEntries = append(template.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: n, RevocationTime: at})
 	}
@@ -200,7 +200,7 @@ func (r *Revocations) Replaces(inForce *Revocations) (bool, error) {
 		return false, nil
 	}
 	return false, errdefs.Errorf(errdefs.ErrRefused, "there are two lists of revoked certificates with number %d; %v",
-		r.number, wayout.Trust.To("revoke a certificate again for a new one"))
+		r.number, remediation.Trust.To("revoke a certificate again for a new one"))
 }
 
 // RevokedError is the error for a revoked certificate.

@@ -6,7 +6,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // backupOverdue is the age of an overdue backup. A controller writes one each day, and checks that each hour.
@@ -54,7 +54,7 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 	if len(on) != 1 {
 		return nil
 	}
-	fix := wayout.Edit("backups", "", "to keep a copy off-site, write backups.folder or backups.s3 in the Spec").Then(wayout.Apply)
+	fix := remediation.Edit("backups", "", "to keep a copy off-site, write backups.folder or backups.s3 in the Spec").Then(remediation.Apply)
 	for _, b := range status.GetBackups() {
 		offSite := b.GetPlace() != ""
 		elsewhere := offSite || slices.ContainsFunc(b.GetHosts(), func(host string) bool { return host != on[0] })

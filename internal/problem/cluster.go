@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // judgeCluster adds the problems of the k3s cluster, and lists below them the members that only suffer from them.
@@ -35,7 +35,7 @@ func (j *judge) judgeCluster() {
 		for _, p := range j.all[first:] {
 			if !j.knownBefore(p) && p.Cause == "" {
 				p.Fix = hlctl("to watch", "runs follow")
-				p.Else = wayout.Way{}
+				p.Else = remediation.Way{}
 				p.intend()
 			}
 		}
@@ -64,7 +64,7 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 	var p *Problem
 	switch {
 	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmCorrupt):
-		p = j.add(EtcdCorrupt, wholeCluster, wayout.RestoreSome("to go back"), "etcd is corrupt")
+		p = j.add(EtcdCorrupt, wholeCluster, remediation.RestoreSome("to go back"), "etcd is corrupt")
 		p.Detail = "its members have different data (alarm CORRUPT)"
 	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmNoSpace):
 		p = j.addAdvised(EtcdFull, wholeCluster, "etcd is full")
@@ -80,10 +80,10 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 }
 
 // kubectl returns a way out that runs kubectl in a server, so that it needs no kubeconfig.
-func (j *judge) kubectl(purpose, args string) wayout.Way {
+func (j *judge) kubectl(purpose, args string) remediation.Way {
 	for _, g := range j.status.GetGuests() {
 		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && Answers(j.hosts[g.GetHost()]) {
-			return wayout.InGuest(g.GetName(), purpose, "sudo k3s kubectl "+args)
+			return remediation.InGuest(g.GetName(), purpose, "sudo k3s kubectl "+args)
 		}
 	}
 	return onHost("", purpose, "kubectl "+args)
@@ -130,7 +130,7 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 		if !f.GetBad() {
 			continue
 		}
-		text := evidence(f.GetText(), wayout.Of(f.GetWaysOut())...)
+		text := evidence(f.GetText(), remediation.Of(f.GetWaysOut())...)
 		named := Subject{Type: Cluster, Name: f.GetName()}
 		switch f.GetKind() {
 		case "restore":
@@ -194,7 +194,7 @@ func (j *judge) placement() {
 	if host == "" || usable < 2 || len(hostOf) < 3 || int(j.status.GetCluster().GetVoterGuests()) != len(hostOf) {
 		return
 	}
-	p := j.add(ServersOnOneHost, wholeCluster, wayout.Edit("guests", "", "give one of them another host in the Spec").Then(wayout.Apply), "Kubernetes stops if %s fails", host)
+	p := j.add(ServersOnOneHost, wholeCluster, remediation.Edit("guests", "", "give one of them another host in the Spec").Then(remediation.Apply), "Kubernetes stops if %s fails", host)
 	p.Detail = fmt.Sprintf("it has %d of the %d servers (%s)", len(servers), len(hostOf), strings.Join(servers, ", "))
 	if usable < 3 {
 		p.Severity = Info

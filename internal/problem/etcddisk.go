@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // slowEtcd adds the problem of a server whose disk is too slow for etcd, or returns nil.
@@ -32,14 +32,14 @@ func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
 }
 
 // toFasterStorage returns the way out of a slow disk. disk is nil if the VM's disks are unknown.
-func toFasterStorage(g *controllerv1.GuestStatus, disk *homelabv1.Disk) wayout.Way {
+func toFasterStorage(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Way {
 	if disk.GetSlot() == "" {
-		return wayout.OnHost(g.GetHost(), "move its disk to an SSD; to see where it is", "qm config %d", g.GetVmid())
+		return remediation.OnHost(g.GetHost(), "move its disk to an SSD; to see where it is", "qm config %d", g.GetVmid())
 	}
 	purpose := "take other load off storage " + disk.GetStorage() + "; or, to move the disk to an SSD"
-	move := wayout.OnHost(g.GetHost(), purpose, "qm disk move %d %s STORAGE --delete 1", g.GetVmid(), disk.GetSlot())
+	move := remediation.OnHost(g.GetHost(), purpose, "qm disk move %d %s STORAGE --delete 1", g.GetVmid(), disk.GetSlot())
 	if disk != g.GetHardware().GetSystemDisk() {
-		return move.FollowedBy(wayout.Edit("guests", "", "then give that data disk its new storage in the Spec"))
+		return move.FollowedBy(remediation.Edit("guests", "", "then give that data disk its new storage in the Spec"))
 	}
 	return move
 }

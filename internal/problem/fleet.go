@@ -8,8 +8,8 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/version"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 var startController = onHost("its host", "to start it", "systemctl restart hl-controller")
@@ -43,15 +43,15 @@ func (j *judge) judgeFleet() {
 	case len(s.GetHosts()) == 0:
 		j.add(NoHosts, fleet, hlctl("to see how to add one", "help hosts add"), "No host has joined yet").Detail = "the controller finds no agent"
 	case s.GetFleet() == "":
-		j.add(NoSpec, fleet, hlctl("to apply one", wayout.Apply, "-f", "homelab.yaml"), "No Spec was applied yet")
+		j.add(NoSpec, fleet, hlctl("to apply one", remediation.Apply, "-f", "homelab.yaml"), "No Spec was applied yet")
 	}
 	for _, name := range s.GetSetAside() {
-		p := j.add(SpecSetAside, Subject{Type: Fleet, Name: name}, hlctl("to manage it again", wayout.Apply, "-f", "FILE"), "Spec %s is not watched", name)
+		p := j.add(SpecSetAside, Subject{Type: Fleet, Name: name}, hlctl("to manage it again", remediation.Apply, "-f", "FILE"), "Spec %s is not watched", name)
 		p.Detail = "an earlier release set it aside, and kept no text of it"
 	}
 	if s.GetPaused() != "" {
-		p := j.add(Paused, fleet, hlctl("to end that", wayout.Resume), "All changes are paused")
-		p.Detail = evidence(s.GetPaused(), wayout.EndPause)
+		p := j.add(Paused, fleet, hlctl("to end that", remediation.Resume), "All changes are paused")
+		p.Detail = evidence(s.GetPaused(), remediation.EndPause)
 		p.intend()
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {
@@ -62,7 +62,7 @@ func (j *judge) judgeFleet() {
 		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Shell)
 	}
 	if why := s.GetHeartbeatFailed(); why != "" {
-		fix := wayout.Manual("check its service, and its URL in controller.yaml").Then(wayout.NotifyTest)
+		fix := remediation.Manual("check its service, and its URL in controller.yaml").Then(remediation.NotifyTest)
 		j.add(HeartbeatFailed, fleet, fix, "The controller's heartbeat does not arrive").Detail = why
 	}
 	j.selftest(s.GetSelftest())
@@ -78,11 +78,11 @@ func (j *judge) judgeFleet() {
 func (j *judge) selftest(s *controllerv1.SelftestStatus) {
 	switch fleet := (Subject{Type: Fleet}); {
 	case s.GetBy() != "":
-		p := j.add(SelftestRuns, fleet, hlctl("to watch it", wayout.FollowRun), "%s runs a selftest", s.GetBy())
+		p := j.add(SelftestRuns, fleet, hlctl("to watch it", remediation.FollowRun), "%s runs a selftest", s.GetBy())
 		p.Since = timeOf(s.GetSince())
 		p.intend()
 	case s != nil:
-		p := j.add(SelftestLeft, fleet, hlctl("to remove them", wayout.Selftest), "A selftest has left its guests behind")
+		p := j.add(SelftestLeft, fleet, hlctl("to remove them", remediation.Selftest), "A selftest has left its guests behind")
 		p.Since = timeOf(s.GetSince())
 		p.Detail = "it ended without cleaning up"
 	}
@@ -112,7 +112,7 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 		verb = "expired"
 	}
 	when := verb + " on " + ends.In(j.now.Location()).Format(time.DateOnly)
-	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: holder}, wayout.Way{}, "The certificate of %s %s", holder, when)
+	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: holder}, remediation.Way{}, "The certificate of %s %s", holder, when)
 	if !ends.After(j.now) {
 		p.Severity = Critical
 	}

@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func guestSubject(g *controllerv1.GuestStatus) Subject {
@@ -36,7 +36,7 @@ func (j *judge) judgeGuests() {
 		j.missingMount(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			j.risks(g)
-			j.guestUpkeep(g)
+			j.guestUpdates(g)
 			continue
 		}
 		p := j.guestState(g)
@@ -111,8 +111,8 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	case g.GetParked() != "":
 		p := add(GuestParked, "%s is no longer repaired")
 		p.Detail, _, _ = strings.Cut(strings.TrimPrefix(g.GetParked(), "parked: "), ";")
-		p.Fix = hlctl("to see why", wayout.Why, name)
-		p.Else = hlctl("to allow another attempt", wayout.Resume, name)
+		p.Fix = hlctl("to see why", remediation.Why, name)
+		p.Else = hlctl("to allow another attempt", remediation.Resume, name)
 		return p
 	}
 	s := symptomOf(g)
@@ -126,12 +126,12 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
 		p.Detail = ""
-		p.Else = wayout.Way{}
+		p.Else = remediation.Way{}
 		p.intend()
 	case g.GetRemoved() && s.kind == NotMember:
 		p.Title = name + " was removed from the cluster"
 		p.Detail = "the Spec still has it there"
-		p.Else = wayout.Way{}
+		p.Else = remediation.Way{}
 		p.intend()
 	}
 	return p

@@ -11,7 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Answers reports whether a host's agent was reached, so that its observation is current.
@@ -39,7 +39,7 @@ func (j *judge) judgeHosts() {
 			j.blame(p, j.whyNoPVEQuorum(h))
 		}
 		j.hostSettings(h)
-		j.hostUpkeep(h)
+		j.hostUpdates(h)
 		j.bridges(h)
 		j.storages(h)
 	}
@@ -77,13 +77,13 @@ func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
 func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
 	obs := h.GetObservation()
-	add := func(kind Kind, fix wayout.Way, title, reason string) *Problem {
+	add := func(kind Kind, fix remediation.Way, title, reason string) *Problem {
 		p := j.add(kind, hostSubject(h), fix, title, name)
-		p.Detail = evidence(reason, wayout.CheckAgent, wayout.ListAgents, wayout.InstallAgent)
+		p.Detail = evidence(reason, remediation.CheckAgent, remediation.ListAgents, remediation.InstallAgent)
 		return p
 	}
 	install := hlctl("to see how to add it", "help hosts add")
-	replace := hlctl("to give it a new certificate", wayout.AddHost, "root@ADDRESS", "--replace")
+	replace := hlctl("to give it a new certificate", remediation.AddHost, "root@ADDRESS", "--replace")
 	if at, err := netip.ParseAddrPort(h.GetAddress()); err == nil {
 		install = hlctl("to install its agent", "hosts add", "root@"+at.Addr().String())
 		replace.Args[0] = install.Args[0]

@@ -10,7 +10,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Of returns the problems of a fleet. A nil status has none.
@@ -56,7 +56,7 @@ type judge struct {
 }
 
 // add adds a problem with the usual severity of its kind. Of two problems with one id, only the first is listed.
-func (j *judge) add(kind Kind, about Subject, fix wayout.Way, title string, args ...any) *Problem {
+func (j *judge) add(kind Kind, about Subject, fix remediation.Way, title string, args ...any) *Problem {
 	if about.Type == Cluster || about.Type == Fleet {
 		about.Name = Labelled(j.label, about.Name)
 	}
@@ -80,16 +80,18 @@ func (j *judge) takeAdvice(p *Problem) bool {
 	ways := j.advice(p)
 	if len(ways) > 0 {
 		p.Fix = ways[0]
-		p.Else = append(ways, wayout.Way{})[1]
+		p.Else = append(ways, remediation.Way{})[1]
 	}
 	return len(ways) > 0
 }
 
 // bestAdvice returns the planner's first way out of a problem, or the zero Way.
-func (j *judge) bestAdvice(p *Problem) wayout.Way { return append(j.advice(p), wayout.Way{})[0] }
+func (j *judge) bestAdvice(p *Problem) remediation.Way {
+	return append(j.advice(p), remediation.Way{})[0]
+}
 
-func (j *judge) advice(p *Problem) []wayout.Way {
-	return wayout.Of(j.status.GetAdvice()[string(p.ID())].GetWaysOut())
+func (j *judge) advice(p *Problem) []remediation.Way {
+	return remediation.Of(j.status.GetAdvice()[string(p.ID())].GetWaysOut())
 }
 
 // find returns the first problem of one of the kinds about a subject, or nil.
@@ -168,9 +170,9 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 }
 
 // evidence returns the first line of a reason, without the ways out that it is known to word.
-func evidence(reason string, worded ...wayout.Way) string {
+func evidence(reason string, worded ...remediation.Way) string {
 	line, _, _ := strings.Cut(reason, "\n")
-	return strings.TrimSuffix(wayout.Without(line, worded...), ".")
+	return strings.TrimSuffix(remediation.Without(line, worded...), ".")
 }
 
 // mostNames is how many names a line lists.

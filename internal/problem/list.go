@@ -5,7 +5,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // List holds the most severe roots first, each followed by the problems below it.
@@ -125,10 +125,10 @@ func (e *Entry) dropLaterFixes() {
 		p := &e.Below[i]
 		part := e.Subject.Type == Cluster && p.Cause == e.ID() && p.Severity == Critical && p.Subject.Type != Cluster
 		repeats := p.Fix.Line() == e.Fix.Line() && p.Fix.Host == e.Fix.Host
-		included := p.Fix.Command == wayout.Start && slices.Contains(e.Fix.Names(), p.Subject.Name)
-		p.Else = (wayout.Way{})
+		included := p.Fix.Command == remediation.Start && slices.Contains(e.Fix.Names(), p.Subject.Name)
+		p.Else = (remediation.Way{})
 		if !part || repeats || included {
-			p.Fix = wayout.Way{}
+			p.Fix = remediation.Way{}
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mostMissedWindows is how many windows may leave a guest out before that is a problem.
@@ -15,13 +15,13 @@ const mostMissedWindows = 2
 // overdue adds the problem of a host that is not back from its reboot in time.
 func (j *judge) overdue(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
-	p := j.add(HostOverdue, hostSubject(h), hlctl("look at its console; when it is back", wayout.Undrain, name), "%s is not back from its reboot", name)
+	p := j.add(HostOverdue, hostSubject(h), hlctl("look at its console; when it is back", remediation.Undrain, name), "%s is not back from its reboot", name)
 	p.Since = timeOf(h.GetMaintenance().GetDueBy())
 	p.Detail = "it does not answer; a new kernel can rename its network card"
 	if Answers(h) {
 		p.Detail = "it has not gone down, and its guests are stopped"
-		p.Fix = hlctl("to try again", wayout.RebootHost, name)
-		p.Else = hlctl("to start its guests without a reboot", wayout.Undrain, name)
+		p.Fix = hlctl("to try again", remediation.RebootHost, name)
+		p.Else = hlctl("to start its guests without a reboot", remediation.Undrain, name)
 	}
 	return p
 }
@@ -38,7 +38,7 @@ func (j *judge) judgeUpdates() {
 		cause := cmp.Or(j.ofGuest[name], j.find(name, VerifyFailed))
 		j.updateOutcome(guestSubject(g), m, g.GetLook().GetPackages(), cause)
 		if n := m.GetMissedWindows(); n > mostMissedWindows {
-			p := j.add(UpdateLeftOut, guestSubject(g), hlctl("correct that, then", wayout.Update, name), "%s was not updated in its last %d windows", name, n)
+			p := j.add(UpdateLeftOut, guestSubject(g), hlctl("correct that, then", remediation.Update, name), "%s was not updated in its last %d windows", name, n)
 			p.Detail = strings.TrimPrefix(evidence(m.GetLeftOut()), "it is not updated: ")
 			j.blame(p, cause)
 		}
@@ -61,16 +61,16 @@ func (j *judge) hostUpdate(h *homelabv1.HostStatus) {
 // updateOutcome adds a failed update, or a half-finished installation by anybody. cause must be repaired first; it may be nil.
 func (j *judge) updateOutcome(about Subject, m *homelabv1.Maintenance, pk *homelabv1.Packages, cause *Problem) {
 	name := about.Name
-	finish := hlctl("to finish it", wayout.Update, name)
+	finish := hlctl("to finish it", remediation.Update, name)
 	mayInstall := m.GetState() == "installing"
 	var p *Problem
 	switch {
 	case m.GetHeld() != "":
-		p = j.add(UpdateFailed, about, hlctl("to try it there again", wayout.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
+		p = j.add(UpdateFailed, about, hlctl("to try it there again", remediation.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
 		p.Detail = evidence(m.GetFailure())
-		p.Else = hlctl("to allow it everywhere all the same", wayout.Update, name, "--despite", name)
+		p.Else = hlctl("to allow it everywhere all the same", remediation.Update, name, "--despite", name)
 		if pk.GetUpdates() == 0 && (pk.GetOldKernel() != "" || pk.GetKernelPinned()) {
-			p.Fix = hlctl("make it boot that kernel, or wait for a newer one; then", wayout.Update, name)
+			p.Fix = hlctl("make it boot that kernel, or wait for a newer one; then", remediation.Update, name)
 		}
 	case m.GetFailure() != "":
 		p = j.add(UpdateFailed, about, finish, "The update of %s has failed", name)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Severity says how urgent a problem is.
@@ -73,7 +73,7 @@ type Problem struct {
 	// so no log from inside a guest leaves the controller with them.
 	Title, Detail string
 	// Fix is the way out. Else is a second way, or zero.
-	Fix, Else wayout.Way
+	Fix, Else remediation.Way
 }
 
 // ID returns the problem's id.
@@ -93,8 +93,8 @@ func (p Problem) Text() string {
 }
 
 // Ways returns the ways out.
-func (p Problem) Ways() []wayout.Way {
-	return slices.DeleteFunc([]wayout.Way{p.Fix, p.Else}, func(w wayout.Way) bool { return !w.Exists() })
+func (p Problem) Ways() []remediation.Way {
+	return slices.DeleteFunc([]remediation.Way{p.Fix, p.Else}, func(w remediation.Way) bool { return !w.Exists() })
 }
 
 // Advice returns each way out in words.
@@ -112,12 +112,14 @@ func (p *Problem) intend() {
 }
 
 // hlctl returns a way out that runs no plan.
-func hlctl(purpose string, command wayout.Command, args ...string) wayout.Way {
+func hlctl(purpose string, command remediation.Command, args ...string) remediation.Way {
 	return command.To(purpose, args...)
 }
 
 // onHost returns a way out that is typed on a host.
-func onHost(host, purpose, line string) wayout.Way { return wayout.OnHost(host, purpose, "%s", line) }
+func onHost(host, purpose, line string) remediation.Way {
+	return remediation.OnHost(host, purpose, "%s", line)
+}
 
 // seePlan stands in where the planner advises nothing, or the controller is too old to ask it.
-var seePlan = wayout.Plan.To("to see what it needs")
+var seePlan = remediation.Plan.To("to see what it needs")

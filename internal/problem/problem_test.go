@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/problem/problemtest"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 type fleet = problemtest.Fleet
@@ -132,7 +132,7 @@ var states = []struct {
 		f.Guest(2).Voter = false
 		c.Voters = 2
 		c.VoterGuests = 2
-		f.Advise("guest-stopped:k3s-2", wayout.Apply.To("to continue"))
+		f.Advise("guest-stopped:k3s-2", remediation.Apply.To("to continue"))
 	}, "", []string{"guest-stopped:k3s-2 critical: hlctl apply", "  quorum-at-risk warning"}},
 	{"a crashed server was removed from the cluster", func(f *fleet) {
 		f.Crash(2)
@@ -141,7 +141,7 @@ var states = []struct {
 		f.Guest(2).Voter = false
 		c.Voters = 2
 		c.VoterGuests = 2
-		f.Advise("guest-stopped:k3s-2", wayout.Recreate.To("to recreate it", "k3s-2"))
+		f.Advise("guest-stopped:k3s-2", remediation.Recreate.To("to recreate it", "k3s-2"))
 	}, "", []string{"guest-stopped:k3s-2 critical: hlctl guests recreate k3s-2", "  quorum-at-risk warning"}},
 	{"the Spec has two servers", func(f *fleet) {
 		c := f.Status.GetCluster()
@@ -287,7 +287,7 @@ var states = []struct {
 	}, "", []string{"workload-not-back:home/shop warning: kubectl -n home get pods -o wide"}},
 	{"a claim lacks its folder, and a folder its claim", func(f *fleet) {
 		f.Status.Cluster.MissingVolumes = []*controllerv1.MissingVolume{{Volume: &homelabv1.LocalVolume{Claim: "home/shop", Path: "/a"}, Guest: "k3s-2"}}
-		f.Advise("volume-missing:home/shop", wayout.Undo.To("to get it back", "k3s-2"))
+		f.Advise("volume-missing:home/shop", remediation.Undo.To("to get it back", "k3s-2"))
 		f.Guest(2).Unclaimed = []*homelabv1.LocalVolume{{Path: "/b"}}
 	}, "", []string{"volume-missing:home/shop warning: hlctl guests undo k3s-2", "volume-unclaimed:k3s-2 info: "}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{

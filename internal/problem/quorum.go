@@ -9,12 +9,12 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 var (
 	wholeCluster = Subject{Type: Cluster}
-	lastResort   = wayout.RestoreSome("if too many servers are beyond repair")
+	lastResort   = remediation.RestoreSome("if too many servers are beyond repair")
 )
 
 // voters holds why the guests that count in the quorum do not vote. The controller counts them.
@@ -141,8 +141,8 @@ func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	switch {
 	case !v.beingRepaired() && j.takeAdvice(p):
 	case n.GetUnseen() > 0 && !v.explained():
-		p.Fix = hlctl("bring back the hosts of its servers; to see them", wayout.Hosts)
-		p.Else = wayout.RestoreSome("if they are gone for good")
+		p.Fix = hlctl("bring back the hosts of its servers; to see them", remediation.Hosts)
+		p.Else = remediation.RestoreSome("if they are gone for good")
 	case len(v.faults) > 0:
 		p.Fix = j.root(v.faults[0]).Fix
 	case len(v.excuses) > 0:
@@ -163,7 +163,7 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 		p.intend()
 		if waits {
 			p.Fix = v.excuses[0].Fix
-			p.Else = wayout.Way{}
+			p.Else = remediation.Way{}
 		} else {
 			p.Title += " on purpose"
 			p.Detail = ""
@@ -201,7 +201,7 @@ func (j *judge) quorumAtRisk(c *controllerv1.ClusterStatus, v voters) {
 	case c.GetHealthyVoters() == c.GetVoters():
 		p.Severity = Info
 		p.Title = "With two servers, Kubernetes stops if either fails"
-		p.Fix = wayout.Edit("guests", "", "add a third server to the Spec").Then(wayout.Apply)
+		p.Fix = remediation.Edit("guests", "", "add a third server to the Spec").Then(remediation.Apply)
 	case len(v.standby) > 0:
 		p.Detail = v.standby[0] + " is stopped, but still counts as a voter"
 		j.takeAdvice(p)

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Specs returns the parts of a status that describe one Spec each. The first is the status itself.
@@ -110,7 +110,7 @@ func fileOf(s *controllerv1.SpecState) string {
 // specState adds what keeps the controller from working on a Spec as usual.
 func (j *judge) specState(s *controllerv1.SpecState) {
 	if s.GetRecovered() {
-		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("with your present file", wayout.Apply, "-f", fileOf(s)), "The Spec came from a backup")
+		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("with your present file", remediation.Apply, "-f", fileOf(s)), "The Spec came from a backup")
 		p.Detail = "it may be older than yours, so heal waits for an apply"
 		if !s.GetHealWaits() {
 			p.Detail = "it may be older than yours, so old snapshots stay until an apply"
@@ -124,10 +124,10 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 	p := j.add(GoalInterrupted, Subject{Type: Fleet}, hlctl("to watch", "runs follow"), "The %s was interrupted, and goes on by itself", goal.GetWhat())
 	p.Since = timeOf(goal.GetSince())
 	if goal.GetWaits() != "" {
-		p.Detail = "it waits: " + evidence(goal.GetWaits(), wayout.EndPause)
+		p.Detail = "it waits: " + evidence(goal.GetWaits(), remediation.EndPause)
 		p.Fix = hlctl("to see its last run", "runs show")
 	}
-	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == wayout.Restore {
+	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == remediation.Restore {
 		restore.Fix.Purpose = "to continue it at once"
 	}
 }
@@ -135,7 +135,7 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 // failedGoal adds a goal that has failed. One of a window has its own problem.
 func (j *judge) failedGoal(s *controllerv1.SpecState) {
 	goal := s.GetFailedGoal()
-	ways := wayout.Of(goal.GetWaysOut())
+	ways := remediation.Of(goal.GetWaysOut())
 	stoppedWindow := goal.GetRun() != 0 && goal.GetRun() == s.GetWindowStoppedBy()
 	if len(ways) == 0 || stoppedWindow {
 		return
@@ -143,5 +143,5 @@ func (j *judge) failedGoal(s *controllerv1.SpecState) {
 	p := j.add(GoalFailed, Subject{Type: Fleet}, ways[0], "The %s has failed in run %d", goal.GetWhat(), goal.GetRun())
 	p.Since = timeOf(goal.GetSince())
 	p.Detail = evidence(goal.GetCause())
-	p.Else = wayout.Resume.To("to leave it unfinished")
+	p.Else = remediation.Resume.To("to leave it unfinished")
 }

@@ -31,7 +31,7 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
 			p := j.add(StorageInactive, about, onHost(h.GetName(), "to see why", "pvesm status --storage "+s.GetName()), "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
-		case space.LackOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
+		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
 			j.closedPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
 			p := j.space(h, s)
@@ -88,7 +88,7 @@ func (j *judge) hungOn(host, storage string) *Problem {
 // closedPool adds a thin pool that has free space, and yet creates no volume.
 func (j *judge) closedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	host := h.GetName()
-	lack := space.LackOf(s.GetThinPool())
+	lack := space.ShortageOf(s.GetThinPool())
 	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
 	p := j.add(StorageFull, about, onHost(host, lack.Purpose, lack.Command), "Storage %s on %s creates no volume", s.GetName(), host)
 	p.Detail = lack.Why

@@ -8,7 +8,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // judgeVolumes adds the claims that lack their files, and the files that lack their claim.
@@ -47,11 +47,11 @@ func (j *judge) missingVolume(m *controllerv1.MissingVolume) {
 }
 
 // refill is the way out for a missing volume that no disk of ours brings back.
-func refill(m *controllerv1.MissingVolume) wayout.Way {
+func refill(m *controllerv1.MissingVolume) remediation.Way {
 	if m.GetNodeGone() {
-		return wayout.Manual("if you have a copy of its files, put them into a new claim")
+		return remediation.Manual("if you have a copy of its files, put them into a new claim")
 	}
-	return wayout.Manual("if you have a copy of its files, put them into that folder")
+	return remediation.Manual("if you have a copy of its files, put them into that folder")
 }
 
 func (j *judge) unclaimed(g *controllerv1.GuestStatus) {
@@ -63,13 +63,13 @@ func (j *judge) unclaimed(g *controllerv1.GuestStatus) {
 		}
 		folders = append(folders, text)
 	}
-	use := wayout.Manual("to use the files again, copy them into the folder of a new claim")
+	use := remediation.Manual("to use the files again, copy them into the folder of a new claim")
 	p := j.add(VolumeUnclaimed, guestSubject(g), use, "%s has the files of %s without a claim", g.GetName(), count(len(folders), "volume"))
 	p.Detail = strings.Join(folders, ", ")
-	p.Else = wayout.Manual("they protect their disk until you remove them")
+	p.Else = remediation.Manual("they protect their disk until you remove them")
 	// A folder elsewhere can be a share, or hold more than the volume.
 	only := g.GetUnclaimed()[0].GetPath()
 	if len(folders) == 1 && k3s.InStorageDir(only) && diskslot.MountPath.MatchString(only) && j.ofGuest[g.GetName()] == nil {
-		p.Else = wayout.InGuest(g.GetName(), "if nothing needs them", "sudo rm -r "+only)
+		p.Else = remediation.InGuest(g.GetName(), "if nothing needs them", "sudo rm -r "+only)
 	}
 }

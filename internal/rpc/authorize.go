@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/ratelog"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Allow maps each method to the roles that may call it. The key is the full method name
@@ -38,9 +38,9 @@ func (a Allow) check(method string, id pki.Identity) error {
 	if len(may) == 0 {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: nobody may", id, shortName(method))
 	}
-	advice := wayout.Manual("use a certificate of that role")
+	advice := remediation.Manual("use a certificate of that role")
 	if id.Role == pki.RoleViewer && slices.Contains(may, pki.RoleAdmin) {
-		advice = wayout.AddPerson.To("an admin can give you that role", id.Name, "--role", "admin")
+		advice = remediation.AddPerson.To("an admin can give you that role", id.Name, "--role", "admin")
 	}
 	return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: only %s may; %s", id, shortName(method), strings.Join(may, ", "), advice)
 }

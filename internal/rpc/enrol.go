@@ -23,7 +23,7 @@ import (
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -196,14 +196,14 @@ func (c *Credentials) VerifyCaller(ctx context.Context, grace time.Duration) (*x
 	}
 	if len(shown) == 0 {
 		return nil, pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "no certificate was shown; %v",
-			wayout.CreateToken.To("a host without one needs a token", "HOST"))
+			remediation.CreateToken.To("a host without one needs a token", "HOST"))
 	}
 	leaf := shown[0]
 	now := c.Now()
 	if now.After(leaf.NotAfter) {
 		if now.Sub(leaf.NotAfter) > grace {
 			return nil, pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "the certificate expired on %s, too long ago; %v",
-				leaf.NotAfter.UTC().Format(time.DateOnly), wayout.CreateToken.To("a new token is needed", "HOST", "--replace"))
+				leaf.NotAfter.UTC().Format(time.DateOnly), remediation.CreateToken.To("a new token is needed", "HOST", "--replace"))
 		}
 		now = leaf.NotAfter
 	}

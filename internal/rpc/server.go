@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/tracing"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxHeader limits the headers of one call, in bytes. Our headers take a few hundred bytes, but by
@@ -80,8 +80,8 @@ func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.Service
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Address)
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil, wayout.Errorf("listen on %s: this host does not have that address\n  %v",
-			cfg.Address, wayout.AddHost.To("if it has a new one, on your machine", "root@NEW-ADDRESS"))
+		return nil, remediation.Errorf("listen on %s: this host does not have that address\n  %v",
+			cfg.Address, remediation.AddHost.To("if it has a new one, on your machine", "root@NEW-ADDRESS"))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", cfg.Address, err)

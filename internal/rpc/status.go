@@ -11,7 +11,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // kindCodes maps kinds to gRPC codes. It is part of the wire protocol: add entries, never change
@@ -45,7 +45,7 @@ func ToStatus(err error) error {
 		return err
 	}
 	s := status.New(codeOf(err), plain(err.Error()))
-	for _, way := range wayout.Messages(wayout.In(err)) {
+	for _, way := range remediation.Messages(remediation.In(err)) {
 		SanitizeText(way)
 		if detailed, err := s.WithDetails(way); err == nil {
 			s = detailed
@@ -84,7 +84,7 @@ func FromStatus(err error) error {
 			ways = append(ways, way)
 		}
 	}
-	return wayout.Worded(errorOf(s, err), wayout.Of(ways))
+	return remediation.Worded(errorOf(s, err), remediation.Of(ways))
 }
 
 // errorOf converts s, which is the status of err.

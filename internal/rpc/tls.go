@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/ratelog"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/textfile"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Credentials holds a process's certificate, key and trusted roots. It reads them from files, and
@@ -447,7 +447,7 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; on its host: systemctl disable --now hl-controller", at, revoked)
 	case errors.As(err, &revoked):
 		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; %v",
-			at, revoked, wayout.CreateToken.To("give it a new certificate with", revoked.ID.Name, "--replace"))
+			at, revoked, remediation.CreateToken.To("give it a new certificate with", revoked.ID.Name, "--replace"))
 	case errors.As(err, &wrong):
 		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, wrong.id, look)
 	case errors.As(err, &host):

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/redact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/verifytext"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // viewerInterceptors returns interceptors that truncate each string in a viewer's responses and
@@ -75,8 +75,8 @@ func firstLine(err error) error {
 	if first == err.Error() {
 		return err
 	}
-	kept := wayout.Text{Words: first}
-	for _, way := range wayout.In(err) {
+	kept := remediation.Text{Words: first}
+	for _, way := range remediation.In(err) {
 		if strings.Contains(first, way.String()) {
 			kept.Ways = append(kept.Ways, way)
 		}
@@ -84,7 +84,7 @@ func firstLine(err error) error {
 	if kind := errdefs.KindOf(err); kind != "" {
 		return errdefs.Errorf(kind, "%v", kept)
 	}
-	return wayout.Errorf("%v", kept)
+	return remediation.Errorf("%v", kept)
 }
 
 type viewerStream struct{ grpc.ServerStream }

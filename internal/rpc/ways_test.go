@@ -10,27 +10,27 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func TestAnErrorKeepsItsWayOutOverSeveralCalls(t *testing.T) {
-	way := wayout.Start.To("first", "a").Then(wayout.Apply)
+	way := remediation.Start.To("first", "a").Then(remediation.Apply)
 	for _, cause := range []error{errdefs.ErrRefused, context.DeadlineExceeded, errors.New("no kind"), io.ErrUnexpectedEOF} {
-		sent := wayout.Errorf("%w; %v", cause, way)
+		sent := remediation.Errorf("%w; %v", cause, way)
 		wire := ToStatus(FromStatus(ToStatus(sent)))
 		if old := status.Convert(wire).Message(); old != sent.Error() {
 			t.Errorf("an older client reads %q", old)
 		}
 		got := FromStatus(wire)
-		if diff := cmp.Diff([]wayout.Way{way}, wayout.In(got)); diff != "" || errdefs.KindOf(got) != errdefs.KindOf(sent) {
+		if diff := cmp.Diff([]remediation.Way{way}, remediation.In(got)); diff != "" || errdefs.KindOf(got) != errdefs.KindOf(sent) {
 			t.Error(got, diff)
 		}
 	}
 }
 
 func TestAViewerGetsOnlyTheWaysOutOfTheFirstLine(t *testing.T) {
-	err := firstLine(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", wayout.Status.See(), wayout.InGuest("a", "then", "ls private")))
-	if diff := cmp.Diff([]wayout.Way{wayout.Status.See()}, wayout.In(err)); diff != "" {
+	err := firstLine(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", remediation.Status.See(), remediation.InGuest("a", "then", "ls private")))
+	if diff := cmp.Diff([]remediation.Way{remediation.Status.See()}, remediation.In(err)); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// PoolLack says why a thin pool creates no volume, and which command helps. It is zero for a pool that does.
-type PoolLack struct {
+// PoolShortage says why a thin pool creates no volume, and which command helps. It is zero for a pool that does.
+type PoolShortage struct {
 	Why, Purpose, Command string
 	// StopsWrites is true if the guests on the pool cannot write either.
 	StopsWrites bool
 }
 
-// LackOf applies the rules of lvcreate to a pool, which may be nil.
-func LackOf(p *homelabv1.ThinPool) PoolLack {
+// ShortageOf applies the rules of lvcreate to a pool, which may be nil.
+func ShortageOf(p *homelabv1.ThinPool) PoolShortage {
 	data := p.GetDataPercent()
 	metadata := p.GetMetadataPercent()
 	switch {
@@ -23,18 +23,18 @@ func LackOf(p *homelabv1.ThinPool) PoolLack {
 	case metadata >= MetadataLimit(p) && p.GetReadOnly():
 		// The kernel may have set needs_check. Then it uses no added metadata before a repair (seen on Linux 6.12).
 		why := fmt.Sprintf("%s; if extending it once does not help, it needs lvconvert --repair %s (docs/reference/troubleshooting.md)", MetadataUse(p), p.GetName())
-		return PoolLack{why, "to extend it", ExtendMetadata(p), true}
+		return PoolShortage{why, "to extend it", ExtendMetadata(p), true}
 	case metadata >= MetadataLimit(p), metadata > p.GetThresholdPercent():
-		return PoolLack{MetadataUse(p), "to extend it", ExtendMetadata(p), p.GetReadOnly() || metadata >= 100}
+		return PoolShortage{MetadataUse(p), "to extend it", ExtendMetadata(p), p.GetReadOnly() || metadata >= 100}
 	case p.GetReadOnly():
-		return PoolLack{"thin pool " + p.GetName() + " is read-only or has failed", "to see why", "journalctl -k -g thin", true}
+		return PoolShortage{"thin pool " + p.GetName() + " is read-only or has failed", "to see why", "journalctl -k -g thin", true}
 	case data >= 100:
-		return PoolLack{"thin pool " + p.GetName() + " is full", "to extend it", "lvextend -l +10%LV " + p.GetName(), true}
+		return PoolShortage{"thin pool " + p.GetName() + " is full", "to extend it", "lvextend -l +10%LV " + p.GetName(), true}
 	case data > p.GetThresholdPercent():
 		why := fmt.Sprintf("thin pool %s is %.0f %% full, above LVM's thin_pool_autoextend_threshold of %.0f %%", p.GetName(), data, p.GetThresholdPercent())
-		return PoolLack{Why: why, Purpose: "to extend it", Command: "lvextend --use-policies " + p.GetName()}
+		return PoolShortage{Why: why, Purpose: "to extend it", Command: "lvextend --use-policies " + p.GetName()}
 	}
-	return PoolLack{}
+	return PoolShortage{}
 }
 
 // MetadataLimit returns the use of a pool's metadata, in percent, from which LVM creates no volume. It keeps 4 MiB free,

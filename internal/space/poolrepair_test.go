@@ -10,7 +10,7 @@ import (
 // The figures are those of a real pool after its lvextend.
 func TestAPoolThatStaysReadOnlyNeedsARepair(t *testing.T) {
 	for _, readOnly := range []bool{true, false} {
-		lack := LackOf(&homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 98.58, MetadataBytes: 16 << 20, ThresholdPercent: 100, ReadOnly: readOnly})
+		lack := ShortageOf(&homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 98.58, MetadataBytes: 16 << 20, ThresholdPercent: 100, ReadOnly: readOnly})
 		if strings.Contains(lack.Why, "lvconvert --repair pve/data") != readOnly || lack.StopsWrites != readOnly {
 			t.Errorf("read-only %v: %+v", readOnly, lack)
 		}

@@ -12,7 +12,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // confirm posts the form of a plan with the digest d1, and returns the status code.
@@ -31,7 +31,7 @@ func TestAnApplyThatRecreatesOffersAStartAndNeedsTheName(t *testing.T) {
 	f := &fakeController{status: fleetOf(3, 3), plan: recreation()}
 	f.plan.ByName = nil
 	f.plan.Decisions = []*homelabv1.Decision{{
-		Guest: "k3s-2", Kind: homelabv1.DecisionKind_DECISION_KIND_RECREATE, Instead: wayout.Messages([]wayout.Way{wayout.Start.To("", "k3s-2")}),
+		Guest: "k3s-2", Kind: homelabv1.DecisionKind_DECISION_KIND_RECREATE, Instead: remediation.Messages([]remediation.Way{remediation.Start.To("", "k3s-2")}),
 	}}
 	stop(f.status.Guests[1])
 	server := pagesOf(t, f, true)

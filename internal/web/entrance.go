@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// Entrance is a page for somebody who has no access yet.
-type Entrance struct {
+// LoginPage is a page for somebody who has no access yet.
+type LoginPage struct {
 	Title, Text string
 	// Action is the URL that the button posts to; empty for no button.
 	Action, Button string
@@ -14,8 +14,8 @@ type Entrance struct {
 
 var entrance = newRenderer()
 
-// ShowEntrance writes an Entrance page with the given status code.
-func ShowEntrance(w http.ResponseWriter, code int, e Entrance) {
+// ShowLoginPage writes an LoginPage page with the given status code.
+func ShowLoginPage(w http.ResponseWriter, code int, e LoginPage) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
 	_ = entrance.all.ExecuteTemplate(w, "entrance", e)

@@ -12,7 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // guestView shows one guest: its state, its history, and where it differs from the Spec.
@@ -55,19 +55,19 @@ type difference struct{ Setting, Now, Spec, Cost string }
 type keptRow struct {
 	Guest, Href, Host, Size, Storage, Until string
 	VMID                                    int32
-	Ways                                    []wayout.Way
+	Ways                                    []remediation.Way
 }
 
 // OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
 func (v *guestView) OffersUndo() bool {
-	return slices.ContainsFunc(v.Kept, func(k keptRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(wayout.Undo) })
+	return slices.ContainsFunc(v.Kept, func(k keptRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(remediation.Undo) })
 }
 
 func keptRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []keptRow {
 	var rows []keptRow
 	for _, k := range r.keptDisks() {
 		if keep(k) {
-			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid(), wayout.Of(k.GetWaysOut())})
+			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid(), remediation.Of(k.GetWaysOut())})
 		}
 	}
 	return rows
@@ -134,7 +134,7 @@ func historyRows(entries []*controllerv1.WhyEntry, now time.Time) []historyRow {
 	for _, e := range slices.Backward(entries) {
 		at := timeOf(e.GetTime()).Local()
 		row := historyRow{At: at.Format("15:04:05"), State: historyState(e), Run: e.GetRun()}
-		row.Text, row.More, _ = strings.Cut(human.Seen(e.GetText()), "\n")
+		row.Text, row.More, _ = strings.Cut(human.Observation(e.GetText()), "\n")
 		if row.Run != 0 && strings.HasPrefix(row.Text, fmt.Sprintf("run %d ", row.Run)) {
 			_, row.Text, _ = strings.Cut(row.Text, " by ") // the link says the rest
 			row.Text = "by " + row.Text

@@ -74,7 +74,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 		x := min(int(1000*from.Sub(first)/whole), 998)
 		p.Parts = append(p.Parts, healthPart{
 			Class: class, X: x, Width: min(max(2, int(1000*to.Sub(from)/whole)), 1000-x),
-			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), firstLine(human.Seen(e.GetText())), human.Span(to.Sub(from))),
+			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), firstLine(human.Observation(e.GetText())), human.Span(to.Sub(from))),
 		})
 	}
 	p.Text = "Healthy"

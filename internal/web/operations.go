@@ -11,9 +11,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // target is what an operation acts on. Its value is the query parameter that names it.
@@ -28,7 +28,7 @@ const (
 
 // operation is something that a page can request. Its plan must be confirmed.
 type operation struct {
-	command wayout.Command             // the same in hlctl, if a way out may name it
+	command remediation.Command        // the same in hlctl, if a way out may name it
 	kind    controllerv1.OperationKind // not set: apply the Spec
 	target  target
 	title   string // %s is the target
@@ -38,22 +38,22 @@ type operation struct {
 
 // operations are by the name that links use.
 var operations = map[string]operation{
-	"apply":    {command: wayout.Apply, title: "Apply the Spec", button: "Plan it"},
-	"start":    {command: wayout.Start, kind: controllerv1.OperationKind_OPERATION_KIND_START, target: ofGuests, title: "Start %s", button: "Start it"},
+	"apply":    {command: remediation.Apply, title: "Apply the Spec", button: "Plan it"},
+	"start":    {command: remediation.Start, kind: controllerv1.OperationKind_OPERATION_KIND_START, target: ofGuests, title: "Start %s", button: "Start it"},
 	"stop":     {kind: controllerv1.OperationKind_OPERATION_KIND_STOP, target: ofGuests, title: "Stop %s", button: "Stop it"},
-	"restart":  {command: wayout.Restart, kind: controllerv1.OperationKind_OPERATION_KIND_RESTART, target: ofGuests, title: "Restart %s", button: "Restart it"},
-	"recreate": {command: wayout.Recreate, kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, target: ofGuests, title: "Recreate %s", button: "Recreate it"},
+	"restart":  {command: remediation.Restart, kind: controllerv1.OperationKind_OPERATION_KIND_RESTART, target: ofGuests, title: "Restart %s", button: "Restart it"},
+	"recreate": {command: remediation.Recreate, kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, target: ofGuests, title: "Recreate %s", button: "Recreate it"},
 	"undo":     {kind: controllerv1.OperationKind_OPERATION_KIND_UNDO, target: ofGuests, title: "Give %s its old disk back"},
 	"drain":    {kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, target: ofHost, title: "Drain %s", button: "Drain it", goal: true},
-	"undrain":  {command: wayout.Undrain, kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, target: ofHost, title: "Undrain %s", button: "Undrain it", goal: true},
-	"snapshot": {command: wayout.Snapshot, kind: controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, title: "Take an etcd snapshot", button: "Take a snapshot"},
-	"restore":  {command: wayout.Restore, kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, target: ofSnapshot, title: "Restore snapshot %s", button: "Restore it", goal: true},
-	"defrag":   {command: wayout.Defrag, kind: controllerv1.OperationKind_OPERATION_KIND_DEFRAG, title: "Free space in etcd", button: "Defragment"},
+	"undrain":  {command: remediation.Undrain, kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, target: ofHost, title: "Undrain %s", button: "Undrain it", goal: true},
+	"snapshot": {command: remediation.Snapshot, kind: controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, title: "Take an etcd snapshot", button: "Take a snapshot"},
+	"restore":  {command: remediation.Restore, kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, target: ofSnapshot, title: "Restore snapshot %s", button: "Restore it", goal: true},
+	"defrag":   {command: remediation.Defrag, kind: controllerv1.OperationKind_OPERATION_KIND_DEFRAG, title: "Free space in etcd", button: "Defragment"},
 	"fetch":    {kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, title: "Fetch the newest images"},
 }
 
 // operationOf returns the operation that does the same as a command, or "".
-func operationOf(c wayout.Command) string {
+func operationOf(c remediation.Command) string {
 	for do, op := range operations {
 		if c != "" && op.command == c {
 			return do
@@ -181,7 +181,7 @@ func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
 	switch {
 	case err != nil || !restores:
 	case !resp.GetCarriesGoals():
-		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to finish a restore by itself; %v", wayout.Restore.To("type", a.Target()))
+		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to finish a restore by itself; %v", remediation.Restore.To("type", a.Target()))
 	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), blocks):
 		// An interrupted restore has no old cluster left to end, so only its second part runs.
 		req.Operation = nil

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/planwords"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // planView is a plan that can be confirmed.
@@ -178,7 +178,7 @@ func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(sl
 // gentlerWays returns the buttons for what the planner offers in place of its recreations.
 func gentlerWays(p *homelabv1.Plan) (links []link) {
 	for _, d := range p.GetDecisions() {
-		for _, w := range wayout.Of(d.GetInstead()) {
+		for _, w := range remediation.Of(d.GetInstead()) {
 			if do := operationOf(w.Command); do != "" {
 				links = append(links, link{Text: fmt.Sprintf(operations[do].title, d.GetGuest()) + " instead", Href: planLink(do, w.Names()...)})
 			}

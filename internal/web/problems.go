@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // problemRow is one problem, with the problems that it explains.
@@ -22,7 +22,7 @@ type problemRow struct {
 
 // fixRow is a way out, and for an admin the button that does its first step.
 type fixRow struct {
-	wayout.Way
+	remediation.Way
 	Do *link
 }
 
@@ -97,17 +97,17 @@ func pageOf(s problem.Subject, spec string) string {
 }
 
 // buttonFor returns the button that carries out the first step of a way, or nil if that can only be typed.
-func buttonFor(w wayout.Way) *link {
+func buttonFor(w remediation.Way) *link {
 	do := operationOf(w.Command)
 	names := w.Names()
 	switch {
-	case w.Command == wayout.Resume && len(names) > 0 && strings.Contains(names[0], "/"): // one click must not give up a workload
+	case w.Command == remediation.Resume && len(names) > 0 && strings.Contains(names[0], "/"): // one click must not give up a workload
 		return nil
-	case w.Command == wayout.Resume && len(names) > 0:
+	case w.Command == remediation.Resume && len(names) > 0:
 		return &link{Text: "Try it again", Post: "/resume", Guest: names[0]}
-	case w.Command == wayout.Resume:
+	case w.Command == remediation.Resume:
 		return &link{Text: "Resume", Post: "/resume"}
-	case w.Command == wayout.Snapshots:
+	case w.Command == remediation.Snapshots:
 		return &link{Text: "Choose a snapshot", Href: forSpec("/snapshots", w.Spec)}
 	case do == "", len(names) < len(w.Args): // no page has its flags
 		return nil

@@ -18,7 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/workload"
 )
 
@@ -69,7 +69,7 @@ func TestALostQuorumIsOneRedHeadline(t *testing.T) {
 	c.Etcd = fact.No("was cut off")
 	c.Voters = 0
 	c.HealthyVoters = 0
-	advise(resp, "cluster-down", wayout.Start.To("to start its servers", "k3s-1", "k3s-2"))
+	advise(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-1", "k3s-2"))
 	server := pagesOf(t, &fakeController{status: resp}, true)
 
 	page := get(t, server, "/", http.StatusOK)
@@ -90,8 +90,8 @@ func TestALostQuorumIsOneRedHeadline(t *testing.T) {
 }
 
 func TestEachActionOfAProblemHasAButton(t *testing.T) {
-	for _, a := range []wayout.Command{
-		wayout.Apply, wayout.Start, wayout.Restart, wayout.Recreate, wayout.Resume, wayout.Undrain, wayout.Snapshot, wayout.Snapshots, wayout.Restore, wayout.Defrag,
+	for _, a := range []remediation.Command{
+		remediation.Apply, remediation.Start, remediation.Restart, remediation.Recreate, remediation.Resume, remediation.Undrain, remediation.Snapshot, remediation.Snapshots, remediation.Restore, remediation.Defrag,
 	} {
 		if b := buttonFor(a.To("", "x")); b == nil || b.Text == "" {
 			t.Errorf("%s: %v", a, b)

@@ -20,7 +20,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
@@ -59,13 +59,13 @@ func sickFleet() *controllerv1.StatusResponse {
 	resp.Cluster.HealthyVoters = 1
 	resp.Cluster.MayFail = -1
 	resp.Cluster.VoterCount = &controllerv1.VoterCount{All: 3, Off: 1, Unseen: 1}
-	advise(resp, "cluster-down", wayout.Start.To("to start its servers", "k3s-2"))
+	advise(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-2"))
 	return resp
 }
 
 // advise makes a way out the planner's only advice.
-func advise(resp *controllerv1.StatusResponse, id string, w wayout.Way) {
-	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: wayout.Messages([]wayout.Way{w})}}
+func advise(resp *controllerv1.StatusResponse, id string, w remediation.Way) {
+	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: remediation.Messages([]remediation.Way{w})}}
 }
 
 // fakeController answers from data.
@@ -187,7 +187,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 	f := &fakeController{status: sickFleet(), plan: recreation()}
 	f.status.Images = []*controllerv1.ImageStatus{{Name: "debian", Host: "pve1", Bytes: 100, DoneBytes: 50, Active: true, Current: true}}
 	f.status.Kept = []*homelabv1.KeptDisk{{Guest: "k3s-2", Host: "pve2", Vmid: 900, Storage: "tank", SizeBytes: 32 << 30}}
-	f.status.Kept[0].WaysOut = wayout.Messages([]wayout.Way{wayout.Undo.To("to get it back", "k3s-2")})
+	f.status.Kept[0].WaysOut = remediation.Messages([]remediation.Way{remediation.Undo.To("to get it back", "k3s-2")})
 	f.status.Ending = []*controllerv1.CertificateStatus{{Name: "pve1", Role: "agent", NotAfter: at(-time.Hour)}}
 	server := pagesOf(t, f, true)
 	for _, c := range []struct {
@@ -356,7 +356,7 @@ func TestTheAssetsAreSmall(t *testing.T) {
 }
 
 func TestNoButtonForAnUndoThatThePlannerRefuses(t *testing.T) {
-	v := &guestView{Kept: []keptRow{{Ways: []wayout.Way{wayout.Manual("move it back first")}}}}
+	v := &guestView{Kept: []keptRow{{Ways: []remediation.Way{remediation.Manual("move it back first")}}}}
 	if v.OffersUndo() {
 		t.Error("the page offers an undo")
 	}

@@ -6,8 +6,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Pace is what must happen before all pods that are left on the Nodes of an outage may end together.
-type Pace struct {
+// EvictionPlan is what must happen before all pods that are left on the Nodes of an outage may end together.
+type EvictionPlan struct {
 	// Evict are the replicas that go ahead now. Drains of several Nodes choose the same ones from the same state.
 	Evict []*Pod
 	// Await are the workloads that keep their remaining replicas until a successor is Ready.
@@ -17,11 +17,11 @@ type Pace struct {
 }
 
 // Done reports whether the remaining pods may end.
-func (p Pace) Done() bool { return len(p.Evict)+len(p.Await) == 0 }
+func (p EvictionPlan) Done() bool { return len(p.Evict)+len(p.Await) == 0 }
 
-// Pace lets the replicas of each workload leave one after the other. Of a large workload several go at a time, but fewer than
+// PlanEvictions lets the replicas of each workload leave one after the other. Of a large workload several go at a time, but fewer than
 // half. All other pods stay meanwhile, because a successor may need them to start.
-func (c *Cluster) Pace(moved []*homelabv1.Workload, away []string) (pace Pace) {
+func (c *Cluster) PlanEvictions(moved []*homelabv1.Workload, away []string) (pace EvictionPlan) {
 	all := c.byWorkload()
 	for _, w := range moved {
 		pods := all[IDOf(w)]

@@ -12,8 +12,8 @@ import (
 // killTime is how long after a pod's grace period the kubelet may need to kill it, and to report that.
 const killTime = 10 * time.Second
 
-// Staying are the pods that a drain has not removed yet, each as NAMESPACE/NAME.
-type Staying struct {
+// RemainingPods are the pods that a drain has not removed yet, each as NAMESPACE/NAME.
+type RemainingPods struct {
 	// Kept are the pods whose eviction Budgets prevent. Ending are evicted. Nothing is known about the Others.
 	Kept, Ending, Others []string
 	Budgets              []string
@@ -21,8 +21,8 @@ type Staying struct {
 	UnderWay bool
 }
 
-// Staying returns the pods that were on a Node in an earlier state, and still are.
-func (c *Cluster) Staying(node string, earlier *Cluster) (s Staying) {
+// RemainingPods returns the pods that were on a Node in an earlier state, and still are.
+func (c *Cluster) RemainingPods(node string, earlier *Cluster) (s RemainingPods) {
 	before := onNodes(earlier.Pods, []string{node})
 	for _, p := range onNodes(c.Pods, []string{node}) {
 		keepers := c.keptBy(p)
@@ -48,10 +48,10 @@ func (c *Cluster) Staying(node string, earlier *Cluster) (s Staying) {
 }
 
 // Pods returns all of them.
-func (s Staying) Pods() []string { return slices.Concat(s.Kept, s.Ending, s.Others) }
+func (s RemainingPods) Pods() []string { return slices.Concat(s.Kept, s.Ending, s.Others) }
 
 // String says in one line which pods stay, and why.
-func (s Staying) String() string {
+func (s RemainingPods) String() string {
 	var parts []string
 	if len(s.Kept) > 0 {
 		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", few(s.Budgets), few(s.Kept)))
@@ -66,7 +66,7 @@ func (s Staying) String() string {
 }
 
 // Advice returns a further line that says how to look at the first budget, or "" if none keeps a pod.
-func (s Staying) Advice() string {
+func (s RemainingPods) Advice() string {
 	if len(s.Budgets) == 0 {
 		return ""
 	}

@@ -8,7 +8,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Describe names a workload that is not back, and says why.
@@ -64,13 +64,13 @@ func NotBack(states []*homelabv1.WorkloadState, waited time.Duration) string {
 }
 
 // ToSeePods returns the way to look at a workload.
-func ToSeePods(id ID) wayout.Way {
-	return wayout.OnHost("", "to see its pods", "kubectl -n %s get pods -o wide", id.Namespace)
+func ToSeePods(id ID) remediation.Way {
+	return remediation.OnHost("", "to see its pods", "kubectl -n %s get pods -o wide", id.Namespace)
 }
 
 // ToGoOnWithout returns the way to let changes go on although workloads are not back.
-func ToGoOnWithout(paths ...string) wayout.Way {
-	return wayout.Resume.To("to go on without it", paths...)
+func ToGoOnWithout(paths ...string) remediation.Way {
+	return remediation.Resume.To("to go on without it", paths...)
 }
 
 // shared are the workloads of k3s that all applications depend on, and what those lose without them.
@@ -131,8 +131,8 @@ func ownFirst(paths []string) []string {
 	return append(own, system...)
 }
 
-// Keeping returns the pods that closed budgets keep.
-func Keeping(budgets []*homelabv1.ClosedBudget) (s Staying) {
+// BlockedByBudgets returns the pods that closed budgets keep.
+func BlockedByBudgets(budgets []*homelabv1.ClosedBudget) (s RemainingPods) {
 	for _, b := range budgets {
 		s.Budgets = append(s.Budgets, b.GetName())
 		s.Kept = append(s.Kept, b.GetPods()...)

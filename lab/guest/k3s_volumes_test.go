@@ -46,7 +46,7 @@ func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
 	}
 	said, code := s1.runIn("sudo k3s kubectl drain k3s-1 --timeout=1ms 2>&1", "")
 	c := &workload.Cluster{Pods: firstPage[*workload.Pod](t, s1.must, product.AllPods), Budgets: firstPage[workload.Budget](t, s1.must, product.AllBudgets)}
-	staying := c.Staying("k3s-1", c)
+	staying := c.RemainingPods("k3s-1", c)
 	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{staying.Kept, staying.Budgets}); code != 1 || diff != "" {
 		t.Errorf("%d %s\n%s", code, said, diff)
 	}

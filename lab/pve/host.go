@@ -54,7 +54,7 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 	if h.loaded {
 		cost.Startup = max(0, cost.Startup-h.Cost("qm", nil).Startup) // pvesh has more than qm
 	}
-	err := r.Pay(name, cost.Startup)
+	err := r.SimulateWork(name, cost.Startup)
 	if err == nil && name != "pveversion" {
 		err = r.Hung()
 	}
@@ -65,7 +65,7 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 	if err != nil && err.Error() != "" {
 		fmt.Fprint(stderr, r.complaint(err))
 	}
-	_ = r.Pay(name, cost.Work)
+	_ = r.SimulateWork(name, cost.Work)
 	h.logCall(argv, begin, code)
 	return code
 }
@@ -74,7 +74,7 @@ func (h *Host) program(c *node.Call) *program { return &program{VMs: qm.New(c)} 
 
 // load takes the time that loading Proxmox's modules takes, for a process that keeps them.
 func (h *Host) load(ctx context.Context) int {
-	if h.NewCall(ctx, nil, io.Discard, io.Discard).Pay("perl", h.Cost("qm", nil).Startup) != nil {
+	if h.NewCall(ctx, nil, io.Discard, io.Discard).SimulateWork("perl", h.Cost("qm", nil).Startup) != nil {
 		return 1
 	}
 	return 0

@@ -37,7 +37,7 @@ func (r *program) pvesh(args []string) error {
 		return r.withUsage(fail.With(2, "400 not enough arguments"))
 	}
 	switch other, err := r.on(nodeIn(args[1])); {
-	case errors.Is(err, errNodeOff), err == nil && other != r && other.Config().Trouble.NoNodeSSH:
+	case errors.Is(err, errNodeOff), err == nil && other != r && other.Config().Faults.NoNodeSSH:
 		return fail.With(255, "proxy handler failed: ssh: connect to host %s port 22: No route to host", nodeIn(args[1]))
 	case err != nil:
 		return err

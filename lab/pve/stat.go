@@ -21,7 +21,7 @@ func (h *Host) WriteStat(now time.Time) error {
 	if err := h.WriteProc(now); err != nil {
 		return err
 	}
-	if !h.Mounted() || h.Config().Trouble.Hang {
+	if !h.Mounted() || h.Config().Faults.Hang {
 		return nil
 	}
 	if err := node.Refresh(h.Pmxcfs()); err != nil {

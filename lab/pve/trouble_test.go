@@ -10,16 +10,16 @@ import (
 )
 
 // trouble changes what is wrong with the world's host.
-func (w *world) trouble(change func(*node.Trouble)) {
+func (w *world) trouble(change func(*node.Faults)) {
 	w.Helper()
-	if err := w.Update(func(c *node.Config) { change(&c.Trouble) }); err != nil {
+	if err := w.Update(func(c *node.Config) { change(&c.Faults) }); err != nil {
 		w.Fatal(err)
 	}
 }
 
 func TestAHungProgramGoesOnWhenItMay(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Trouble) { tr.Hang = true })
+	w.trouble(func(tr *node.Faults) { tr.Hang = true })
 	done := make(chan result, 1)
 	other := openWorld(t, w.dir, w.Config().Name) // a Host is for one goroutine
 	go func() { done <- other.try("qm", "create", "201", "--name", "late") }()
@@ -31,7 +31,7 @@ func TestAHungProgramGoesOnWhenItMay(t *testing.T) {
 	if w.conf("201") != "" {
 		t.Error("it changed something while it hung")
 	}
-	w.trouble(func(tr *node.Trouble) { tr.Hang = false })
+	w.trouble(func(tr *node.Faults) { tr.Hang = false })
 	if r := <-done; r.code != 0 || w.conf("201") == "" {
 		t.Errorf("it did not go on: %+v", r)
 	}
@@ -39,7 +39,7 @@ func TestAHungProgramGoesOnWhenItMay(t *testing.T) {
 
 func TestAHungHostWritesNoStatistics(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Trouble) { tr.Hang = true })
+	w.trouble(func(tr *node.Faults) { tr.Hang = true })
 	if err := w.WriteStat(time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -66,11 +66,11 @@ func TestChangingCommandsFailAtOnceAndOthersDoNot(t *testing.T) {
 		{"destroy", "qm set 201 --memory 512", 0},
 		{"disk move", "qm disk move 201 scsi0 --target-vmid 202", 255},
 	} {
-		w.trouble(func(tr *node.Trouble) { tr.Fail = nil })
+		w.trouble(func(tr *node.Faults) { tr.Fail = nil })
 		if strings.Contains(c.argv, "disk move") {
 			w.must("qm", "create", "202")
 		}
-		w.trouble(func(tr *node.Trouble) { tr.Fail = []string{c.fail} })
+		w.trouble(func(tr *node.Faults) { tr.Fail = []string{c.fail} })
 		got := w.try(strings.Fields(c.argv)...)
 		if got.code != c.code {
 			t.Errorf("%s: exit %d, want %d: %s%s", c.argv, got.code, c.code, got.out, got.stderr)
@@ -141,7 +141,7 @@ func TestAStorageThatIsAwayComesBackWhole(t *testing.T) {
 
 func TestAClockThatIsOff(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Trouble) { tr.ClockSkew = time.Hour })
+	w.trouble(func(tr *node.Faults) { tr.ClockSkew = time.Hour })
 	h, err := Open(w.Outside())
 	if err != nil {
 		t.Fatal(err)

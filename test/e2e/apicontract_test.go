@@ -259,7 +259,7 @@ func readPods(r result) string {
 func readKeptPods(r result) string {
 	pods, _, err := k3s.ParsePage[*workload.Pod]([]byte(r.stdout))
 	c := &workload.Cluster{Pods: pods, Budgets: []workload.Budget{workloadtest.Budget("web", 1, 1, 1, "metadata: {namespace: db}")}}
-	return fmt.Sprint(c.Staying("k3s-2", c).Kept, err)
+	return fmt.Sprint(c.RemainingPods("k3s-2", c).Kept, err)
 }
 
 func readPage(r result) string {

@@ -239,7 +239,7 @@ func TestKilledWhileATemplateOrACloneIsMade(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if err := h.Update(func(cfg *node.Config) { cfg.Trouble.Die = c.point }); err != nil {
+					if err := h.Update(func(cfg *node.Config) { cfg.Faults.Die = c.point }); err != nil {
 						t.Fatal(err)
 					}
 					l.apply(spec)

@@ -33,11 +33,11 @@ func (l *lab) shareStorage() {
 	must(os.WriteFile(config, append(text, "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent images\n"...), 0o640))
 }
 
-func (l *lab) trouble(host string, change func(*node.Trouble)) {
+func (l *lab) trouble(host string, change func(*node.Faults)) {
 	l.t.Helper()
 	h, err := pve.Open(l.path("hosts", host))
 	if err == nil {
-		err = h.Update(func(c *node.Config) { change(&c.Trouble) })
+		err = h.Update(func(c *node.Config) { change(&c.Faults) })
 	}
 	if err != nil {
 		l.t.Fatal(err)
@@ -93,7 +93,7 @@ func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
 	l.mustChangeNothing(spec)
 
 	// Without SSH between the nodes, nothing is destroyed.
-	l.trouble("pve1", func(tr *node.Trouble) { tr.NoNodeSSH = true })
+	l.trouble("pve1", func(tr *node.Faults) { tr.NoNodeSSH = true })
 	before := l.confOf("b").text
 	wantText(l.mustDo(1, "guests", "recreate", "b", "--destroy", "b"), "pvecm updatecerts")
 	if l.confOf("b").text != before {
@@ -103,7 +103,7 @@ func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
 	wantText(l.apply(spec), "pvecm updatecerts")
 
 	// A clone that ends on the template's node stays there.
-	l.trouble("pve1", func(tr *node.Trouble) {
+	l.trouble("pve1", func(tr *node.Faults) {
 		tr.NoNodeSSH = false
 		tr.Die = "clone reserved"
 	})

@@ -330,7 +330,7 @@ func (l *life) draw() lifeEvent {
 	one, two := mishaps[l.random.IntN(len(mishaps))], mishaps[l.random.IntN(len(mishaps))]
 	switch l.random.IntN(9) {
 	case 0, 1:
-		all := slices.Concat(episodes, upkeepEpisodes)
+		all := slices.Concat(episodes, maintenanceEpisodes)
 		return all[l.random.IntN(len(all))]
 	case 2, 3:
 		return lifeEvent{wish.name + " during " + one.begin, func(l *life) { l.during(wish, one) }}
@@ -359,7 +359,7 @@ func (l *life) drawOnly(only *regexp.Regexp) lifeEvent {
 }
 
 func (l *life) anyWish() lifeEvent {
-	all := slices.Concat(wishes, upkeepWishes, trialWishes)
+	all := slices.Concat(wishes, maintenanceWishes, trialWishes)
 	return all[l.random.IntN(len(all))]
 }
 

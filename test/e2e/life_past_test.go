@@ -56,7 +56,7 @@ func (l *life) adoptVM() {
 	}
 	l.apply()
 	l.markDisk(name)
-	all := slices.Concat(wishes, upkeepWishes)
+	all := slices.Concat(wishes, maintenanceWishes)
 	wish := all[l.random.IntN(len(all))]
 	l.note("# with the adopted VM: %s", wish.name)
 	wish.happen(l)

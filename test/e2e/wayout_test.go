@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 type problemDoc struct {
@@ -40,15 +40,15 @@ func (w wayDoc) command() string {
 
 // runsPlan reports whether a way begins with a command that asks before it changes something.
 func (w wayDoc) runsPlan() bool {
-	return slices.ContainsFunc([]wayout.Command{
-		wayout.Apply, wayout.Start, wayout.Stop, wayout.Restart, wayout.Recreate, wayout.Adopt, wayout.Undo,
-		wayout.Join, wayout.Remove, wayout.Rejoin, wayout.Restore, wayout.Defrag, wayout.Undrain, wayout.Update, wayout.RebootHost,
-	}, func(c wayout.Command) bool { return strings.HasPrefix(w.command(), string(c)) }) || w.command() == string(wayout.Snapshot)
+	return slices.ContainsFunc([]remediation.Command{
+		remediation.Apply, remediation.Start, remediation.Stop, remediation.Restart, remediation.Recreate, remediation.Adopt, remediation.Undo,
+		remediation.Join, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.Defrag, remediation.Undrain, remediation.Update, remediation.RebootHost,
+	}, func(c remediation.Command) bool { return strings.HasPrefix(w.command(), string(c)) }) || w.command() == string(remediation.Snapshot)
 }
 
 // changes reports whether a way begins with a command that changes something.
 func (w wayDoc) changes() bool {
-	return w.runsPlan() || strings.HasPrefix(w.command(), string(wayout.Exec)) || strings.HasPrefix(w.command(), string(wayout.Resume))
+	return w.runsPlan() || strings.HasPrefix(w.command(), string(remediation.Exec)) || strings.HasPrefix(w.command(), string(remediation.Resume))
 }
 
 // roots returns the problems of hlctl status that have no cause.
@@ -186,8 +186,8 @@ func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
 	l.followStatus()
 }
 
-// upkeepCase is a faultCase that shows only when a command updates or reboots.
-type upkeepCase struct {
+// maintenanceCase is a faultCase that shows only when a command updates or reboots.
+type maintenanceCase struct {
 	faultCase
 	command string
 	exit    int
@@ -195,7 +195,7 @@ type upkeepCase struct {
 	says string
 }
 
-var upkeepCases = []upkeepCase{
+var maintenanceCases = []maintenanceCase{
 	{faultCase{[]string{"updates k3s-2 kernel"}, "reboot-needed:k3s-2", nil}, "update --no-restart", 0, "k3s-2"},
 	{faultCase{[]string{"updates pve3 kernel", "controller-on pve3"}, "reboot-needed:pve3", nil}, "update pve3 --no-restart", 0, "pve3"},
 	{faultCase{[]string{"repo-401 pve1"}, "", []string{"repo-401 pve1 off"}}, "update --hosts", 3, "enterprise.proxmox.com"},
@@ -208,7 +208,7 @@ var upkeepCases = []upkeepCase{
 func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 	begin(t)
 	l := leadsOut(t, nil)
-	for _, c := range upkeepCases {
+	for _, c := range maintenanceCases {
 		l.awaitRoot("")
 		l.faults(c.faults)
 		l.mustSay(l.hlctl(strings.Fields(c.command+" --yes")...), c.exit, c.says)
@@ -238,7 +238,7 @@ func TestEveryFaultOfTheLabHasACase(t *testing.T) {
 	// A slow disk shows only after minutes; etcdslow_test.go skips them.
 	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore", "no-return"}
 	cases := slices.Concat(repairable, outside)
-	for _, c := range upkeepCases {
+	for _, c := range maintenanceCases {
 		cases = append(cases, c.faultCase)
 	}
 	for _, c := range cases {

@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // accessSettings are the settings that Proxmox stores outside a VM's configuration and deletes with
@@ -102,7 +102,7 @@ func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, e
 	kept := new(accessSettings)
 	if err := json.Unmarshal(data, kept); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v\n  it held the pool, permissions and firewall rules of VM %d, which you must set again\n  to go on without them, on its host: rm %s; %v",
-			d.accessSettingsPath(id.GetVmid()), err, id.GetVmid(), d.accessSettingsPath(id.GetVmid()), wayout.Apply.To("then"))
+			d.accessSettingsPath(id.GetVmid()), err, id.GetVmid(), d.accessSettingsPath(id.GetVmid()), remediation.Apply.To("then"))
 	}
 	if kept.Fleet != id.GetFleet() || kept.Guest != id.GetGuest() {
 		return nil, d.deleteAccessSettings(id.GetVmid())

@@ -57,7 +57,7 @@ func (w *templated) back(change ...func(*driverv1.DestroyRequest)) error {
 // die has the next program be killed when it comes to a point of its work.
 func (h *host) die(point string) {
 	h.t.Helper()
-	if err := h.pve.Update(func(c *node.Config) { c.Trouble.Die = point }); err != nil {
+	if err := h.pve.Update(func(c *node.Config) { c.Faults.Die = point }); err != nil {
 		h.t.Fatal(err)
 	}
 }

@@ -59,7 +59,7 @@ func (d *Driver) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateReq
 	if !filepath.IsAbs(req.GetPath()) || req.GetMaxBytes() < 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "a copy needs an absolute path and a limit")
 	}
-	ctx, stop := d.programs.UnlessEnding(ctx)
+	ctx, stop := d.programs.WithShutdown(ctx)
 	defer stop()
 	volid, err := d.volumeOfTemplate(req.GetDisk())
 	if err != nil {

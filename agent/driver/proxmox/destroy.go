@@ -175,7 +175,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 	if isHolder(s.id, c) && len(c.Volumes()) > 0 && !(req.GetNamed() && req.GetPurge()) {
 		return refuse("it is a holder VM and still holds %s", strings.Join(c.Volumes(), ", "))
 	}
-	if more := loss.Beyond(req.GetLoss(), loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})); more != "" {
+	if more := loss.Unlisted(req.GetLoss(), loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})); more != "" {
 		return refuse("it holds what the plan did not name: %s", more)
 	}
 	clones, err := s.d.host.LinkedClones(vmid, c, false)

@@ -48,7 +48,7 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 		s.ThinPools = l.pools(storages)
 		hidden = leftovers(l.inactive(storages))
 		for _, p := range s.GetThinPools() {
-			bad = bad || space.LackOf(p).Why != ""
+			bad = bad || space.ShortageOf(p).Why != ""
 		}
 		return bad || len(hidden) > 0
 	}

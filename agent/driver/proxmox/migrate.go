@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Migrate implements driver.Optional with qm migrate. If the VM is still on this node, the
@@ -65,7 +65,7 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 	if err != nil {
 		// Always return ErrRefused: a retry would find the VM gone and report success.
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is on %s now, but its migration ended with an error: %v; %v",
-			vmid, to.GetNode(), err, wayout.Status.To("to see whether it runs"))
+			vmid, to.GetNode(), err, remediation.Status.To("to see whether it runs"))
 	}
 	return nil
 }

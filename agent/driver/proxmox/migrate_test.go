@@ -64,7 +64,7 @@ func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
 		c.Cluster = "home"
 		c.LabDir = h.lab
 		c.Name = "pve2"
-		c.Trouble.OtherCPU = true
+		c.Faults.OtherCPU = true
 	})
 	d := h.driver()
 	create(t, h, d)

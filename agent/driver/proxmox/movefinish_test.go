@@ -66,7 +66,7 @@ func (w *moving) cut(point string, from, to *homelabv1.Identity) {
 }
 
 func (w *moving) failing(verbs ...string) {
-	if err := w.pve.Update(func(c *node.Config) { c.Trouble.Fail = verbs }); err != nil {
+	if err := w.pve.Update(func(c *node.Config) { c.Faults.Fail = verbs }); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -87,7 +87,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 	if err != nil {
 		return nil, fact.Unknownf("%v", err)
 	}
-	atWork, err := d.programs.AtWork()
+	atWork, err := d.programs.Running()
 	if err != nil {
 		return nil, fact.Unknownf("%v", err)
 	}

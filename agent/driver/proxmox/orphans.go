@@ -21,7 +21,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	if err != nil {
 		return &driverv1.OrphansResponse{Known: fact.Unknownf("%v", err)}, nil
 	}
-	atWork, err := d.programs.AtWork()
+	atWork, err := d.programs.Running()
 	if err != nil {
 		return &driverv1.OrphansResponse{Known: fact.Unknownf("%v", err)}, nil
 	}

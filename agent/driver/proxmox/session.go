@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // session holds the state of one mutating call.
@@ -53,7 +53,7 @@ func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.D
 	}
 	ctx, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
-	ctx, leave := d.programs.UnlessEnding(ctx)
+	ctx, leave := d.programs.WithShutdown(ctx)
 	defer leave()
 	open, err := d.openMoves(vmids...)
 	if err != nil {
@@ -276,5 +276,5 @@ func (s *session) checkUnprotected(c *pveparse.Config) error {
 
 func (s *session) halfBuilt() error {
 	return errdefs.Errorf(errdefs.ErrRefused, "VM %d is half-built, because creating or deleting it was interrupted; %v",
-		s.id.GetVmid(), wayout.Apply.To("it must be rolled back first"))
+		s.id.GetVmid(), remediation.Apply.To("it must be rolled back first"))
 }

@@ -121,7 +121,7 @@ func storageFaults(needed map[string]int64, storages []pveparse.StorageConfig, s
 			}
 			faults = append(faults, fault)
 		case status[st].AvailableBytes < needed[name]:
-			faults = append(faults, fmt.Sprintf("storage %s: %s needed, %s available", name, human.Size(needed[name]), human.Less(status[st].AvailableBytes, needed[name])))
+			faults = append(faults, fmt.Sprintf("storage %s: %s needed, %s available", name, human.Size(needed[name]), human.SizeBelow(status[st].AvailableBytes, needed[name])))
 		}
 	}
 	return faults

@@ -134,7 +134,7 @@ func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachin
 	if err != nil {
 		return nil, err
 	}
-	atWork, err := d.programs.AtWork()
+	atWork, err := d.programs.Running()
 	if err != nil {
 		return nil, err
 	}

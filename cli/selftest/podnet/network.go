@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // attempts is how often a pod tries. The routes to a new Node, and the rules of a Service, arrive a moment late.
@@ -18,7 +18,7 @@ type probe struct {
 	node   string
 	args   []string
 	cause  string
-	wayOut wayout.Way
+	wayOut remediation.Way
 }
 
 // tryNetwork ends at the first probe that fails.
@@ -46,7 +46,7 @@ func (k Kubectl) tryNetwork(ctx context.Context, pods []k3s.PodState, dnsNode st
 // network of the Nodes.
 func unreached(node string, err error) Result {
 	result := unanswered("run a command in the pod on "+node, err)
-	result.WayOut = wayout.Manual("check that the server reaches that Node, also with full-size packets (networks.NAME.mtu)")
+	result.WayOut = remediation.Manual("check that the server reaches that Node, also with full-size packets (networks.NAME.mtu)")
 	return *result
 }
 
@@ -59,18 +59,18 @@ func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 		small = append(small, probe{
 			p.Node, k3s.FetchInPod(p.Name, next.Address, k3s.SmallFile),
 			fmt.Sprintf("the pod on %s does not reach the pod on %s, not even with small packets", p.Node, next.Node),
-			wayout.Manual("allow UDP port 8472 (flannel's VXLAN) between the guests, in the firewalls of Proxmox, the guests and your network"),
+			remediation.Manual("allow UDP port 8472 (flannel's VXLAN) between the guests, in the firewalls of Proxmox, the guests and your network"),
 		})
 		large = append(large, probe{
 			p.Node, k3s.FetchInPod(p.Name, next.Address, k3s.LargeFile),
 			fmt.Sprintf("small packets pass from the pod on %s to the pod on %s, but packets of %d bytes do not\n", next.Node, p.Node, mtu) +
 				"the path between these Nodes has a smaller MTU than their network cards",
-			wayout.Edit("networks.NAME.mtu", "", "set networks.NAME.mtu to the smallest MTU between the hosts, or raise that MTU on their bridges and switches"),
+			remediation.Edit("networks.NAME.mtu", "", "set networks.NAME.mtu to the smallest MTU between the hosts, or raise that MTU on their bridges and switches"),
 		})
 		// A question that stays on its Node does not cross the VXLAN.
-		way := wayout.Manual("allow UDP between the pods; if it is allowed, suspect wrong checksums, and try in each guest: ethtool -K flannel.1 tx-checksum-ip-generic off")
+		way := remediation.Manual("allow UDP between the pods; if it is allowed, suspect wrong checksums, and try in each guest: ethtool -K flannel.1 tx-checksum-ip-generic off")
 		if p.Node == dnsNode {
-			way = wayout.Manual("check that no firewall in the guest's image blocks the networks of pods and Services")
+			way = remediation.Manual("check that no firewall in the guest's image blocks the networks of pods and Services")
 		}
 		dns = append(dns, probe{
 			p.Node, k3s.ResolveInPod(p.Name, service),

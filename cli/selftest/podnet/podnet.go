@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Kubectl runs `k3s kubectl ARGS` as root on a server, and returns stdout. A non-zero exit is an error that has stderr's text.
@@ -32,7 +32,7 @@ type Result struct {
 	Verdict Verdict
 	// Text is one or two plain lines: what was shown, the cause, or the reason for a skip.
 	Text   string
-	WayOut wayout.Way
+	WayOut remediation.Way
 }
 
 // callLimit bounds one kubectl command.
@@ -87,7 +87,7 @@ func (k Kubectl) run(ctx context.Context, stdin []byte, args []string) ([]byte, 
 
 // unanswered is the result of a kubectl command that failed. It says nothing about the pod network.
 func unanswered(what string, err error) *Result {
-	return &Result{Failed, "cannot " + what + ": " + oneLine(err.Error()), wayout.Manual("look for that error in the log of k3s, and run the test again")}
+	return &Result{Failed, "cannot " + what + ": " + oneLine(err.Error()), remediation.Manual("look for that error in the log of k3s, and run the test again")}
 }
 
 // oneLine shortens a message of the cluster.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sleep"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // startLimit is how long pods may take to become ready, with the pull of their image.
@@ -33,7 +33,7 @@ func (k Kubectl) awaitPods(ctx context.Context, what string, list []string, want
 		case err != nil:
 			return nil, unanswered("look for "+what, err)
 		case len(waiting) == 0:
-			return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startLimit.Minutes()), wayout.Manual("look for the cause in the log of k3s")}
+			return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startLimit.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
 		default:
 			return nil, k.whyNotReady(ctx, what, waiting[0])
 		}
@@ -65,12 +65,12 @@ func (k Kubectl) whyNotReady(ctx context.Context, what string, p k3s.PodState) *
 		return noImage(what, p.Node, detail)
 	}
 	text := fmt.Sprintf("%s is not ready after %.0f minutes: %s\n%s", onNode(what, p.Node), startLimit.Minutes(), p.Reason, oneLine(detail))
-	return &Result{Failed, strings.TrimSpace(text), wayout.Manual("check that the Nodes have free memory and disk space, and that no firewall blocks the pods' network")}
+	return &Result{Failed, strings.TrimSpace(text), remediation.Manual("check that the Nodes have free memory and disk space, and that no firewall blocks the pods' network")}
 }
 
 func noImage(what, node, message string) *Result {
 	text := fmt.Sprintf("an image for %s cannot be pulled\n%s", onNode(what, node), oneLine(message))
-	return &Result{Skipped, strings.TrimSpace(text), wayout.Manual("let the guests reach the registry of that image")}
+	return &Result{Skipped, strings.TrimSpace(text), remediation.Manual("let the guests reach the registry of that image")}
 }
 
 // onNode names a pod with its Node, if it has one.

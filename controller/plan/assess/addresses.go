@@ -95,8 +95,8 @@ func vipOwner(st *State) (owner string) {
 	if st.Spec.K3s == nil || !st.Spec.K3s.VIP.IsValid() {
 		return ""
 	}
-	if NewVIP(st.Spec, st.Want.Guests) {
-		owner = st.Stranger(st.Spec.K3s.VIP)
+	if NewVIP(st.Spec, st.Desired.Guests) {
+		owner = st.OtherAddressOwner(st.Spec.K3s.VIP)
 	}
 	for _, h := range st.Fleet.Order {
 		if h.Want.Address == st.Spec.K3s.VIP {

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // carriesOut reports whether apply makes a change of an adopted VM's hardware. Only the keys in the guest's own entry
@@ -23,7 +23,7 @@ func (dr Drift) carriesOut(c *homelabv1.Change) bool {
 }
 
 // LeftOut describes what apply does not change in an adopted VM, each with the way to change it.
-func (dr Drift) LeftOut() []block.Reason {
+func (dr Drift) LeftOut() []blocker.Reason {
 	want := dr.g.Stated
 	if !dr.g.Adopted() || want == nil || dr.g.VM.GetHardware() == nil {
 		return nil
@@ -35,7 +35,7 @@ func (dr Drift) LeftOut() []block.Reason {
 			break
 		}
 		if mac := want.NICs[i].MAC; mac != "" && !strings.EqualFold(mac, nic.GetMac()) {
-			all = append(all, block.Info(fmt.Sprintf("net%d.mac %s -> %s is not applied to an adopted VM", i, nic.GetMac(), mac)).With(dr.adoptAgain("change it in Proxmox")))
+			all = append(all, blocker.Info(fmt.Sprintf("net%d.mac %s -> %s is not applied to an adopted VM", i, nic.GetMac(), mac)).With(dr.adoptAgain("change it in Proxmox")))
 		}
 		wanted := "dhcp"
 		if a := want.NICs[i].Address; a.IsValid() {
@@ -43,29 +43,29 @@ func (dr Drift) LeftOut() []block.Reason {
 		}
 		if has := nic.GetAddress(); has != "" && has != wanted {
 			named[change.AddressOf(i)] = true
-			all = append(all, block.Info(fmt.Sprintf("%s %s -> %s is not applied to an adopted VM", change.AddressOf(i), has, wanted)).With(
+			all = append(all, blocker.Info(fmt.Sprintf("%s %s -> %s is not applied to an adopted VM", change.AddressOf(i), has, wanted)).With(
 				dr.adoptAgain(fmt.Sprintf("change it in Proxmox (VM %d, Cloud-Init, IP Config) and restart the VM", dr.g.VM.GetVmid()))))
 		}
 	}
 	inVM, inGuest := dr.changedSinceAdoption(want)
 	if len(inVM) > 0 {
-		all = append(all, block.Info(strings.Join(inVM, ", ")+": changed in the Spec, but an adopted VM follows only its own entry").With(
+		all = append(all, blocker.Info(strings.Join(inVM, ", ")+": changed in the Spec, but an adopted VM follows only its own entry").With(
 			dr.st.Edit("guests."+dr.g.Name, "write the value into guests.%s", dr.g.Name)))
 	}
 	inGuest = slices.DeleteFunc(inGuest, func(setting string) bool { return named[setting] })
 	if len(inGuest) > 0 {
-		all = append(all, block.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.adoptAgain("change the guest by hand or leave it as it is")))
+		all = append(all, blocker.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.adoptAgain("change the guest by hand or leave it as it is")))
 	}
 	return all
 }
 
 // adoptAgain returns the way of changing an adopted VM by hand, and of recording that.
-func (dr Drift) adoptAgain(byHand string) wayout.Way {
-	return wayout.Manual(byHand).Then(wayout.Adopt, dr.g.Name, "-f", dr.st.File())
+func (dr Drift) adoptAgain(byHand string) remediation.Way {
+	return remediation.Manual(byHand).Then(remediation.Adopt, dr.g.Name, "-f", dr.st.File())
 }
 
 // systemDiskLeftOut describes the differences of a system disk that is not at scsi0.
-func (dr Drift) systemDiskLeftOut() []block.Reason {
+func (dr Drift) systemDiskLeftOut() []blocker.Reason {
 	g := dr.g
 	hw := dr.g.VM.GetHardware()
 	have := diskslot.SystemDiskOf(hw)
@@ -73,22 +73,22 @@ func (dr Drift) systemDiskLeftOut() []block.Reason {
 	if err != nil || have == nil || hw.GetSystemDisk() != nil {
 		return nil
 	}
-	var all []block.Reason
+	var all []blocker.Reason
 	for _, c := range change.DiffSystemDisk(want, have) {
 		_, option, _ := strings.Cut(c.GetSetting(), ".")
 		stated := g.Want.Own["disk"]
 		if option == "backup" {
 			stated = g.Want.Own["backup"] || g.Want.DiskBackup != ""
 		}
-		v := block.Info(action.ChangeText(c) + " is not applied, because the system disk is not at scsi0")
+		v := blocker.Info(action.ChangeText(c) + " is not applied, because the system disk is not at scsi0")
 		switch {
 		case !stated:
 		case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED:
-			all = append(all, v.And(WhyNot(g, c)))
+			all = append(all, v.And(ExplainRefusal(g, c)))
 		case option == "":
-			all = append(all, v.With(wayout.OnHost(g.Host.Name, "to grow it", "qm disk resize %d %s %dM", g.VM.GetVmid(), have.GetSlot(), g.Want.Disk/spec.MiB)))
+			all = append(all, v.With(remediation.OnHost(g.Host.Name, "to grow it", "qm disk resize %d %s %dM", g.VM.GetVmid(), have.GetSlot(), g.Want.Disk/spec.MiB)))
 		default:
-			all = append(all, v.With(wayout.Manual(fmt.Sprintf("change it in Proxmox (VM %d, Hardware, %s)", g.VM.GetVmid(), have.GetSlot()))))
+			all = append(all, v.With(remediation.Manual(fmt.Sprintf("change it in Proxmox (VM %d, Hardware, %s)", g.VM.GetVmid(), have.GetSlot()))))
 		}
 	}
 	return all

@@ -22,8 +22,8 @@ func (st *State) ToAwait(host string) (all []records.Awaited) {
 	if h == nil || h.Obs.GetBootId() == "" {
 		return nil
 	}
-	within := StartGrace + time.Duration(st.Want.Inspection.Hosts[host].GetOnbootDelaySeconds())*time.Second
-	for _, r := range st.Residents(h) {
+	within := StartGrace + time.Duration(st.Desired.Inspection.Hosts[host].GetOnbootDelaySeconds())*time.Second
+	for _, r := range st.Instances(h) {
 		if r.Host != host || !r.StartsAtBoot {
 			continue
 		}
@@ -46,18 +46,18 @@ func (st *State) ToAwait(host string) (all []records.Awaited) {
 	return all
 }
 
-// Return says how far something that is awaited has come. The zero value says that nothing is left to wait for.
-type Return struct {
+// ReturnStatus says how far something that is awaited has come. The zero value says that nothing is left to wait for.
+type ReturnStatus struct {
 	// Missing is true if it is not seen to run. Otherwise Delay is the rest of its start delay.
 	Missing bool
 	Delay   time.Duration
 }
 
 // ReturnOf looks for something that ran on a host in all of that PVE cluster, because HA may have moved it.
-func (st *State) ReturnOf(host string, a records.Awaited) Return {
+func (st *State) ReturnOf(host string, a records.Awaited) ReturnStatus {
 	h := st.Fleet.Hosts[host]
 	if h == nil || h.Obs == nil {
-		return Return{Missing: true}
+		return ReturnStatus{Missing: true}
 	}
 	for _, on := range st.Fleet.Order {
 		if vm := on.VMs[a.VMID]; vm != nil && (on == h || st.Fleet.SamePVE(on, h)) {
@@ -65,24 +65,24 @@ func (st *State) ReturnOf(host string, a records.Awaited) Return {
 		}
 	}
 	if seconds, runs := h.Obs.GetUptimes().GetSeconds()[a.VMID]; runs {
-		return Return{Delay: max(0, a.Up-time.Duration(seconds)*time.Second)}
+		return ReturnStatus{Delay: max(0, a.Up-time.Duration(seconds)*time.Second)}
 	}
 	exists := slices.ContainsFunc(h.Obs.GetClusterVmids(), func(v *homelabv1.ClusterVmid) bool { return v.GetVmid() == a.VMID })
-	return Return{Missing: exists || !fact.IsYes(h.Obs.GetClusterVmidsKnown())}
+	return ReturnStatus{Missing: exists || !fact.IsYes(h.Obs.GetClusterVmidsKnown())}
 }
 
-func returnOfVM(vm *homelabv1.VirtualMachine, up time.Duration, now time.Time) Return {
+func returnOfVM(vm *homelabv1.VirtualMachine, up time.Duration, now time.Time) ReturnStatus {
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
-		return Return{Missing: StartsAtBoot(vm) || !fact.IsYes(vm.GetReadable())}
+		return ReturnStatus{Missing: StartsAtBoot(vm) || !fact.IsYes(vm.GetReadable())}
 	}
 	left := vm.GetProcessStarted().AsTime().Add(up).Sub(now)
-	return Return{Delay: min(up, max(0, left))}
+	return ReturnStatus{Delay: min(up, max(0, left))}
 }
 
 // withoutReturned forgets what a host's record awaits, once all of it runs at the same time, or if its drain has ended without a boot.
 func withoutReturned(st *State, host string, m records.Maintenance) records.Maintenance {
 	h := st.Fleet.Hosts[host]
-	_, drained := st.Want.Drained[host]
+	_, drained := st.Desired.Drained[host]
 	if h == nil || h.Obs == nil || drained {
 		return m
 	}
@@ -90,7 +90,7 @@ func withoutReturned(st *State, host string, m records.Maintenance) records.Main
 	if m.State != records.Rebooting && !fact.IsYes(h.Obs.GetShuttingDown()) {
 		m.StopAwaiting(sameBoot)
 	}
-	allBack := !slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return sameBoot(a) || st.ReturnOf(host, a) != Return{} })
+	allBack := !slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return sameBoot(a) || st.ReturnOf(host, a) != ReturnStatus{} })
 	m.StopAwaiting(func(records.Awaited) bool { return allBack })
 	return m
 }

@@ -6,20 +6,20 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // CheckBridges adds what is wrong with the bridges of the guest's interfaces. Proxmox notices a missing
 // bridge only when the VM starts, so this check precedes both a creation and a start.
-func CheckBridges(st *State, g *Guest, f *block.Reasons) {
+func CheckBridges(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetBridgesKnown()) {
-		f.Unknown("the bridges of %s are unknown%s", h.Name, block.Because(h.Obs.GetBridgesKnown()))
+		f.Unknown("the bridges of %s are unknown%s", h.Name, blocker.Because(h.Obs.GetBridgesKnown()))
 		return
 	}
 	for i, nic := range g.Want.NICs {
@@ -38,13 +38,13 @@ func CheckBridges(st *State, g *Guest, f *block.Reasons) {
 			checkSecondTag(g, b, wantedNIC(st, nic), f)
 			continue
 		}
-		f.AddOnce(block.Refused(fmt.Sprintf("bridge %s %s\n  network %q of host %s is mapped to %s; the host has %s",
+		f.AddOnce(blocker.Refused(fmt.Sprintf("bridge %s %s\n  network %q of host %s is mapped to %s; the host has %s",
 			name, fault, nic.Network, h.Name, name, bridge.List(h.Obs.GetBridges()))).With(st.Correct(key)))
 	}
 }
 
 // checkSecondTag refuses a tag that the bridge adds itself, unless the guest may have it there already.
-func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *block.Reasons) {
+func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *blocker.Reasons) {
 	why := bridge.TagsTwice(b, int(want.GetVlan()))
 	if why == "" {
 		return
@@ -57,7 +57,7 @@ func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *block
 		return
 	}
 	key := "networks." + want.GetNetwork() + ".vlan"
-	f.AddOnce(block.Refused(fmt.Sprintf("bridge %s of %s %s", b.GetName(), g.Host.Name, why)).With(wayout.Edit(key, "", "remove "+key+", or use another bridge")))
+	f.AddOnce(blocker.Refused(fmt.Sprintf("bridge %s of %s %s", b.GetName(), g.Host.Name, why)).With(remediation.Edit(key, "", "remove "+key+", or use another bridge")))
 }
 
 func wantedNIC(st *State, nic spec.NIC) *homelabv1.Nic {

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/account"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/space"
@@ -17,7 +17,7 @@ type Capacity struct {
 	VMIDs *VMIDPool
 
 	st      *State
-	account *account.Account
+	account *capacity.Account
 }
 
 // Capacity returns a copy of the State's reservations, which the caller may add to.
@@ -27,8 +27,8 @@ func (st *State) Capacity() *Capacity {
 
 // claimCapacity reserves memory and storage for the guests that must be created or started, and sets what they lack.
 func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
-	cp := &Capacity{VMIDs: vmids, st: st, account: account.New()}
-	ExpectOthers(cp.account, st.Want.Others, st.Want.Guests, st.Fleet.Hosts)
+	cp := &Capacity{VMIDs: vmids, st: st, account: capacity.New()}
+	ExpectOthers(cp.account, st.Desired.Others, st.Desired.Guests, st.Fleet.Hosts)
 	cp.reserveTemplates()
 	for turn := range lastTurn + 1 {
 		for _, g := range st.Guests {
@@ -59,7 +59,7 @@ func (cp *Capacity) claimFor(g *Guest) {
 	if g.Host == nil || g.Host.Obs == nil {
 		return
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	var memory int64
 	switch g.Situation {
 	case Absent, HalfBuilt, InFlight, Unseen:
@@ -98,7 +98,7 @@ func (cp *Capacity) claimFor(g *Guest) {
 
 // checkNewVM adds what the host lacks to create the guest, and returns the guest's memory in bytes. freed is the room
 // that its old VM gives up.
-func (cp *Capacity) checkNewVM(g *Guest, freed account.Room, f *block.Reasons) int64 {
+func (cp *Capacity) checkNewVM(g *Guest, freed capacity.StorageBytes, f *blocker.Reasons) int64 {
 	CheckBridges(cp.st, g, f)
 	CheckDevices(cp.st, g, f)
 	cp.checkOrigin(g, f)
@@ -114,9 +114,9 @@ func (cp *Capacity) checkNewVM(g *Guest, freed account.Room, f *block.Reasons) i
 
 // CheckRecreation adds what the host lacks to create the guest again, and returns the guest's memory in
 // bytes. The new VM may use what the old one frees.
-func (cp *Capacity) CheckRecreation(g *Guest, f *block.Reasons) int64 {
+func (cp *Capacity) CheckRecreation(g *Guest, f *blocker.Reasons) int64 {
 	old := g.Disks().System()
-	return cp.checkNewVM(g, account.Room{old.GetStorage(): space.Freed(g.Host.Storages[old.GetStorage()], g.VM, old)}, f)
+	return cp.checkNewVM(g, capacity.StorageBytes{old.GetStorage(): space.Freed(g.Host.Storages[old.GetStorage()], g.VM, old)}, f)
 }
 
 // ReserveRecreation reserves what a guest needs that is created again, on its host or its Target.
@@ -131,7 +131,7 @@ func (cp *Capacity) ReserveRecreation(g *Guest, memory int64) {
 }
 
 // CheckMigration adds what the two hosts lack for a guest's route.
-func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
+func (cp *Capacity) CheckMigration(r *Migration, f *blocker.Reasons) {
 	g := r.g
 	next := cp.st.AtTarget(r.g)
 	CheckBridges(cp.st, next, f)
@@ -157,9 +157,9 @@ func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
 }
 
 // ReserveMigration reserves what a guest needs on its Target.
-func (cp *Capacity) ReserveMigration(r *Route) {
+func (cp *Capacity) ReserveMigration(r *Migration) {
 	if space.Counted(r.g.VM) {
-		cp.account.TakeMemory(r.g.Target, account.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
+		cp.account.TakeMemory(r.g.Target, capacity.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
 	}
 	_, there := r.room()
 	cp.account.Take(r.g.Target, there)

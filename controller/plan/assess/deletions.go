@@ -12,21 +12,21 @@ import (
 // Deletes reports whether the request deletes a guest for good, one by one. An apply does that only with dropped
 // guests of this Spec that wait for no new name.
 func (st *State) Deletes(name string) bool {
-	if op := st.Want.Operation; op != nil {
+	if op := st.Desired.Operation; op != nil {
 		return op.Is(OpDelete) && op.Names(name)
 	}
-	_, named := st.Want.Delete[name]
-	return (named || st.Want.Prune) && !st.Want.HealOnly && st.unwanted(name)
+	_, named := st.Desired.Delete[name]
+	return (named || st.Desired.Prune) && !st.Desired.HealOnly && st.unwanted(name)
 }
 
 // unwanted reports whether a name is that of a guest which neither this nor another Spec needs.
 func (st *State) unwanted(name string) bool {
-	return st.Spec.Guests[name] == nil && !st.Want.OfOthers[name] && !NoGuest(name) && !st.formerNames[name]
+	return st.Spec.Guests[name] == nil && !st.Desired.OfOthers[name] && !IsAuxiliaryVM(name) && !st.formerNames[name]
 }
 
 // Deletions returns the guests that an apply deletes, in that order: servers last, and otherwise the highest number first.
 func (st *State) Deletions() []*Guest {
-	if len(st.Want.Delete) == 0 && !st.Want.Prune {
+	if len(st.Desired.Delete) == 0 && !st.Desired.Prune {
 		return nil
 	}
 	names := slices.AppendSeq(slices.Clone(st.left), maps.Keys(st.Fleet.Ours))
@@ -56,11 +56,11 @@ func compareNumbered(a, b string) int {
 	return cmp.Or(cmp.Compare(strings.TrimRight(a, digits), strings.TrimRight(b, digits)), cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
 }
 
-// Forgettable returns the deleted guests whose records are no longer needed: neither a host nor the cluster has
+// ObsoleteRecords returns the deleted guests whose records are no longer needed: neither a host nor the cluster has
 // anything of them. A kept system disk needs the recorded MACs for its network.
-func (st *State) Forgettable() (guests []*Guest) {
+func (st *State) ObsoleteRecords() (guests []*Guest) {
 	for _, name := range st.left {
-		r := st.Want.Guests[name]
+		r := st.Desired.Guests[name]
 		if deleted := r.Deleted || st.Deletes(name); r.UUID == "" || !st.unwanted(name) || !deleted {
 			continue
 		}
@@ -76,8 +76,8 @@ func (st *State) Forgettable() (guests []*Guest) {
 	return guests
 }
 
-// Expecting returns the state as if etcd had these voters, for a decision that follows other changes of them.
-func (st *State) Expecting(t cluster.Tally) *State {
+// WithVoters returns the state as if etcd had these voters, for a decision that follows other changes of them.
+func (st *State) WithVoters(t cluster.Tally) *State {
 	next := *st
 	c := *st.Cluster
 	c.Voters = t.Voters

@@ -6,16 +6,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // CheckDevices adds the CPUs, passed-through devices and files that the guest needs and its host lacks.
-func CheckDevices(st *State, g *Guest, f *block.Reasons) {
+func CheckDevices(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
 	key := "guests." + g.Name
 	checkCPUs(st, g, f)
@@ -28,7 +28,7 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	}
 	if !h.Obs.GetFollowsQmStart() {
 		for _, id := range UnpluggedUSB(g) {
-			f.Refuse("USB device %s is not plugged into %s, and its agent is too old for that", id, h.Name).Offer(wayout.UpgradeHosts.To("plug it in, or", h.Name))
+			f.Refuse("USB device %s is not plugged into %s, and its agent is too old for that", id, h.Name).Offer(remediation.UpgradeHosts.To("plug it in, or", h.Name))
 		}
 	}
 	checkMappings(g, "pci", g.Want.PCI, f)
@@ -71,7 +71,7 @@ func MissingDevices(o *homelabv1.Observation, g *spec.Guest) (all []string) {
 	return all
 }
 
-func checkCPUs(st *State, g *Guest, f *block.Reasons) {
+func checkCPUs(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
 	key := "guests." + g.Name
 	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
@@ -86,7 +86,7 @@ func checkCPUs(st *State, g *Guest, f *block.Reasons) {
 }
 
 // checkCloudInit refuses a guest with its own user-data if the host's agent would ignore or refuse that.
-func checkCloudInit(g *Guest, f *block.Reasons) {
+func checkCloudInit(g *Guest, f *blocker.Reasons) {
 	ignores := g.Want.CloudInit != "" && !g.Host.Obs.GetTakesCloudInit()
 	refuses := g.Want.CloudInitNeedsNewerAgent && !g.Host.Obs.GetTakesSshSettings()
 	if ignores || refuses {
@@ -96,7 +96,7 @@ func checkCloudInit(g *Guest, f *block.Reasons) {
 
 // checkHookScript refuses a hook script that the host does not have: Proxmox would neither set it nor start
 // the VM. If the host's scripts are unknown, the agent checks before it creates the VM.
-func checkHookScript(st *State, g *Guest, f *block.Reasons) {
+func checkHookScript(st *State, g *Guest, f *blocker.Reasons) {
 	storage, name, _ := strings.Cut(g.Want.HookScript, ":snippets/")
 	h := g.Host
 	s := h.Storages[storage]
@@ -108,7 +108,7 @@ func checkHookScript(st *State, g *Guest, f *block.Reasons) {
 		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
 		key := "guests." + g.Name + ".hookscript"
 		f.Refuse("hook script %s is not in storage %s of %s, or is not executable", name, storage, h.Name).Offer(
-			wayout.Manual("copy it to "+file).FollowedBy(wayout.OnHost(h.Name, "then", "chmod +x %s", file)), st.Edit(key, "or correct %s", key).Then(wayout.Plan))
+			remediation.Manual("copy it to "+file).FollowedBy(remediation.OnHost(h.Name, "then", "chmod +x %s", file)), st.Edit(key, "or correct %s", key).Then(remediation.Plan))
 	}
 }
 
@@ -125,20 +125,20 @@ func UnpluggedUSB(g *Guest) (ids []string) {
 }
 
 // checkMappings refuses a resource mapping that has no device on the guest's host: the VM would not start.
-func checkMappings(g *Guest, kind string, devices []string, f *block.Reasons) {
+func checkMappings(g *Guest, kind string, devices []string, f *blocker.Reasons) {
 	if !g.Host.Obs.GetPlacesSnippets() { // older agents list no mappings
 		return
 	}
 	for _, d := range devices {
 		if name := pveparse.Options(d, "host")["mapping"]; name != "" && !slices.Contains(g.Host.Obs.GetMappings(), kind+":"+name) {
 			f.Refuse("%s mapping %s has no device on %s", strings.ToUpper(kind), name, g.Host.Name).Offer(
-				wayout.Manual("add one in Proxmox, under Datacenter > Resource Mappings").Then(wayout.Plan))
+				remediation.Manual("add one in Proxmox, under Datacenter > Resource Mappings").Then(remediation.Plan))
 		}
 	}
 }
 
 // CheckHostCPUs refuses more CPUs than the host has: Proxmox accepts the setting, and then does not start the VM.
-func CheckHostCPUs(st *State, g *Guest, f *block.Reasons) {
+func CheckHostCPUs(st *State, g *Guest, f *blocker.Reasons) {
 	if has := int(g.Host.Obs.GetCpus()); has > 0 && g.Want.CPUs > has {
 		f.Refuse("%s has only %d CPUs", g.Host.Name, has).Offer(st.Correct("guests." + g.Name + ".cpus"))
 	}

@@ -3,17 +3,17 @@ package assess
 import (
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The guests of a drained host stay off until the host has booted again, or a person ends the drain. It is
 // not enough that the host answers again: somebody may still be working on it.
 
 // Drained returns the hosts whose guests stay off, and the drained hosts that are back.
-func Drained(want Want, seen Seen, now time.Time) (off map[string]records.Drain, back []string) {
+func Drained(want Desired, seen Observed, now time.Time) (off map[string]records.Drain, back []string) {
 	off = map[string]records.Drain{}
 	if len(want.Drained) == 0 {
 		return off, nil
@@ -39,10 +39,10 @@ func hasRebooted(h *inventory.Host, d records.Drain, now time.Time) bool {
 }
 
 // markDrained blocks all changes on drained hosts, except for the operation that drains or undrains the host.
-func markDrained(st *State, seen Seen) {
-	off, _ := Drained(st.Want, seen, st.Now)
+func markDrained(st *State, seen Observed) {
+	off, _ := Drained(st.Desired, seen, st.Now)
 	for name := range off {
-		if st.Want.Operation.Maintains(name) {
+		if st.Desired.Operation.Maintains(name) {
 			continue
 		}
 		h := st.Fleet.Hosts[name]
@@ -53,18 +53,18 @@ func markDrained(st *State, seen Seen) {
 	}
 }
 
-func drainedReason(h *inventory.Host) block.Reason {
-	return block.Skipped("host " + h.Name + " is drained").With(wayout.Undrain.To("to start its guests again", h.Name))
+func drainedReason(h *inventory.Host) blocker.Reason {
+	return blocker.Skipped("host " + h.Name + " is drained").With(remediation.Undrain.To("to start its guests again", h.Name))
 }
 
 // whyDrained returns the reason that blocks a guest of a drained host. It is only a remark in an apply, and a
 // refusal in an operation.
-func whyDrained(st *State, g *Guest) block.Reason {
-	if st.Want.Operation != nil {
-		return drainedReason(g.Host).As(block.Refused)
+func whyDrained(st *State, g *Guest) blocker.Reason {
+	if st.Desired.Operation != nil {
+		return drainedReason(g.Host).As(blocker.Refused)
 	}
 	if g.Target != nil {
 		return drainedReason(g.Host).After("it does not move to " + g.Target.Name + " yet: ")
 	}
-	return drainedReason(g.Host).As(block.Info)
+	return drainedReason(g.Host).As(blocker.Info)
 }

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Drift compares one guest with the Spec.
@@ -52,7 +52,7 @@ func (dr Drift) Inside() []*homelabv1.Change {
 	if hw := dr.g.VM.GetHardware(); hw != nil {
 		got = change.Unplugged(got, len(hw.GetNics()))
 	}
-	all := change.DiffInside(change.Inside(dr.st.Spec, want), got)
+	all := change.DiffGuestSettings(change.GuestSettings(dr.st.Spec, want), got)
 	for i, nic := range want.NICs {
 		if mac := dr.g.Want.NICs[i].MAC; nic.MAC != "" && mac != nic.MAC { // cloud-init finds the interface by its MAC
 			all = append(all, &homelabv1.Change{Setting: fmt.Sprintf("net%d.mac", i), From: mac, To: nic.MAC, Cost: homelabv1.ChangeCost_CHANGE_COST_RECREATE})
@@ -89,7 +89,7 @@ func (dr Drift) Pending() (ofSpec, others string) {
 	}
 	if dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
 		want := dr.g.Stated
-		names = append(names, change.Waiting(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)...)
+		names = append(names, change.Waiting(change.GuestSettings(dr.st.Spec, want), dr.g.Record.Inside)...)
 	}
 	return strings.Join(names, ", "), strings.Join(rest, ", ")
 }
@@ -141,19 +141,19 @@ func (dr Drift) Unmanaged() []string {
 	return d
 }
 
-// WhyNot explains why a change is refused, and what to do instead.
-func WhyNot(g *Guest, c *homelabv1.Change) block.Reason {
+// ExplainRefusal explains why a change is refused, and what to do instead.
+func ExplainRefusal(g *Guest, c *homelabv1.Change) blocker.Reason {
 	slot, moves := strings.CutSuffix(c.GetSetting(), ".storage")
 	key := "guests." + g.Name + "." + change.Key(c.GetSetting())
-	stays := block.Refused("a data disk stays on its storage")
+	stays := blocker.Refused("a data disk stays on its storage")
 	switch {
 	case strings.HasSuffix(c.GetSetting(), ".backup"):
 		return OldAgent(g.Host.Name, "for that")
 	case !moves:
-		return block.Refused("a disk cannot shrink").With(wayout.Edit(key, "", "write its size into the Spec: "+strings.ReplaceAll(c.GetFrom(), " ", "")))
+		return blocker.Refused("a disk cannot shrink").With(remediation.Edit(key, "", "write its size into the Spec: "+strings.ReplaceAll(c.GetFrom(), " ", "")))
 	case g.Target != nil:
-		return stays.With(wayout.Plan.To("once the guest is on " + g.Target.Name + ", to see how to move it"))
+		return stays.With(remediation.Plan.To("once the guest is on " + g.Target.Name + ", to see how to move it"))
 	}
 	return stays.With(
-		wayout.OnHost(g.Host.Name, "to move it", "qm disk move %d %s %s --delete 1", g.VMID, slot, c.GetTo()), wayout.Edit(key, "", "or give it storage: "+c.GetFrom()+" in the Spec"))
+		remediation.OnHost(g.Host.Name, "to move it", "qm disk move %d %s %s --delete 1", g.VMID, slot, c.GetTo()), remediation.Edit(key, "", "or give it storage: "+c.GetFrom()+" in the Spec"))
 }

@@ -5,17 +5,17 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A dropped guest is a guest of ours that the Spec no longer names. An apply deletes it only on request (deletions.go).
 
 func leftTheSpec(st *State) (names []string) {
-	for name := range st.Want.Guests {
+	for name := range st.Desired.Guests {
 		if st.Spec.Guests[name] == nil {
 			names = append(names, name)
 		}
@@ -26,13 +26,13 @@ func leftTheSpec(st *State) (names []string) {
 
 // droppedGuest builds a dropped guest from its record and its VM. It returns nil if there is neither.
 func droppedGuest(st *State, name string) *Guest {
-	r, recorded := st.Want.Guests[name]
+	r, recorded := st.Desired.Guests[name]
 	there := st.Fleet.Ours[name]
 	if !recorded && len(there) == 0 {
 		return nil
 	}
 	g := &Guest{
-		Name: name, Record: new(r), History: st.Want.History[name],
+		Name: name, Record: new(r), History: st.Desired.History[name],
 		Want: &spec.Guest{Name: name, Host: r.Host, State: spec.StateRunning, OnUnhealthy: spec.PolicyReport, Keep: spec.DefaultKeep},
 	}
 	if last := r.LastSettings; last != nil {
@@ -75,19 +75,19 @@ func observedRole(st *State, name string) spec.Role {
 func (st *State) DroppedHosts() map[string]string {
 	hosts := map[string]string{}
 	for _, name := range st.left {
-		r := st.Want.Guests[name]
+		r := st.Desired.Guests[name]
 		switch h := st.Fleet.Hosts[r.Host]; {
 		case r.VMID == 0 || r.Deleted || st.DroppedHalfBuilt(name):
-		case st.Want.Removed[r.Host] && r.Joined, !st.Want.Removed[r.Host] && h != nil && !st.Fleet.Shows(h):
+		case st.Desired.Removed[r.Host] && r.Joined, !st.Desired.Removed[r.Host] && h != nil && !st.Fleet.Shows(h):
 			hosts[name] = r.Host
 		}
 	}
 	for name, there := range st.Fleet.Ours {
-		if !NoGuest(name) && st.Spec.Guests[name] == nil {
+		if !IsAuxiliaryVM(name) && st.Spec.Guests[name] == nil {
 			hosts[name] = there[0].Host
 		}
 	}
-	maps.DeleteFunc(hosts, func(name, _ string) bool { return st.formerNames[name] || st.Want.OfOthers[name] })
+	maps.DeleteFunc(hosts, func(name, _ string) bool { return st.formerNames[name] || st.Desired.OfOthers[name] })
 	return hosts
 }
 
@@ -104,16 +104,16 @@ func formerNames(st *State) map[string]bool {
 // DroppedHalfBuilt reports whether an interrupted creation is all that is left of a dropped guest.
 func (st *State) DroppedHalfBuilt(name string) bool {
 	onlyIntent := len(st.Work.Intents[name]) > 0 && len(st.Fleet.Ours[name]) == 0
-	return onlyIntent && !NoGuest(name) && st.InNoSpec(name)
+	return onlyIntent && !IsAuxiliaryVM(name) && st.InNoSpec(name)
 }
 
 // WhyDropped says that a guest is no longer in the Spec, and how to delete it.
-func (st *State) WhyDropped(name string) block.Reason {
+func (st *State) WhyDropped(name string) blocker.Reason {
 	if slices.ContainsFunc(st.Quorum.Voters, func(g *Guest) bool { return g.Name == name }) {
-		return block.Info("no longer in the Spec, but still a server of the cluster, so it is not deleted").With(wayout.Delete.To("to remove and delete it", name))
+		return blocker.Info("no longer in the Spec, but still a server of the cluster, so it is not deleted").With(remediation.Delete.To("to remove and delete it", name))
 	}
-	return block.Info("no longer in the Spec, but not deleted").With(
-		wayout.Delete.To("to delete it", name), wayout.Edit("guests", "", `if you only renamed it, add "was: `+name+`" to the new guest before that gets a VM`))
+	return blocker.Info("no longer in the Spec, but not deleted").With(
+		remediation.Delete.To("to delete it", name), remediation.Edit("guests", "", `if you only renamed it, add "was: `+name+`" to the new guest before that gets a VM`))
 }
 
 // Dropped says of each of our guests that the Spec no longer names why it is still there. That includes those that wait for
@@ -125,7 +125,7 @@ func (st *State) Dropped() map[string]string {
 	}
 	for _, g := range st.Guests {
 		if st.AwaitsRename(g) {
-			reasons[g.Want.Was] = st.Advise(wayout.Textf("the Spec renames it to %s, which is not done yet; %v", g.Name, wayout.Plan.See())).Words
+			reasons[g.Want.Was] = st.Advise(remediation.Textf("the Spec renames it to %s, which is not done yet; %v", g.Name, remediation.Plan.See())).Words
 		}
 	}
 	return reasons
@@ -144,10 +144,10 @@ func addressesOfDropped(st *State) map[string]string {
 	at := map[string]string{}
 	for _, name := range st.left {
 		there := st.Fleet.Ours[name]
-		if len(there) == 0 || st.Want.OfOthers[name] || there[0].VM.GetPower() != homelabv1.Power_POWER_RUNNING {
+		if len(there) == 0 || st.Desired.OfOthers[name] || there[0].VM.GetPower() != homelabv1.Power_POWER_RUNNING {
 			continue
 		}
-		for _, address := range st.Want.Guests[name].Addresses {
+		for _, address := range st.Desired.Guests[name].Addresses {
 			at[address] = cmp.Or(at[address], name)
 		}
 	}
@@ -176,7 +176,7 @@ func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, holders []inventory.Plac
 // DroppedWithNode returns the dropped guest that still has a VM which has joined as that Node, or "".
 func (st *State) DroppedWithNode(node string) string {
 	for _, name := range st.left {
-		if r := st.Want.Guests[name]; r.NodeName == node && r.Joined && len(st.Fleet.Ours[name]) > 0 && !st.Want.OfOthers[name] {
+		if r := st.Desired.Guests[name]; r.NodeName == node && r.Joined && len(st.Fleet.Ours[name]) > 0 && !st.Desired.OfOthers[name] {
 			return name
 		}
 	}
@@ -185,5 +185,5 @@ func (st *State) DroppedWithNode(node string) string {
 
 // InNoSpec reports whether neither this Spec nor another one has a guest of that name.
 func (st *State) InNoSpec(name string) bool {
-	return st.Spec.Guests[name] == nil && !st.Want.OfOthers[name]
+	return st.Spec.Guests[name] == nil && !st.Desired.OfOthers[name]
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Failures counts the unhealthy guests and silent hosts, for the safety limit. Guests and hosts that are off
@@ -55,13 +55,13 @@ func unhealthyMembers(st *State) []*Guest {
 // was healthy before its host fell silent does not count, because the host does.
 func failed(g *Guest) bool {
 	switch c := g.Condition; c.Health {
-	case Unwell:
+	case Unhealthy:
 		return isFault(g, c.Signal)
-	case Unknown, OnItsWay:
-		if c.Health == OnItsWay && (g.Look != nil || g.VM == nil) {
+	case Unknown, Booting:
+		if c.Health == Booting && (g.Look != nil || g.VM == nil) {
 			return false
 		}
-		return c.Reason != Absence && slices.ContainsFunc(g.History, func(s Sighting) bool { return isFault(g, s.Signal) })
+		return c.Reason != Absence && slices.ContainsFunc(g.History, func(s Symptom) bool { return isFault(g, s.Signal) })
 	case Healthy, Standby:
 	}
 	return false
@@ -77,7 +77,7 @@ func isFault(g *Guest, s Signal) bool {
 // everAnswered reports whether the guest was ever seen booted. While its VM cannot be seen, the history is that of its last VM.
 func (g *Guest) everAnswered() bool {
 	if g.VM == nil {
-		return slices.ContainsFunc(g.History, func(s Sighting) bool { return s.Signal == SignalWell })
+		return slices.ContainsFunc(g.History, func(s Symptom) bool { return s.Signal == SignalWell })
 	}
 	return g.healthyAfter(time.Time{})
 }
@@ -96,18 +96,18 @@ func (g *Guest) Attempts(do homelabv1.Action) (n int) {
 }
 
 // Parked returns why a guest is no longer repaired automatically.
-func Parked(g *Guest) block.Reason {
+func Parked(g *Guest) blocker.Reason {
 	n := FailedRecreations(g)
 	if n < MaxAttempts {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(fmt.Sprintf("parked: it was recreated %d times and never became healthy", n)).With(
-		wayout.Why.To("to see why", g.Name), wayout.Resume.To("to allow another attempt", g.Name), wayout.Recreate.To("to recreate it", g.Name))
+	return blocker.Refused(fmt.Sprintf("parked: it was recreated %d times and never became healthy", n)).With(
+		remediation.Why.To("to see why", g.Name), remediation.Resume.To("to allow another attempt", g.Name), remediation.Recreate.To("to recreate it", g.Name))
 }
 
 // ParkedText says why an unhealthy guest is parked, or returns "".
 func (g *Guest) ParkedText() string {
-	if g.Condition.Health != Unwell {
+	if g.Condition.Health != Unhealthy {
 		return ""
 	}
 	return Parked(g).Line()

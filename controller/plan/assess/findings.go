@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Finding is one disagreement between the Spec, the Nodes and etcd's members.
@@ -22,14 +22,14 @@ type Finding struct {
 	Guest string
 	Name  string // of the Node or member
 	Text  string
-	Ways  []wayout.Way // those that Text words
-	Bad   bool         // more than a warning
+	Ways  []remediation.Way // those that Text words
+	Bad   bool              // more than a warning
 }
 
 // UnfinishedRestore returns the snapshot whose restore has begun and not ended, or "".
 func (st *State) UnfinishedRestore() string {
-	name := cmp.Or(st.Want.GivenUpFor, st.Want.Cluster.GetRestoring())
-	if r := st.Want.Cluster; name == "" && (r.GetCaHash() == "" || st.dataOnlyInSnapshot()) { // the first server does not have the data yet
+	name := cmp.Or(st.Desired.GivenUpFor, st.Desired.Cluster.GetRestoring())
+	if r := st.Desired.Cluster; name == "" && (r.GetCaHash() == "" || st.dataOnlyInSnapshot()) { // the first server does not have the data yet
 		return r.GetRestoration().GetSnapshot().GetName()
 	}
 	return name
@@ -42,7 +42,7 @@ func (st *State) Findings() []Finding {
 	}
 	f := &finder{State: st}
 	if name := st.UnfinishedRestore(); name != "" {
-		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; %s", name, wayout.Restore.To("if it was interrupted", name))
+		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; %s", name, remediation.Restore.To("if it was interrupted", name))
 	}
 	if st.Cluster.Split != "" { // all other findings would describe only one of the clusters
 		f.add("quorum", "", "", true, "%s", st.Cluster.WhySplit().Worded())
@@ -53,7 +53,7 @@ func (st *State) Findings() []Finding {
 	f.members()
 	f.nodes()
 	if nodes := st.Cluster.WithoutCNI; len(nodes) > 0 {
-		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; %s", block.Few(nodes, 3), AddCNI)
+		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; %s", blocker.JoinFirst(nodes, 3), AddCNI)
 	}
 	f.servers()
 	for _, g := range st.Guests {
@@ -82,7 +82,7 @@ type finder struct {
 func onEnabledHost(g *Guest) bool { return g.Host != nil && g.Host.Want.Enabled }
 
 func (f *finder) add(kind, guest, name string, bad bool, format string, args ...any) {
-	text := f.Advise(wayout.Textf(format, args...))
+	text := f.Advise(remediation.Textf(format, args...))
 	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: text.Words, Ways: text.Ways})
 }
 
@@ -91,9 +91,9 @@ func (f *finder) unanswered() {
 	c := f.Cluster
 	switch {
 	case !fact.IsYes(c.API) && (f.ClusterExists || f.InRecreation != nil):
-		f.add("unknown", "", "", true, "the k3s API does not answer%s, so the members are unknown", block.Because(c.API))
+		f.add("unknown", "", "", true, "the k3s API does not answer%s, so the members are unknown", blocker.Because(c.API))
 	case fact.IsYes(c.API) && !fact.IsYes(c.Etcd):
-		f.add("unknown", "", "", true, "etcd does not answer%s", block.Because(c.Etcd))
+		f.add("unknown", "", "", true, "etcd does not answer%s", blocker.Because(c.Etcd))
 	}
 	if !f.ClusterExists {
 		return
@@ -112,9 +112,9 @@ func (f *finder) quorum() {
 	}
 	switch left := c.Tally().Spare(); {
 	case left < 0:
-		f.add("quorum", "", "", true, "the quorum is lost: %s; Kubernetes does not answer until enough of them are back", c.Arithmetic())
+		f.add("quorum", "", "", true, "the quorum is lost: %s; Kubernetes does not answer until enough of them are back", c.QuorumText())
 	case left == 0 && c.Voters > 1:
-		f.add("quorum", "", "", c.Healthy < c.Voters, "no voter may fail: %s", c.Arithmetic())
+		f.add("quorum", "", "", c.Healthy < c.Voters, "no voter may fail: %s", c.QuorumText())
 	}
 	if c.Voters == 2 {
 		f.add("two-servers", "", "", false, "with two servers, the cluster stops if either fails: add a third one, or keep only one")
@@ -135,9 +135,9 @@ func (f *finder) members() {
 		case g.Host != nil && g.Host.Drained:
 			f.add("stopped-voter", g.Name, cluster.MemberName(e), false, "it is off while %s is drained, but still counts as a voter", g.Want.Host)
 		case g.Want.Standby() || g.Situation == Stopped:
-			f.add("stopped-voter", g.Name, cluster.MemberName(e), true, "it is stopped, but still counts as a voter, so fewer others may fail; %s", wayout.Remove.To("start it, or remove it", g.Name))
+			f.add("stopped-voter", g.Name, cluster.MemberName(e), true, "it is stopped, but still counts as a voter, so fewer others may fail; %s", remediation.Remove.To("start it, or remove it", g.Name))
 		case fact.IsNo(e.GetHealthy()):
-			f.add("not-member", g.Name, cluster.MemberName(e), true, "its etcd member is unhealthy%s", block.Because(e.GetHealthy()))
+			f.add("not-member", g.Name, cluster.MemberName(e), true, "its etcd member is unhealthy%s", blocker.Because(e.GetHealthy()))
 		}
 	}
 }
@@ -166,29 +166,29 @@ func (f *finder) nodes() {
 		g := byNode[n.GetName()]
 		if g == nil {
 			dropped := f.DroppedWithNode(n.GetName())
-			text := wayout.Textf("belongs to no guest of the Spec%v", ghostAdvice(n))
+			text := remediation.Textf("belongs to no guest of the Spec%v", ghostAdvice(n))
 			if dropped != "" {
-				text = wayout.Textf("belongs to %s, which left the Spec and is not deleted yet", dropped)
+				text = remediation.Textf("belongs to %s, which left the Spec and is not deleted yet", dropped)
 			}
 			f.add("ghost-node", dropped, n.GetName(), !fact.IsYes(n.GetReady()), "Node %s %s", n.GetName(), text)
 			continue
 		}
 		switch {
 		case fact.IsNo(n.GetReady()):
-			f.add("not-ready", g.Name, n.GetName(), true, "Node %s is not Ready%s", n.GetName(), block.Because(n.GetReady()))
+			f.add("not-ready", g.Name, n.GetName(), true, "Node %s is not Ready%s", n.GetName(), blocker.Because(n.GetReady()))
 		case !fact.IsYes(n.GetReady()):
-			f.add("not-ready", g.Name, n.GetName(), true, "it is unknown whether Node %s is Ready%s", n.GetName(), block.Because(n.GetReady()))
+			f.add("not-ready", g.Name, n.GetName(), true, "it is unknown whether Node %s is Ready%s", n.GetName(), blocker.Because(n.GetReady()))
 		}
 		// Only a person can tell whether the cordon is wanted, or left over from an interrupted run.
 		if n.GetCordoned() {
 			f.add("cordoned", g.Name, n.GetName(), false, "Node %s is cordoned and takes no new pods; to change that: k3s kubectl uncordon %s", n.GetName(), n.GetName())
 		}
 		if v := n.GetVersion(); v != "" && v != f.Spec.K3s.Version {
-			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; %s", n.GetName(), v, f.Spec.K3s.Version, wayout.Plan.To("see"))
+			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; %s", n.GetName(), v, f.Spec.K3s.Version, remediation.Plan.To("see"))
 		}
 		want := f.Spec.Guests[g.Name]
 		if n.GetServer() != want.IsServer() {
-			f.add("config", g.Name, n.GetName(), true, "Node %s is %s, the Spec says %s; %s", n.GetName(), roleWord(n.GetServer()), roleWord(want.IsServer()), wayout.Recreate.To("to change it", g.Name))
+			f.add("config", g.Name, n.GetName(), true, "Node %s is %s, the Spec says %s; %s", n.GetName(), roleWord(n.GetServer()), roleWord(want.IsServer()), remediation.Recreate.To("to change it", g.Name))
 		}
 		if a := n.GetAddress(); a != "" && want.NICs[0].Address.IsValid() && a != want.NICs[0].Address.Addr().String() {
 			f.add("address", g.Name, n.GetName(), true, "Node %s is at %s, the Spec says %s", n.GetName(), a, want.NICs[0].Address.Addr())
@@ -199,10 +199,10 @@ func (f *finder) nodes() {
 	}
 	for _, g := range f.Guests {
 		if s := g.Condition.Signal; s == SignalOldData || s == SignalOtherData {
-			why := block.Refused(g.Condition.Reason).With(f.Stray(g).Ways(g.Name)...)
-			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", wayout.Text{Words: why.Line(), Ways: why.Ways()})
+			why := blocker.Refused(g.Condition.Reason).With(f.UnusableData(g).Ways(g.Name)...)
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", remediation.Text{Words: why.Line(), Ways: why.Ways()})
 		} else if g.Want.IsMember() && onEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
-			f.add("not-member", g.Name, g.Want.NodeName(), true, "it has no Node; %s", wayout.Join.To("join it with", g.Name))
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "it has no Node; %s", remediation.Join.To("join it with", g.Name))
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (f *finder) servers() {
 		}
 	}
 	if len(oldToken) > 0 {
-		f.add("config", "", "", true, "the cluster's token was rotated, and k3s would not start again with the old one in %s; %s", strings.Join(oldToken, ", "), wayout.Apply.To("to give them the new one"))
+		f.add("config", "", "", true, "the cluster's token was rotated, and k3s would not start again with the old one in %s; %s", strings.Join(oldToken, ", "), remediation.Apply.To("to give them the new one"))
 	}
 	keys := map[string]bool{}
 	for _, flags := range configs {
@@ -289,9 +289,9 @@ func (f *finder) certificate(g *Guest, has []string) {
 
 // ghostAdvice says how to remove a Node that has no machine, as after the restore of an older snapshot. k3s then
 // removes its etcd member too.
-func ghostAdvice(n *homelabv1.Node) wayout.Text {
+func ghostAdvice(n *homelabv1.Node) remediation.Text {
 	if fact.IsYes(n.GetReady()) {
-		return wayout.Text{}
+		return remediation.Text{}
 	}
-	return wayout.Textf(", and is not Ready; %v", wayout.OnHost("", "if its machine is gone", "kubectl delete node %s", n.GetName()))
+	return remediation.Textf(", and is not Ready; %v", remediation.OnHost("", "if its machine is gone", "kubectl delete node %s", n.GetName()))
 }

@@ -42,8 +42,8 @@ func NewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
 	return true
 }
 
-// Stranger names the machine that has an address, unless that is a guest of this Spec. Otherwise it returns "".
-func (st *State) Stranger(a netip.Addr) string {
+// OtherAddressOwner names the machine that has an address, unless that is a guest of this Spec. Otherwise it returns "".
+func (st *State) OtherAddressOwner(a netip.Addr) string {
 	if st.machines == nil {
 		st.machines = map[netip.Addr][]inventory.Machine{}
 		hosts := make(map[string]inventory.Observed, len(st.Fleet.Order))
@@ -62,7 +62,7 @@ func (st *State) Stranger(a netip.Addr) string {
 			return m.String()
 		}
 	}
-	mac, answers := st.Want.Answering[a]
+	mac, answers := st.Desired.Answering[a]
 	isOurs := func(vm *homelabv1.VirtualMachine) bool {
 		return slices.ContainsFunc(vm.GetMacs(), func(own string) bool { return strings.EqualFold(own, mac) }) && st.ofThisSpec(vm)
 	}
@@ -75,10 +75,10 @@ func (st *State) Stranger(a netip.Addr) string {
 // ofThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
 func (st *State) ofThisSpec(vm *homelabv1.VirtualMachine) bool {
 	claimed, err := mark.Parse(vm.GetMark())
-	if err != nil || st.Want.VerifyMark == nil || st.Want.OfOthers[claimed.Guest] {
+	if err != nil || st.Desired.VerifyMark == nil || st.Desired.OfOthers[claimed.Guest] {
 		return false
 	}
-	owner := st.Want.VerifyMark(vm, claimed.Guest)
+	owner := st.Desired.VerifyMark(vm, claimed.Guest)
 	return owner.Ours || owner.Replaced
 }
 

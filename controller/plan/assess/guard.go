@@ -5,55 +5,55 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Guard returns why a VM must not be changed now: it is protected, or Proxmox is working on it.
-func (st *State) Guard(host string, vm *homelabv1.VirtualMachine) block.Reason {
+func (st *State) Guard(host string, vm *homelabv1.VirtualMachine) blocker.Reason {
 	if v := st.Protection(host, vm.GetVmid(), vm); v.Blocks() {
 		return v
 	}
-	return Occupied(vm, vm.GetTasks())
+	return LockOrTask(vm, vm.GetTasks())
 }
 
 // Protection refuses a VM that a person has put out of our reach. vm is nil if only its VMID is taken.
-func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachine) block.Reason {
-	keepsVM := st.Want.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostTurn, OpGate)
+func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
+	keepsVM := st.Desired.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostTurn, OpGate)
 	if vm.GetHaIgnored() && !keepsVM {
-		return block.Refused(fmt.Sprintf("VM %d is a resource of Proxmox HA, although an ignored one", vmid)).With(
-			wayout.OnHost(host, "to allow changes", "ha-manager remove vm:%d", vmid))
+		return blocker.Refused(fmt.Sprintf("VM %d is a resource of Proxmox HA, although an ignored one", vmid)).With(
+			remediation.OnHost(host, "to allow changes", "ha-manager remove vm:%d", vmid))
 	}
 	return st.PowerProtection(host, vmid, vm)
 }
 
 // PowerProtection is Protection for a start or a stop. For those, Proxmox treats a VM that HA ignores like any other.
-func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) block.Reason {
+func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case st.Protected(vmid):
-		return block.Refused(fmt.Sprintf("VM %d is in %s", vmid, st.ProtectList(vmid))).With(wayout.Edit("protect", "", "to allow changes, take it out of that list"))
+		return blocker.Refused(fmt.Sprintf("VM %d is in %s", vmid, st.ProtectList(vmid))).With(remediation.Edit("protect", "", "to allow changes, take it out of that list"))
 	case UnderHA(vm):
-		return block.Refused(fmt.Sprintf("VM %d is managed by Proxmox HA", vmid)).With(wayout.OnHost(host, "leave it to HA; or, to remove it from HA", "ha-manager remove vm:%d", vmid))
+		return blocker.Refused(fmt.Sprintf("VM %d is managed by Proxmox HA", vmid)).With(remediation.OnHost(host, "leave it to HA; or, to remove it from HA", "ha-manager remove vm:%d", vmid))
 	case vm.GetProtection():
-		return block.Refused(fmt.Sprintf("VM %d has Proxmox's protection flag set", vmid)).With(wayout.OnHost(host, "to allow changes", "qm set %d --protection 0", vmid))
+		return blocker.Refused(fmt.Sprintf("VM %d has Proxmox's protection flag set", vmid)).With(remediation.OnHost(host, "to allow changes", "qm set %d --protection 0", vmid))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
-// Occupied returns the lock of a VM, or else the first of its tasks that count.
-func Occupied(vm *homelabv1.VirtualMachine, tasks []string) block.Reason {
+// LockOrTask returns the lock of a VM, or else the first of its tasks that count.
+func LockOrTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	if lock := vm.GetLock(); lock != "" {
-		return block.Busy(fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), lock))
+		return blocker.Busy(fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), lock))
 	}
 	return runningTask(vm, tasks)
 }
 
-func runningTask(vm *homelabv1.VirtualMachine, tasks []string) block.Reason {
+func runningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	if len(tasks) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Busy(fmt.Sprintf("VM %d has a task running: %s", vm.GetVmid(), tasks[0]))
+	return blocker.Busy(fmt.Sprintf("VM %d has a task running: %s", vm.GetVmid(), tasks[0]))
 }
 
 // TasksBesidesStart returns the tasks of a VM that do not start it.
@@ -62,7 +62,7 @@ func TasksBesidesStart(vm *homelabv1.VirtualMachine) []string {
 }
 
 // GuardRollBack is Guard for what an interrupted creation or destruction has left. Its lock is our own.
-func (st *State) GuardRollBack(open *Intent) block.Reason {
+func (st *State) GuardRollBack(open *Intent) blocker.Reason {
 	vmid := open.Intent.GetIdentity().GetVmid()
 	vm := open.Host.VMs[vmid]
 	if v := st.Protection(open.Host.Name, vmid, vm); v.Blocks() {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -29,7 +29,7 @@ type Guest struct {
 	Target  *inventory.Host // the host that the guest is to move to, or nil
 
 	Situation Situation
-	Blocked   block.Reason              // why nothing can be done in this situation
+	Blocked   blocker.Reason            // why nothing can be done in this situation
 	VM        *homelabv1.VirtualMachine // nil unless our VM was seen on Host
 	Owner     inventory.Ownership
 	Look      *homelabv1.GuestLook // nil unless the agent looked into the guest
@@ -42,10 +42,10 @@ type Guest struct {
 	VMID            int32
 	UUID            string
 	Generation      int32
-	NoVMID          block.Reason // why a new VM gets no VMID
-	Memory          int64        // the memory of a new VM, in bytes
-	Lacks           block.Reason // what the host lacks to create or start the VM
-	reservedToStart bool         // the State has reserved the memory of its stopped VM
+	NoVMID          blocker.Reason // why a new VM gets no VMID
+	Memory          int64          // the memory of a new VM, in bytes
+	Lacks           blocker.Reason // what the host lacks to create or start the VM
+	reservedToStart bool           // the State has reserved the memory of its stopped VM
 
 	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
 	Holders      []inventory.Place // its holder VMs on its host
@@ -59,8 +59,8 @@ func (g *Guest) fromSpec(st *State, name string) {
 	g.Name = name
 	g.Stated = st.Spec.Guests[name]
 	g.Record = &st.noRecord
-	g.History = st.Want.History[name]
-	if r, ok := st.Want.Guests[name]; ok {
+	g.History = st.Desired.History[name]
+	if r, ok := st.Desired.Guests[name]; ok {
 		g.Record = new(r)
 	}
 	g.Want = g.Stated
@@ -73,7 +73,7 @@ func (g *Guest) fromSpec(st *State, name string) {
 			g.Target = nil // it moves when that host is back
 		}
 	}
-	if there := st.Fleet.Ours[name]; st.Want.Operation.Deletes() && len(there) == 1 && there[0].VM.GetUuid() == g.Record.UUID && there[0].Host != g.Want.Host {
+	if there := st.Fleet.Ours[name]; st.Desired.Operation.Deletes() && len(there) == 1 && there[0].VM.GetUuid() == g.Record.UUID && there[0].Host != g.Want.Host {
 		here := *g.Want // Proxmox has moved the VM, and it is destroyed where it is
 		here.Host = there[0].Host
 		g.Want = &here
@@ -82,7 +82,7 @@ func (g *Guest) fromSpec(st *State, name string) {
 	findLost(st, g)
 	findHolder(st, g)
 	classify(st, g)
-	if op := st.Want.Operation; g.Record.Stale && (op.Deletes() || op.Recreates()) {
+	if op := st.Desired.Operation; g.Record.Stale && (op.Deletes() || op.Recreates()) {
 		g.assumeDataDisks()
 	}
 }

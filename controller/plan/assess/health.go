@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Health is the state of a guest that people see. Its values are part of the JSON contract.
@@ -19,11 +19,11 @@ type Health string
 
 // The values of Health.
 const (
-	Healthy  Health = "healthy" // booted and, for a member, Ready
-	OnItsWay Health = "booting"
-	Unwell   Health = "unwell"
-	Standby  Health = "standby"
-	Unknown  Health = "unknown" // not observed, or absent
+	Healthy   Health = "healthy" // booted and, for a member, Ready
+	Booting   Health = "booting"
+	Unhealthy Health = "unwell"
+	Standby   Health = "standby"
+	Unknown   Health = "unknown" // not observed, or absent
 )
 
 // Absence is the reason in the Condition of a guest that has no VM.
@@ -41,7 +41,7 @@ type Condition struct {
 	Due   bool
 	DueAt time.Time
 	// Warning is a remark about a healthy guest.
-	Warning block.Reason
+	Warning blocker.Reason
 	// Doubted is true if the guest showed a fault when it was last checked, and could not be checked now.
 	Doubted bool
 }
@@ -58,13 +58,13 @@ func (c Condition) Text(now time.Time) string {
 	if ok {
 		why = ": " + why
 	}
-	return what + block.Since(c.Since, now) + why
+	return what + blocker.Since(c.Since, now) + why
 }
 
 func conditionOf(st *State, g *Guest) Condition {
 	c := judgeHealth(st, g)
 	if lacking := g.Disks().Lacking(); len(lacking) > 0 && (c.Health == Healthy || c.Health == Standby) && !g.Host.Drained {
-		return Condition{Health: Unwell, Signal: SignalDiskMissing, Reason: "it lacks its data disk " + strings.Join(lacking, ", ")}
+		return Condition{Health: Unhealthy, Signal: SignalDiskMissing, Reason: "it lacks its data disk " + strings.Join(lacking, ", ")}
 	}
 	if !c.Until.After(st.Now) {
 		c.Until = time.Time{} // the boot is overdue, so its end is unknown
@@ -82,12 +82,12 @@ func judgeHealth(st *State, g *Guest) Condition {
 	case Absent:
 		return Condition{Health: Unknown, Reason: Absence}
 	case HalfBuilt:
-		return Condition{Health: Unwell, Signal: SignalHalfBuilt, Reason: "half-built"}
+		return Condition{Health: Unhealthy, Signal: SignalHalfBuilt, Reason: "half-built"}
 	case Unfinished:
-		return Condition{Health: Unwell, Signal: SignalHalfBuilt, Reason: "its creation was interrupted"}
+		return Condition{Health: Unhealthy, Signal: SignalHalfBuilt, Reason: "its creation was interrupted"}
 	case InFlight:
-		return Condition{Health: OnItsWay, Reason: g.Blocked.Text}
-	case Stopped, Paused, Booting, Booted:
+		return Condition{Health: Booting, Reason: g.Blocked.Text}
+	case Stopped, Paused, StillBooting, Booted:
 	}
 	if g.Want.Standby() {
 		c := Condition{Health: Standby}
@@ -102,7 +102,7 @@ func judgeHealth(st *State, g *Guest) Condition {
 			return judgeSignal(st, g, s)
 		}
 	}
-	if g.Situation == Booting {
+	if g.Situation == StillBooting {
 		if hadFault(st, g, blind) {
 			return Condition{Health: Unknown, Reason: "it was unhealthy at its last check, and could not be checked now", Doubted: true}
 		}
@@ -200,8 +200,8 @@ func (st *State) BootWait(g *Guest) string {
 }
 
 // judgeSignal returns the condition of a guest that shows a signal.
-func judgeSignal(st *State, g *Guest, s Sighting) Condition {
-	c := Condition{Health: Unwell, Signal: s.Signal, Reason: s.Text, Since: signalSince(st, g, s)}
+func judgeSignal(st *State, g *Guest, s Symptom) Condition {
+	c := Condition{Health: Unhealthy, Signal: s.Signal, Reason: s.Text, Since: signalSince(st, g, s)}
 	waits := s.Text
 	if (s.Signal == SignalSilent || s.Signal == SignalSSHRefused) && awaitsSSH(st, g) {
 		waits = waitingForSSH
@@ -212,14 +212,14 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 		c.DueAt = until // a host that starts all its guests may be too busy to answer, so the repair still waits
 		return c
 	default:
-		return Condition{Health: OnItsWay, Reason: waits + "; " + why, Until: until}
+		return Condition{Health: Booting, Reason: waits + "; " + why, Until: until}
 	}
 	switch s.Signal {
 	case SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked:
 		c.Due = true
 	case SignalSilent:
 		if until := bootsUntil(st, g, c.Since); !until.IsZero() {
-			return Condition{Health: OnItsWay, Reason: waits, Until: until}
+			return Condition{Health: Booting, Reason: waits, Until: until}
 		}
 		heard, lag := heardByCluster(st, g)
 		if st.CordonedByOthers(g) {
@@ -234,7 +234,7 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 		}
 	case SignalSSHRefused, SignalWrongMachine: // normal until sshd runs and has its host key
 		if until := bootsUntil(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
-			return Condition{Health: OnItsWay, Reason: waits, Until: until}
+			return Condition{Health: Booting, Reason: waits, Until: until}
 		}
 	default: // only shown
 	}
@@ -274,7 +274,7 @@ func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 		if until.IsZero() && g.VM.GetProcessStarted() != nil {
 			until = g.Host.Time(g.VM.GetProcessStarted()).Add(g.Want.Timeouts.Boot + g.Want.Timeouts.CloudInit)
 		}
-		return Condition{Health: OnItsWay, Reason: waits, Until: until}, true
+		return Condition{Health: Booting, Reason: waits, Until: until}, true
 	case g.Look == nil:
 		return Condition{Health: Unknown, Reason: "not checked"}, true
 	case fact.IsNo(g.Look.GetBooted()):
@@ -282,13 +282,13 @@ func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 			waits = "not booted"
 		}
 		if until := bootsUntil(st, g, st.Now); !until.IsZero() {
-			return Condition{Health: OnItsWay, Reason: waits, Until: until}, true
+			return Condition{Health: Booting, Reason: waits, Until: until}, true
 		}
-		return Condition{Health: Unwell, Reason: waits}, true
+		return Condition{Health: Unhealthy, Reason: waits}, true
 	case PartlySilent(st, g).Blocks():
 		return Condition{}, false
 	}
-	return Condition{Health: Unknown, Reason: "it is unknown whether it has booted" + block.Because(g.Look.GetBooted())}, true
+	return Condition{Health: Unknown, Reason: "it is unknown whether it has booted" + blocker.Because(g.Look.GetBooted())}, true
 }
 
 // PowerUnknownText describes a VM whose process runs while QEMU does not answer.
@@ -301,18 +301,18 @@ func PowerUnknownText(g *Guest) string {
 }
 
 // PartlySilent warns of a guest in which either the guest agent or SSH answers, but not both.
-func PartlySilent(st *State, g *Guest) block.Reason {
+func PartlySilent(st *State, g *Guest) blocker.Reason {
 	switch {
 	case lacksGuestAgent(st, g):
-		return block.Warning(strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n" + g.Look.GetGuestAgentFailure())).With(
-			wayout.InGuest(g.Name, "to see why", "journalctl -u hl-guest-agent"))
+		return blocker.Warning(strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n" + g.Look.GetGuestAgentFailure())).With(
+			remediation.InGuest(g.Name, "to see why", "journalctl -u hl-guest-agent"))
 	case g.Look == nil || g.NeverBooted() || justStarted(st, g): // the observation may be a few seconds old
 	case fact.IsYes(g.Look.GetBooted()) && fact.IsNo(g.Look.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
-		return block.Warning("its guest agent does not answer, but SSH does" + block.Because(g.Look.GetGuestAgent()))
+		return blocker.Warning("its guest agent does not answer, but SSH does" + blocker.Because(g.Look.GetGuestAgent()))
 	case fact.IsNo(g.Look.GetSsh()) && sshSilent(g.Look.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
-		return block.Warning("SSH does not answer, but its guest agent does" + block.Because(g.Look.GetSsh()))
+		return blocker.Warning("SSH does not answer, but its guest agent does" + blocker.Because(g.Look.GetSsh()))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // lacksGuestAgent reports whether the installation of a booted guest's guest agent has failed, or takes long.
@@ -328,14 +328,14 @@ func justStarted(st *State, g *Guest) bool {
 }
 
 // judgeMember judges a booted guest by its membership in the cluster.
-func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
+func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
 	doubt := PartlySilent(st, g)
 	if !g.Want.IsMember() {
 		return Condition{Health: Healthy, Warning: doubt}
 	}
 	state, why := st.Membership(g)
-	ofK3s := slices.IndexFunc(seen, func(s Sighting) bool { return s.Signal == SignalK3sDown || s.Signal == SignalNotReady })
-	c := Condition{Health: Unwell, Signal: SignalMember, Reason: why}
+	ofK3s := slices.IndexFunc(seen, func(s Symptom) bool { return s.Signal == SignalK3sDown || s.Signal == SignalNotReady })
+	c := Condition{Health: Unhealthy, Signal: SignalMember, Reason: why}
 	switch {
 	case state == cluster.Healthy:
 		return Condition{Health: Healthy, Warning: cmp.Or(doubt, k3sWarning(st, g))}
@@ -344,7 +344,7 @@ func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
 	case state == cluster.None && why == "":
 		c.Reason = "not a member of the cluster"
 		return c
-	case state == cluster.Stray && st.Stray(g).Proven:
+	case state == cluster.Stray && st.UnusableData(g).Proven:
 		c.Signal = SignalOldData
 		return c
 	case state == cluster.Stray:
@@ -354,7 +354,7 @@ func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
 		return c
 	}
 	if grace, until := grace(st, g); grace != "" {
-		return Condition{Health: OnItsWay, Reason: why, Until: until}
+		return Condition{Health: Booting, Reason: why, Until: until}
 	}
 	if ofK3s < 0 {
 		return c

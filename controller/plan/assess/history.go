@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 )
 
-// Sighting is a signal that appeared in every observation from Since to Last. Text describes it for people.
-type Sighting struct {
+// Symptom is a signal that appeared in every observation from Since to Last. Text describes it for people.
+type Symptom struct {
 	Signal Signal    `json:"signal"`
 	Since  time.Time `json:"since"`
 	Last   time.Time `json:"last"`
@@ -20,13 +20,13 @@ type Sighting struct {
 
 // History holds the latest sighting of each signal of one guest. SignalWell stays when other signals
 // appear, so its Last is the time at which the guest was last healthy.
-type History []Sighting
+type History []Symptom
 
 // of returns the sighting of a signal for the VM with that uuid.
-func (h History) of(s Signal, uuid string) (Sighting, bool) {
-	i := slices.IndexFunc(h, func(x Sighting) bool { return x.Signal == s && x.UUID == uuid })
+func (h History) of(s Signal, uuid string) (Symptom, bool) {
+	i := slices.IndexFunc(h, func(x Symptom) bool { return x.Signal == s && x.UUID == uuid })
 	if i < 0 {
-		return Sighting{}, false
+		return Symptom{}, false
 	}
 	return h[i], true
 }
@@ -44,8 +44,8 @@ func (st *State) Track() map[string]History {
 		}
 	}
 	for _, name := range st.left {
-		s, ok := st.Want.History[name].of(SignalFolders, st.Want.Guests[name].UUID)
-		if ok && !st.Want.Guests[name].Deleted {
+		s, ok := st.Desired.History[name].of(SignalFolders, st.Desired.Guests[name].UUID)
+		if ok && !st.Desired.Guests[name].Deleted {
 			all[name] = History{s}
 		}
 	}
@@ -88,17 +88,17 @@ func track(st *State, g *Guest) History {
 			next = append(next, was)
 		}
 	}
-	if s, ok := volumesSighting(st, g); ok {
+	if s, ok := volumesSymptom(st, g); ok {
 		next = append(next, s)
 	}
 	if folders := st.volumeFolders(g); len(folders) > 0 {
-		next = append(next, listSighting(st, g, SignalFolders, folders))
+		next = append(next, listSymptom(st, g, SignalFolders, folders))
 	}
 	return next
 }
 
 // signalSince returns the time since which a signal has been seen without a gap.
-func signalSince(st *State, g *Guest, s Sighting) time.Time {
+func signalSince(st *State, g *Guest, s Symptom) time.Time {
 	if was, ok := g.History.of(s.Signal, g.VM.GetUuid()); ok && st.Now.Sub(was.Last) <= maxGap {
 		return was.Since
 	}

@@ -35,7 +35,7 @@ func imagesOf(st *State) *Images {
 		if i.Template != 0 {
 			im.origins[i.Name] = findOrigin(st, i)
 		}
-		im.current[i.Name] = currentBuild(i, st.Want.Present(i), im.origins[i.Name].VM.GetTemplateDisk())
+		im.current[i.Name] = currentBuild(i, st.Desired.Present(i), im.origins[i.Name].VM.GetTemplateDisk())
 	}
 	for _, h := range st.Fleet.Order {
 		for _, c := range h.Obs.GetImages() {
@@ -89,7 +89,7 @@ func (im *Images) ForNew(name string) *ImageChoice { return cmp.Or(im.gone[name]
 
 // Present returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
 // unless the Spec sets it.
-func (w Want) Present(i *spec.Image) records.Image {
+func (w Desired) Present(i *spec.Image) records.Image {
 	known, ok := w.Images[i.Name]
 	switch {
 	case i.SHA256 != "" && known.SHA256 != i.SHA256:
@@ -128,7 +128,7 @@ func (c *ImageChoice) TemplateID(host string) string { return c.workID("template
 func (c *ImageChoice) workID(verb, host string) string {
 	id := verb + "/" + host + "/" + c.Entry.Name
 	if c.Old {
-		id += "@" + Short(c.SHA256)
+		id += "@" + ShortDigest(c.SHA256)
 	}
 	return id
 }
@@ -150,7 +150,7 @@ func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
 	}
 	image := now.Entry
 	switch {
-	case was == "", was == im.Current(image).SHA256, wasName != "" && wasName != name, !cdrom && im.st.Want.Operation.Is(OpRecreateOutdated):
+	case was == "", was == im.Current(image).SHA256, wasName != "" && wasName != name, !cdrom && im.st.Desired.Operation.Is(OpRecreateOutdated):
 		return now
 	case im.copyOf(was) != nil:
 		c := im.copyOf(was)
@@ -161,7 +161,7 @@ func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
 	case !cdrom && im.Template(g, was) != nil:
 		return &ImageChoice{Entry: image, Old: true, Image: records.Image{SHA256: was}}
 	}
-	why := fmt.Sprintf("the image that it was created from (%s, sha256 %s…) is on no host that answers, and its source has another one now", name, Short(was))
+	why := fmt.Sprintf("the image that it was created from (%s, sha256 %s…) is on no host that answers, and its source has another one now", name, ShortDigest(was))
 	return &ImageChoice{Entry: image, Image: now.Image, Replaces: now.Replaces, Why: why}
 }
 

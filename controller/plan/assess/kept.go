@@ -35,7 +35,7 @@ func keptDisks(st *State) (all []KeptDisk) {
 	}
 	// The Spec's keep time may have been shortened, so the newest disk need not expire last.
 	newest := func(k KeptDisk) int {
-		if st.Want.Guests[k.Kept.Guest].Keeper.UUID == k.VM.GetUuid() {
+		if st.Desired.Guests[k.Kept.Guest].RollbackDiskVM.UUID == k.VM.GetUuid() {
 			return 1
 		}
 		return 0
@@ -85,7 +85,7 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), diskslot.System) })
 	undoBegun := g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), diskslot.System)
-	if n := len(all); n > 1 && undoBegun && all[n-1].VM.GetUuid() == g.Record.Keeper.UUID {
+	if n := len(all); n > 1 && undoBegun && all[n-1].VM.GetUuid() == g.Record.RollbackDiskVM.UUID {
 		all = all[:n-1]
 	}
 	if len(all) == 0 {

@@ -22,10 +22,10 @@ type LostVM struct {
 
 // findLost sets Lost. The guest's record then no longer has the disks that were on that host.
 func findLost(st *State, g *Guest) {
-	if len(st.Want.Removed) == 0 || len(st.Fleet.Ours[g.Name]) > 0 {
+	if len(st.Desired.Removed) == 0 || len(st.Fleet.Ours[g.Name]) > 0 {
 		return
 	}
-	if stillOnRemovedHost := g.Stated != nil && st.Want.Removed[g.Want.Host]; stillOnRemovedHost {
+	if stillOnRemovedHost := g.Stated != nil && st.Desired.Removed[g.Want.Host]; stillOnRemovedHost {
 		return
 	}
 	name := g.Name
@@ -33,8 +33,8 @@ func findLost(st *State, g *Guest) {
 		name = g.Want.Was
 	}
 	shown := slices.DeleteFunc(slices.Clone(st.Fleet.Lost[name]), func(p inventory.Place) bool { return p.Owner.Replaced })
-	switch r := st.Want.Guests[name]; {
-	case r.UUID != "" && st.Want.Removed[r.Host]:
+	switch r := st.Desired.Guests[name]; {
+	case r.UUID != "" && st.Desired.Removed[r.Host]:
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
 		g.Record = new(*g.Record) // an empty one is shared
 		g.Record.DataDisks = nil

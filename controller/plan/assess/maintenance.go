@@ -12,7 +12,7 @@ import (
 // Maintenance returns the record of a machine's last update or reboot, corrected by what is seen now. For a machine of another Spec,
 // that is the stored record.
 func (st *State) Maintenance(of records.Machine) records.Maintenance {
-	m := st.Want.Maintenance[of]
+	m := st.Desired.Maintenance[of]
 	if len(m.Awaited) > 0 {
 		m = withoutReturned(st, of.Name(), m)
 	}
@@ -20,22 +20,22 @@ func (st *State) Maintenance(of records.Machine) records.Maintenance {
 		return m
 	}
 	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil && h.Want.Enabled {
-		return m.Seen(hostSeen(st, h), st.Now)
+		return m.Observe(hostSeen(st, h), st.Now)
 	}
 	if g := st.byName[of.Name()]; !of.IsHost() && g != nil && g.VM != nil {
-		return m.Seen(guestSeen(st, g), st.Now)
+		return m.Observe(guestSeen(st, g), st.Now)
 	}
 	return m
 }
 
 // HostPackages returns a host's packages by the inspection, or else by its observation. It can be nil.
 func (st *State) HostPackages(h *inventory.Host) *homelabv1.Packages {
-	return cmp.Or(st.Want.Inspection.Hosts[h.Name].GetPackages(), h.Obs.GetPackages())
+	return cmp.Or(st.Desired.Inspection.Hosts[h.Name].GetPackages(), h.Obs.GetPackages())
 }
 
-func hostSeen(st *State, h *inventory.Host) records.MachineSeen {
-	drain, drained := st.Want.Drained[h.Name]
-	s := records.MachineSeen{Works: h.Obs != nil, BootID: h.Obs.GetBootId(), Drained: drained && !drain.Ended}
+func hostSeen(st *State, h *inventory.Host) records.MachineObservation {
+	drain, drained := st.Desired.Drained[h.Name]
+	s := records.MachineObservation{Works: h.Obs != nil, BootID: h.Obs.GetBootId(), Drained: drained && !drain.Ended}
 	if !s.Works && !s.Drained {
 		s.Fault = "it stopped answering"
 	}
@@ -45,11 +45,11 @@ func hostSeen(st *State, h *inventory.Host) records.MachineSeen {
 	return s
 }
 
-func guestSeen(st *State, g *Guest) records.MachineSeen {
-	s := records.MachineSeen{System: g.Record.SystemGeneration(), Packages: st.Packages(g)}
+func guestSeen(st *State, g *Guest) records.MachineObservation {
+	s := records.MachineObservation{System: g.Record.SystemGeneration(), Packages: st.Packages(g)}
 	switch {
 	case hasStep(g.Host, g.Name), g.Off() && g.Record.Resting:
-	case g.Condition.Health == Unwell:
+	case g.Condition.Health == Unhealthy:
 		s.Fault = g.Condition.Reason
 	case g.Condition.Health == Healthy:
 		s.Works = !g.Record.AwaitsVerify(g.Want)

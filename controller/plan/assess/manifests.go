@@ -30,7 +30,7 @@ func (dr Drift) Manifests() (l k3s.Losses, known bool) {
 		}
 	}
 	if view == nil {
-		files := serverFiles(dr.st.Want.Last)
+		files := serverFiles(dr.st.Desired.Last)
 		now := k3s.Sums(serverFiles(dr.st.Spec))
 		var changed []k3s.File
 		for setting, sum := range dr.g.Record.K3sFiles {

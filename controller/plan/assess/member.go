@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -15,7 +15,7 @@ import (
 
 // ClusterOf merges the servers' answers into the state of the k3s cluster. It is faster than Of while the
 // cluster answers.
-func ClusterOf(want Want, seen Seen) *cluster.State {
+func ClusterOf(want Desired, seen Observed) *cluster.State {
 	c := clusterOf(want, seen, inventory.Hosts(want.Spec, seen.Hosts, want.Paused))
 	if want.Cluster != nil && !fact.IsYes(c.API) {
 		return Of(want, seen, time.Time{}).Cluster // Of also finds out whether it is lost, which does not depend on the time
@@ -23,7 +23,7 @@ func ClusterOf(want Want, seen Seen) *cluster.State {
 	return c
 }
 
-func clusterOf(want Want, seen Seen, hosts []*inventory.Host) *cluster.State {
+func clusterOf(want Desired, seen Observed, hosts []*inventory.Host) *cluster.State {
 	answers := make([]cluster.Answer, 0, len(want.Guests))
 	for _, h := range hosts {
 		if h.Obs == nil {
@@ -46,7 +46,7 @@ func clusterOf(want Want, seen Seen, hosts []*inventory.Host) *cluster.State {
 // clusterExists reports whether a new cluster would be a second one. An interrupted cluster-init does not
 // count, as long as no other guest has k3s.
 func clusterExists(st *State) bool {
-	r := st.Want.Cluster
+	r := st.Desired.Cluster
 	begun := r != nil && r.GetCaHash() == ""
 	if created := r != nil && !begun; created || st.JoinsExisting() {
 		return true
@@ -119,7 +119,7 @@ func (st *State) InCluster(g *Guest) bool {
 
 // Membership returns the guest's relation to the cluster, and the reason.
 func (st *State) Membership(g *Guest) (cluster.Membership, string) {
-	if s := st.Stray(g); s.Why != "" && st.Cluster.Lost == "" {
+	if s := st.UnusableData(g); s.Why != "" && st.Cluster.Lost == "" {
 		return cluster.Stray, s.Text()
 	}
 	if !g.Want.IsServer() { // only an etcd member is found by its address
@@ -160,9 +160,9 @@ func (st *State) IsGuest(e *homelabv1.EtcdMember) bool {
 }
 
 // Leaving returns what the cluster loses when the guest leaves, and why it cannot afford that.
-func (st *State) Leaving(g *Guest) (cluster.Leaving, block.Reason) {
+func (st *State) Leaving(g *Guest) (cluster.Removal, blocker.Reason) {
 	if st.Spec.K3s == nil {
-		return cluster.Leaving{}, block.Reason{}
+		return cluster.Removal{}, blocker.Reason{}
 	}
 	return st.Cluster.MayLeave(st.lastMember(g, g.Member()), st.IsGuest)
 }

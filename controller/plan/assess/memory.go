@@ -1,23 +1,23 @@
 package assess
 
 import (
-	"github.com/homeiac/homelab/controller/plan/account"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // TakesMemory reports whether a guest is to run, now or after its host's next boot.
 func TakesMemory(g *spec.Guest) bool { return !g.Standby() || g.OnBoot }
 
 // demand describes a guest that needs so many bytes of its host.
-func demand(g *Guest, bytes int64) account.Memory {
+func demand(g *Guest, bytes int64) capacity.Memory {
 	recorded := g.Record.UUID != "" && !g.Record.Deleted
-	m := account.Memory{Needs: bytes, VMID: g.VMID, Exists: g.VM != nil || recorded}
+	m := capacity.Memory{Needs: bytes, VMID: g.VMID, Exists: g.VM != nil || recorded}
 	if len(g.Want.Options) > 0 {
 		m.Balloon = space.Balloon(&homelabv1.Hardware{MemoryBytes: bytes, Options: g.Want.Options, Pci: g.Want.PCI})
 	}
@@ -34,7 +34,7 @@ func (cp *Capacity) reserveMemory(g *Guest, bytes int64) {
 }
 
 // checkMemory returns the guest's memory in bytes, and adds a reason if the host lacks it.
-func (cp *Capacity) checkMemory(g *Guest, f *block.Reasons) (memory int64) {
+func (cp *Capacity) checkMemory(g *Guest, f *blocker.Reasons) (memory int64) {
 	switch w := g.Want.Memory; {
 	case w.Percent == 0:
 		memory = w.Bytes
@@ -42,8 +42,8 @@ func (cp *Capacity) checkMemory(g *Guest, f *block.Reasons) (memory int64) {
 		memory = g.Record.MemoryBytes // a share is resolved only once
 	case g.Host.Obs.GetMemoryBytes() > 0:
 		memory = cp.account.Share(g.Host, demand(g, 0), w.Percent)
-		if memory < account.LeastShare {
-			f.Refuse("memory: %d %% of what %s has free is %s, less than %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(account.LeastShare))
+		if memory < capacity.LeastShare {
+			f.Refuse("memory: %d %% of what %s has free is %s, less than %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(capacity.LeastShare))
 			return 0
 		}
 	}
@@ -52,7 +52,7 @@ func (cp *Capacity) checkMemory(g *Guest, f *block.Reasons) (memory int64) {
 }
 
 // CheckMoreMemory adds a reason if the host lacks the memory that the Spec now gives an existing guest.
-func (cp *Capacity) CheckMoreMemory(g *Guest, f *block.Reasons) { cp.checkMemory(g, f) }
+func (cp *Capacity) CheckMoreMemory(g *Guest, f *blocker.Reasons) { cp.checkMemory(g, f) }
 
 // ReserveMoreMemory reserves what an existing guest gets beyond its present memory, so that the next guest cannot count on it.
 func (cp *Capacity) ReserveMoreMemory(g *Guest) {
@@ -63,13 +63,13 @@ func (cp *Capacity) ReserveMoreMemory(g *Guest) {
 	}
 }
 
-// UnpromisedMemory returns the bytes that a host has left if every guest reaches its limit.
-func (cp *Capacity) UnpromisedMemory(h *inventory.Host) int64 { return cp.account.Unpromised(h) }
+// UncommittedMemory returns the bytes that a host has left if every guest reaches its limit.
+func (cp *Capacity) UncommittedMemory(h *inventory.Host) int64 { return cp.account.Uncommitted(h) }
 
 // MemoryWarning describes a host whose memory is short after the reservations, or returns "".
 func (cp *Capacity) MemoryWarning(h *inventory.Host) string { return cp.account.MemoryWarning(h) }
 
-func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *block.Reasons) {
+func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *blocker.Reasons) {
 	h := g.Host
 	m := demand(g, memory)
 	if mib := g.Want.BalloonMiB(); g.VM == nil && memory > 0 && mib > memory>>20 {
@@ -83,13 +83,13 @@ func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *block.Reasons) {
 		f.Unknown("the memory of %s is unknown", h.Name)
 	case cp.account.Holds(h, m), returnsAtItsSize(g, memory):
 	case cp.account.HoldsLater(h, m):
-		f.Unknown("memory: %s has just booted, so it is not known yet how much its other guests need", h.Name).Offer(wayout.WaitUntil(h.SettlesAt(cp.st.Now)).Then(wayout.Apply))
+		f.Unknown("memory: %s has just booted, so it is not known yet how much its other guests need", h.Name).Offer(remediation.WaitUntil(h.SettlesAt(cp.st.Now)).Then(remediation.Apply))
 	default:
-		v := f.Refuse("memory: %s needed, %s has %s free (%s)", human.Size(memory), h.Name, human.Less(max(cp.account.Free(h, m), 0), memory), cp.account.MemoryText(h, m))
+		v := f.Refuse("memory: %s needed, %s has %s free (%s)", human.Size(memory), h.Name, human.SizeBelow(max(cp.account.Free(h, m), 0), memory), cp.account.MemoryText(h, m))
 		v.Offer(cp.st.Correct("guests." + g.Name + ".memory"))
 		if cp.account.OnlyDefaultReserveLacks(h, m) {
 			key := "hosts." + h.Name + ".reserve.memory"
-			v.Offer(wayout.Edit(key, "", "if the host needs less for itself, state that as "+key))
+			v.Offer(remediation.Edit(key, "", "if the host needs less for itself, state that as "+key))
 		}
 	}
 }

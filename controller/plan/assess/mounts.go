@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
@@ -71,9 +71,9 @@ func (ds Disks) MountChanges(have Mounts, unsure func(slot string) bool) (change
 }
 
 // MayMount refuses a guest with mounts on a host whose agent is too old for them.
-func MayMount(g *Guest) block.Reason {
+func MayMount(g *Guest) blocker.Reason {
 	if g.Host.Obs.GetMountsDisks() || !slices.ContainsFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Mount != "" }) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return OldAgent(g.Host.Name, "for mount")
 }
@@ -91,7 +91,7 @@ func (ds Disks) Moving() Mounts { return ds.g.Look.GetMovingFolders() }
 // MountsOn returns what a kept system disk of the guest mounts at its boot, if a record says so.
 func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
 	system := g.Record.KeptSystems[k.Owner.Generation]
-	if system.Keeper != k.VM.GetUuid() { // the disk has been in use since that record
+	if system.RollbackDiskVM != k.VM.GetUuid() { // the disk has been in use since that record
 		return nil, false
 	}
 	return system.Mounts, system.Mounts != nil
@@ -102,11 +102,11 @@ func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
 func (st *State) LastWorkedWith(g *Guest, k *KeptDisk) bool {
 	r := g.Record
 	switch {
-	case r.Stale || r.Keeper.UUID != k.VM.GetUuid():
+	case r.Stale || r.RollbackDiskVM.UUID != k.VM.GetUuid():
 		return false
 	case st.MissingSystemDisk(g) != nil:
 		return true
 	}
 	neverWorked := r.Made && r.ReadyAt.IsZero() && (len(r.Mounts) == 0 || st.AwaitsRestore(g))
-	return neverWorked && !r.Keeper.ByUndo && k.Owner.Generation == g.Generation-int32(1+r.Failures)
+	return neverWorked && !r.RollbackDiskVM.ByUndo && k.Owner.Generation == g.Generation-int32(1+r.Failures)
 }

@@ -12,8 +12,8 @@ func HolderName(guest string) string { return "holder@" + guest }
 // HeldGuest is the reverse of HolderName. ok is false for any other name.
 func HeldGuest(name string) (guest string, ok bool) { return strings.CutPrefix(name, "holder@") }
 
-// NoGuest reports whether the name in a mark belongs to a holder, a template or a kept disk.
-func NoGuest(name string) bool {
+// IsAuxiliaryVM reports whether the name in a mark belongs to a holder, a template or a kept disk.
+func IsAuxiliaryVM(name string) bool {
 	_, holder := HeldGuest(name)
 	_, template := mark.TemplateOf(name)
 	_, kept := mark.KeptOf(name)

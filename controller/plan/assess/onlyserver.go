@@ -16,7 +16,7 @@ func KeepsAgents(r *homelabv1.ClusterRecord) bool {
 
 // serverInRecreation computes State.InRecreation. A record from a backup may be older than the end of the recreation.
 func serverInRecreation(st *State) *Guest {
-	r := st.Want.Cluster
+	r := st.Desired.Cluster
 	g := st.byName[r.GetFirstGuest()]
 	if !KeepsAgents(r) || r.GetStale() || g == nil {
 		return nil
@@ -56,5 +56,5 @@ func (st *State) RecreationSnapshot(g *Guest) *homelabv1.Snapshot {
 	if !st.AwaitsRestore(g) {
 		return nil
 	}
-	return st.Want.Cluster.GetRestoration().GetSnapshot()
+	return st.Desired.Cluster.GetRestoration().GetSnapshot()
 }

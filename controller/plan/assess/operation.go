@@ -46,7 +46,7 @@ const (
 	OpForgetCluster OperationKind = "forget-cluster"
 	// OpUpdate installs the updates of guests, in turn, and restarts those that need it.
 	OpUpdate OperationKind = "update"
-	// OpDownload, OpHostTurn and OpGate are parts of an update or a reboot of hosts (plan.Agenda). OpDownload only downloads.
+	// OpDownload, OpHostTurn and OpGate are parts of an update or a reboot of hosts (plan.Stages). OpDownload only downloads.
 	// OpHostTurn updates a host and its guests, and takes them down. OpGate checks those guests when they are back.
 	OpDownload OperationKind = "download"
 	OpHostTurn OperationKind = "host-turn"
@@ -98,8 +98,8 @@ type Operation struct {
 	All bool `json:"all,omitempty"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.
 	Everyone bool `json:"everyone,omitempty"`
-	// Upkeep is set for the parts of an update or a reboot.
-	Upkeep *Upkeep `json:"upkeep,omitempty"`
+	// Maintenance is set for the parts of an update or a reboot.
+	Maintenance *MaintenanceStage `json:"upkeep,omitempty" yaml:"upkeep"`
 }
 
 // Is reports whether the operation has one of the kinds. It is false for an apply.

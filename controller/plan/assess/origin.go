@@ -4,21 +4,21 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Origin is somebody's template that an image is copied from. It matters only while no host has the copy.
 type Origin struct {
 	Host    *inventory.Host
 	VM      *homelabv1.VirtualMachine
-	Missing block.Reason // why Host and VM are nil
+	Missing blocker.Reason // why Host and VM are nil
 }
 
 // findOrigin looks for an image's template on the hosts of the Spec.
@@ -31,23 +31,23 @@ func findOrigin(st *State, i *spec.Image) Origin {
 		}
 		switch vm := h.VMs[vmid]; {
 		case mayHide(st, h, vmid):
-			why := block.Skipped(fmt.Sprintf("template %d cannot be looked for on %s now", vmid, h.Name))
+			why := blocker.Skipped(fmt.Sprintf("template %d cannot be looked for on %s now", vmid, h.Name))
 			return Origin{Missing: why.With(nameHost(st, i, "bring "+h.Name+" back, or name another host that has it"))}
 		case !vm.GetTemplate() || hasOurMark(st, vm):
 		case found.VM != nil:
-			why := block.Refused(fmt.Sprintf("both %s and %s have a template %d", found.Host.Name, h.Name, vmid))
+			why := blocker.Refused(fmt.Sprintf("both %s and %s have a template %d", found.Host.Name, h.Name, vmid))
 			return Origin{Missing: why.With(nameHost(st, i, "name one of them"))}
 		default:
 			found = Origin{Host: h, VM: vm}
 		}
 	}
 	if found.VM == nil {
-		found.Missing = block.Refused(whyNoOrigin(st, i)).With(st.Correct("images." + i.Name))
+		found.Missing = blocker.Refused(whyNoOrigin(st, i)).With(st.Correct("images." + i.Name))
 	}
 	return found
 }
 
-func nameHost(st *State, i *spec.Image, what string) wayout.Way {
+func nameHost(st *State, i *spec.Image, what string) remediation.Way {
 	path := "images." + i.Name + ".host"
 	return st.Edit(path, "%s as %s", what, path)
 }
@@ -95,13 +95,13 @@ func (im *Images) NeedsCopy(c *ImageChoice) bool {
 }
 
 // CheckCopy adds why an image that no host has cannot be copied from its template now.
-func CheckCopy(st *State, c *ImageChoice, f *block.Reasons) {
+func CheckCopy(st *State, c *ImageChoice, f *blocker.Reasons) {
 	if st.Images.NeedsCopy(c) {
 		f.Add(whyNoCopy(st, c).After("image " + c.Entry.Name + ": "))
 	}
 }
 
-func whyNoCopy(st *State, c *ImageChoice) block.Reason {
+func whyNoCopy(st *State, c *ImageChoice) blocker.Reason {
 	o := st.Images.Origin(c.Entry)
 	if o.VM == nil {
 		return o.Missing
@@ -114,25 +114,25 @@ func whyNoCopy(st *State, c *ImageChoice) block.Reason {
 	case disk == nil:
 		return OldAgent(h.Name, "to copy a template, or its driver cannot do that")
 	case o.VM.GetLock() != "":
-		return block.Busy(name + " is locked (" + o.VM.GetLock() + ")")
+		return blocker.Busy(name + " is locked (" + o.VM.GetLock() + ")")
 	case st.Work.Transfers[c.FetchID(h.Name)]:
-		return block.Busy(name + " is still being copied")
+		return blocker.Busy(name + " is still being copied")
 	case disk.GetSlot() == "" && len(disk.GetOtherSlots()) == 0:
-		return block.Refused(name + " has no disk").With(st.Correct("images." + c.Entry.Name + ".template"))
+		return blocker.Refused(name + " has no disk").With(st.Correct("images." + c.Entry.Name + ".template"))
 	case disk.GetSlot() == "":
-		return block.Refused(name + " has several disks, and none is in its boot order").With(
-			wayout.OnHost(h.Name, "to name its system disk", "qm set %d --boot order=SLOT", c.Entry.Template))
+		return blocker.Refused(name + " has several disks, and none is in its boot order").With(
+			remediation.OnHost(h.Name, "to name its system disk", "qm set %d --boot order=SLOT", c.Entry.Template))
 	}
 	return checkCopyStorages(st, o, name, ImageStorage(h.Want, c.Entry))
 }
 
 // checkCopyStorages returns what is wrong with the storage of a template's disk, and with the one for its copy.
-func checkCopyStorages(st *State, o Origin, name, target string) block.Reason {
-	var f block.Reasons
+func checkCopyStorages(st *State, o Origin, name, target string) blocker.Reason {
+	var f blocker.Reasons
 	for _, v := range o.VM.GetVolumes() {
 		storage := pveparse.Storage(v.GetVolid())
 		if v.GetSlot() == o.VM.GetTemplateDisk().GetSlot() && fact.IsNo(o.Host.Storages[storage].GetActive()) {
-			f.Refuse("the disk of %s is on storage %s, which is not active", name, storage).Offer(wayout.Manual("activate it in Proxmox"))
+			f.Refuse("the disk of %s is on storage %s, which is not active", name, storage).Offer(remediation.Manual("activate it in Proxmox"))
 		}
 	}
 	if target == "" {
@@ -144,7 +144,7 @@ func checkCopyStorages(st *State, o Origin, name, target string) block.Reason {
 }
 
 // checkOrigin adds why a guest cannot be created from the template of its image.
-func (cp *Capacity) checkOrigin(g *Guest, f *block.Reasons) {
+func (cp *Capacity) checkOrigin(g *Guest, f *blocker.Reasons) {
 	st := cp.st
 	c := st.Images.For(g, false)
 	if c == nil || c.Entry.Template == 0 {
@@ -163,7 +163,7 @@ func (cp *Capacity) checkOrigin(g *Guest, f *block.Reasons) {
 }
 
 // originVMIDs returns the VMIDs of the templates that any Spec names. They are free while a template is rebuilt.
-func originVMIDs(w Want) (vmids []int32) {
+func originVMIDs(w Desired) (vmids []int32) {
 	specs := []*spec.Spec{w.Spec}
 	for _, other := range w.Others {
 		specs = append(specs, other.Spec)

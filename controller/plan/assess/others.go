@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/account"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/mark"
@@ -24,7 +24,7 @@ type OtherSpec struct {
 
 // ExpectOthers keeps the memory free that the stopped guests of other Specs need when they start. After a power cut,
 // the Spec that is applied first must not give it to new guests.
-func ExpectOthers(a *account.Account, others []OtherSpec, guests map[string]records.Guest, hosts map[string]*inventory.Host) {
+func ExpectOthers(a *capacity.Account, others []OtherSpec, guests map[string]records.Guest, hosts map[string]*inventory.Host) {
 	for _, other := range others {
 		for name, g := range other.Spec.Guests {
 			rec := guests[name]
@@ -60,7 +60,7 @@ func (st *State) ProtectList(vmid int32) string {
 	if st.Spec.Protected(int(vmid)) {
 		return "the Spec's protect list (" + st.At("protect") + ")"
 	}
-	for _, other := range st.Want.Others {
+	for _, other := range st.Desired.Others {
 		if !other.Destroyed && other.Spec.Protected(int(vmid)) {
 			return "the protect list of Spec " + other.Spec.Name
 		}
@@ -88,7 +88,7 @@ func (o OtherSpec) Addresses() map[netip.Addr]string {
 func (st *State) addressOfOther(a netip.Addr) string {
 	if st.othersAt == nil {
 		st.othersAt = map[netip.Addr]string{}
-		for _, other := range st.Want.Others {
+		for _, other := range st.Desired.Others {
 			if !other.Destroyed {
 				maps.Copy(st.othersAt, other.Addresses())
 			}
@@ -99,11 +99,11 @@ func (st *State) addressOfOther(a netip.Addr) string {
 
 // InOtherSpec reports whether another stored Spec lists a guest.
 func (st *State) InOtherSpec(guest string) bool {
-	return slices.ContainsFunc(st.Want.Others, func(o OtherSpec) bool { return o.Spec.Guests[guest] != nil })
+	return slices.ContainsFunc(st.Desired.Others, func(o OtherSpec) bool { return o.Spec.Guests[guest] != nil })
 }
 
 // OfOthers reports whether the name in a mark is that of another Spec's guest, or of a VM that keeps its disks.
-func (st *State) OfOthers(name string) bool { return st.Want.OfOthers[GuestOf(name)] }
+func (st *State) OfOthers(name string) bool { return st.Desired.OfOthers[GuestOf(name)] }
 
 // GuestOf returns the guest whose disks the VM with that name in its mark keeps. It returns any other name as it is.
 func GuestOf(name string) string {

@@ -3,14 +3,14 @@ package assess
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // CheckPool adds why the guest cannot join its resource pool.
-func CheckPool(st *State, g *Guest, f *block.Reasons) {
+func CheckPool(st *State, g *Guest, f *blocker.Reasons) {
 	pool := g.Want.Options[spec.PoolOption]
 	h := g.Host
 	switch known := h.Obs.GetPoolsKnown(); {
@@ -18,9 +18,9 @@ func CheckPool(st *State, g *Guest, f *block.Reasons) {
 	case known == nil:
 		f.Add(OldAgent(h.Name, "for pool"))
 	case !fact.IsYes(known):
-		f.Unknown("the resource pools of %s are unknown%s", h.Name, block.Because(known))
+		f.Unknown("the resource pools of %s are unknown%s", h.Name, blocker.Because(known))
 	case !slices.Contains(h.Obs.GetPools(), pool):
 		f.Refuse("there is no resource pool %s on %s", pool, h.Name).Offer(
-			wayout.OnHost(h.Name, "to create it", "pvesh create /pools --poolid %s", pool), st.Correct("guests."+g.Name+".pool"))
+			remediation.OnHost(h.Name, "to create it", "pvesh create /pools --poolid %s", pool), st.Correct("guests."+g.Name+".pool"))
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/hardware"
 	"github.com/homeiac/homelab/internal/pveparse"
@@ -22,7 +22,7 @@ func WhyHostTooOld(o *homelabv1.Observation, image *spec.Image) string {
 }
 
 // CheckProcessor refuses a guest whose image would not boot on its host's CPU, or on the CPU type in its options.
-func CheckProcessor(st *State, g *Guest, f *block.Reasons) {
+func CheckProcessor(st *State, g *Guest, f *blocker.Reasons) {
 	image := st.Spec.Images[g.Want.Image]
 	needs := image.CPULevel()
 	if needs == 0 {

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Quorum counts the cluster's voters without asking etcd. After a power cut the cluster answers nothing
@@ -22,7 +22,7 @@ type Quorum struct {
 	// TooFewRun is true if the cluster is silent because too few voters run. If enough run, the cause is unknown.
 	TooFewRun bool
 	// Apart explains that the voters cannot find each other after changes of address. It is empty if they can.
-	Apart block.Reason
+	Apart blocker.Reason
 
 	st *State
 }
@@ -48,7 +48,7 @@ func votersOf(st *State) (voters []*Guest) {
 		}
 	}
 	for _, name := range st.left {
-		if r := st.Want.Guests[name]; r.Joined && r.Role == spec.RoleServer && !st.Want.OfOthers[name] {
+		if r := st.Desired.Guests[name]; r.Joined && r.Role == spec.RoleServer && !st.Desired.OfOthers[name] {
 			voters = append(voters, droppedGuest(st, name))
 		}
 	}
@@ -62,7 +62,7 @@ func (q *Quorum) Dropped() []*Guest {
 
 // Responds reports whether the guest runs and is not silent, so that its k3s may answer.
 func (g *Guest) Responds() bool {
-	return (g.Situation == Booting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalSilent
+	return (g.Situation == StillBooting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalSilent
 }
 
 // Running counts the voters that run, or that the plan starts.
@@ -84,7 +84,7 @@ func (q *Quorum) Count() (off, failed, unseen int) {
 			unseen++
 		case g.Off(), g.Situation == Absent:
 			off++
-		case c.Health == Unwell && slices.Contains([]Signal{SignalSilent, SignalK3sDown, SignalNotReady, SignalOldData, SignalOtherData}, c.Signal):
+		case c.Health == Unhealthy && slices.Contains([]Signal{SignalSilent, SignalK3sDown, SignalNotReady, SignalOldData, SignalOtherData}, c.Signal):
 			failed++
 		}
 	}
@@ -129,7 +129,7 @@ func (q *Quorum) JustStarted(s *Guest) bool {
 
 // whyApart computes Apart. Servers know each other by their addresses in etcd. A server with a new address
 // can still reach those that kept theirs, and completes their quorum if they lack one vote at most.
-func (q *Quorum) whyApart() block.Reason {
+func (q *Quorum) whyApart() blocker.Reason {
 	var moved, back []string
 	var t cluster.Tally
 	for _, s := range q.st.Servers {
@@ -146,25 +146,25 @@ func (q *Quorum) whyApart() block.Reason {
 	}
 	missing := t.Needed() - 1 - t.Up
 	if missing <= 0 || q.st.Cluster.HasQuorum() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	way := wayout.Manual("give back " + strings.Join(back[:missing], ", ") + ": in your DHCP server, or as ip: in the Spec")
+	way := remediation.Manual("give back " + strings.Join(back[:missing], ", ") + ": in your DHCP server, or as ip: in the Spec")
 	for _, name := range moved[:missing] {
-		way = way.Then(wayout.Restart, name)
+		way = way.Then(remediation.Restart, name)
 	}
-	return block.Refused(fmt.Sprintf("%d of %d servers got new addresses, so they do not find each other, and etcd has no quorum", len(moved), t.Voters)).With(way.Then(wayout.Apply))
+	return blocker.Refused(fmt.Sprintf("%d of %d servers got new addresses, so they do not find each other, and etcd has no quorum", len(moved), t.Voters)).With(way.Then(remediation.Apply))
 }
 
 // Missing returns which servers the cluster still needs for a quorum, as a Skipped reason. That is zero if enough run or
 // are started.
-func (q *Quorum) Missing(starts Starts) block.Reason {
+func (q *Quorum) Missing(starts Starts) blocker.Reason {
 	switch {
 	case q.st.Cluster.Lost != "":
-		return q.st.Cluster.WhyLost().As(block.Skipped)
+		return q.st.Cluster.WhyLost().As(blocker.Skipped)
 	case q.Apart.Blocks():
-		return q.Apart.As(block.Skipped)
+		return q.Apart.As(blocker.Skipped)
 	case !q.TooFewRun || q.Running(starts).Holds():
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	var absent, off []string
 	for _, s := range q.Voters {
@@ -178,12 +178,12 @@ func (q *Quorum) Missing(starts Starts) block.Reason {
 			absent = append(absent, s.Name)
 		}
 	}
-	v := block.Skipped(fmt.Sprintf("the cluster has no quorum: %s; missing: %s", q.Text(starts), strings.Join(slices.Concat(off, absent), ", ")))
+	v := blocker.Skipped(fmt.Sprintf("the cluster has no quorum: %s; missing: %s", q.Text(starts), strings.Join(slices.Concat(off, absent), ", ")))
 	switch {
 	case len(off) > 0:
-		return v.With(wayout.Start.To("start them together", off...))
+		return v.With(remediation.Start.To("start them together", off...))
 	case len(q.st.UnseenHosts()) > 0:
-		return v.With(wayout.Manual("switch their hosts on"), DisableHost.FollowedBy(wayout.RestoreSome("and after that")), wayout.NewCluster.To("or, after that edit, for an empty cluster"))
+		return v.With(remediation.Manual("switch their hosts on"), DisableHost.FollowedBy(remediation.RestoreSome("and after that")), remediation.NewCluster.To("or, after that edit, for an empty cluster"))
 	case !q.HasBlockedVoter():
 		return v.With(IfClusterStaysDown...)
 	}
@@ -217,7 +217,7 @@ func (g *Guest) wiped() bool {
 // Otherwise it returns "".
 func (q *Quorum) clusterLost() string {
 	st := q.st
-	ours := st.Spec.K3s != nil && !st.JoinsExisting() && st.Want.Cluster.GetCaHash() != ""
+	ours := st.Spec.K3s != nil && !st.JoinsExisting() && st.Desired.Cluster.GetCaHash() != ""
 	if !ours || st.Cluster.Answers() || len(st.UnseenHosts()) > 0 {
 		return ""
 	}

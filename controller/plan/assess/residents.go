@@ -12,9 +12,9 @@ import (
 	"github.com/homeiac/homelab/internal/mark"
 )
 
-// Resident is a VM or a container, whoever owns it.
-type Resident struct {
-	Bystander
+// Instance is a VM or a container, whoever owns it.
+type Instance struct {
+	UnmanagedGuest
 	// Host is the name of its PVE node, if that is no host that answers.
 	Host string
 	// VM is nil for a container, and unless its host answers. Guest is nil unless it is in this Spec, and on its own host.
@@ -26,13 +26,13 @@ type Resident struct {
 	Storages, Addresses []string
 }
 
-// Residents returns the VMs of all hosts that answer, and what the inspection of h adds about its PVE cluster.
-func (st *State) Residents(h *inventory.Host) (all []*Resident) {
+// Instances returns the VMs of all hosts that answer, and what the inspection of h adds about its PVE cluster.
+func (st *State) Instances(h *inventory.Host) (all []*Instance) {
 	guests := map[*homelabv1.VirtualMachine]*Guest{}
 	for _, g := range st.Guests {
 		guests[g.VM] = g
 	}
-	byVMID := map[int32]*Resident{}
+	byVMID := map[int32]*Instance{}
 	hostOfNode := map[string]string{}
 	for _, on := range st.Fleet.Order {
 		samePVE := on == h || st.Fleet.SamePVE(on, h)
@@ -47,16 +47,16 @@ func (st *State) Residents(h *inventory.Host) (all []*Resident) {
 			}
 		}
 	}
-	found := st.Want.Inspection.Hosts[h.Name]
+	found := st.Desired.Inspection.Hosts[h.Name]
 	for _, c := range found.GetContainers() {
-		r := &Resident{Bystander: Bystander{c.GetVmid(), c.GetName(), true}, Host: h.Name, Runs: true, StartsAtBoot: c.GetOnboot()}
+		r := &Instance{UnmanagedGuest: UnmanagedGuest{c.GetVmid(), c.GetName(), true}, Host: h.Name, Runs: true, StartsAtBoot: c.GetOnboot()}
 		byVMID[r.VMID] = r
 		all = append(all, r)
 	}
 	for _, in := range found.GetResidents() {
 		r := byVMID[in.GetVmid()]
 		if r == nil {
-			r = &Resident{Bystander: Bystander{in.GetVmid(), in.GetName(), in.GetContainer()}, Host: cmp.Or(hostOfNode[in.GetNode()], in.GetNode()), Runs: in.GetRunning()}
+			r = &Instance{UnmanagedGuest: UnmanagedGuest{in.GetVmid(), in.GetName(), in.GetContainer()}, Host: cmp.Or(hostOfNode[in.GetNode()], in.GetNode()), Runs: in.GetRunning()}
 			all = append(all, r)
 		}
 		r.Up = time.Duration(in.GetUpSeconds()) * time.Second
@@ -73,9 +73,9 @@ func (st *State) Residents(h *inventory.Host) (all []*Resident) {
 	return all
 }
 
-func residentOf(on *inventory.Host, vm *homelabv1.VirtualMachine, g *Guest) *Resident {
-	r := &Resident{
-		Bystander: Bystander{VMID: vm.GetVmid(), Name: vm.GetName()}, Host: on.Name, VM: vm, Guest: g,
+func residentOf(on *inventory.Host, vm *homelabv1.VirtualMachine, g *Guest) *Instance {
+	r := &Instance{
+		UnmanagedGuest: UnmanagedGuest{VMID: vm.GetVmid(), Name: vm.GetName()}, Host: on.Name, VM: vm, Guest: g,
 		Runs: vm.GetPower() != homelabv1.Power_POWER_STOPPED && !vm.GetTemplate(), StartsAtBoot: StartsAtBoot(vm), Up: StartDelay(vm),
 		Storages: storagesInUse(vm), Addresses: slices.Clone(vm.GetAddresses()),
 	}
@@ -103,7 +103,7 @@ func StartDelay(vm *homelabv1.VirtualMachine) time.Duration {
 }
 
 // InAnySpec reports whether a resident is a guest of this Spec or of another.
-func (st *State) InAnySpec(r *Resident) bool {
+func (st *State) InAnySpec(r *Instance) bool {
 	m, err := mark.Parse(r.VM.GetMark())
 	return r.Guest != nil || (err == nil && st.InOtherSpec(m.Guest))
 }

@@ -9,19 +9,19 @@ import (
 	"strings"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Route says how Proxmox migrates a guest's VM to its Target. The rules are those of QemuMigrate.pm, and of the
+// Migration says how Proxmox migrates a guest's VM to its Target. The rules are those of QemuMigrate.pm, and of the
 // storage plugins' export formats.
-type Route struct {
+type Migration struct {
 	// Obstacles are the reasons for which Proxmox refuses, each with its way out.
-	Obstacles block.Reasons
+	Obstacles blocker.Reasons
 	// Stops says why a running VM must stop for the move, or is empty.
 	Stops string
 	// Unlinks are the slots of the linked clones that get a full copy first.
@@ -37,11 +37,11 @@ type Route struct {
 	planned map[string]string  // for each storage of those, where they go
 }
 
-// RouteOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
-func (st *State) RouteOf(g *Guest, stopped bool) *Route {
-	r := &Route{g: g, grows: st.Want.Operation == nil, planned: map[string]string{}}
+// MigrationOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
+func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
+	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
 	stops := []string{otherCPU(g), r.checkDevices(), r.checkReplication()}
-	r.checkSnippets(st.Want.Fleet)
+	r.checkSnippets(st.Desired.Fleet)
 	for _, d := range drivesOf(g) {
 		if r.isCopied(d) {
 			r.local = append(r.local, d)
@@ -56,8 +56,8 @@ func (st *State) RouteOf(g *Guest, stopped bool) *Route {
 	return r
 }
 
-func (r *Route) refuse(way wayout.Way, format string, args ...any) {
-	r.Obstacles.AddOnce(block.Refused(fmt.Sprintf(format, args...)).With(way))
+func (r *Migration) refuse(way remediation.Way, format string, args ...any) {
+	r.Obstacles.AddOnce(blocker.Refused(fmt.Sprintf(format, args...)).With(way))
 }
 
 // drivesOf returns the VM's drives, and the data disks that the Spec is about to add. An older agent reports only
@@ -100,7 +100,7 @@ var hostPort = regexp.MustCompile(`^((serial|parallel)\d+|ivshmem)$`)
 var deviceKey = regexp.MustCompile(`^(hostpci|usb)\d+$`)
 
 // checkDevices adds the devices that tie the VM to its host, and says why others need a stop.
-func (r *Route) checkDevices() (stops string) {
+func (r *Migration) checkDevices() (stops string) {
 	hw := r.g.VM.GetHardware()
 	if slices.ContainsFunc(r.g.VM.GetPending(), deviceKey.MatchString) {
 		stops = "a device of its host leaves it only when it stops"
@@ -118,7 +118,7 @@ func (r *Route) checkDevices() (stops string) {
 		case strings.HasPrefix(key, "virtiofs"):
 			stops = r.checkDevice("dir", "folder", value, pveparse.Options(value, "dirid")["dirid"])
 		case hostPort.MatchString(key) && value != "socket":
-			r.refuse(wayout.Manual("remove the setting for the move"), "its setting %s ties it to %s", key, r.g.Host.Name)
+			r.refuse(remediation.Manual("remove the setting for the move"), "its setting %s ties it to %s", key, r.g.Host.Name)
 		case key == "amd-sev", key == "intel-tdx", key == "vga" && pveparse.Options(value, "type")["clipboard"] == "vnc":
 			stops = "Proxmox does not move a running VM with its setting " + key
 		}
@@ -127,25 +127,25 @@ func (r *Route) checkDevices() (stops string) {
 }
 
 // checkDevice accepts a device that has a resource mapping on the Target. Such a device needs a stop.
-func (r *Route) checkDevice(kind, what, device, mapping string) (stops string) {
+func (r *Migration) checkDevice(kind, what, device, mapping string) (stops string) {
 	switch {
 	case mapping == "":
-		r.refuse(wayout.Manual("remove the device from the Spec or in Proxmox, or give it a resource mapping there"), "it has the %s %s of %s", what, device, r.g.Host.Name)
+		r.refuse(remediation.Manual("remove the device from the Spec or in Proxmox, or give it a resource mapping there"), "it has the %s %s of %s", what, device, r.g.Host.Name)
 	case !slices.Contains(r.g.Target.Obs.GetMappings(), kind+":"+mapping):
-		r.refuse(wayout.Manual("add one in Proxmox, under Datacenter"), "its %s %s has no known resource mapping on %s", what, mapping, r.g.Target.Name)
+		r.refuse(remediation.Manual("add one in Proxmox, under Datacenter"), "its %s %s has no known resource mapping on %s", what, mapping, r.g.Target.Name)
 	}
 	return fmt.Sprintf("it has the %s %s", what, mapping)
 }
 
 // replicated reports whether Proxmox replicates the VM to the Target.
-func (r *Route) replicated() bool {
+func (r *Migration) replicated() bool {
 	return slices.ContainsFunc(r.g.VM.GetReplications(), func(job *homelabv1.Replication) bool { return job.GetNode() == r.g.Target.Obs.GetNodeName() })
 }
 
-func (r *Route) checkReplication() (stops string) {
+func (r *Migration) checkReplication() (stops string) {
 	for _, job := range r.g.VM.GetReplications() {
 		if job.GetRemoving() && job.GetNode() == r.g.Target.Obs.GetNodeName() {
-			r.refuse(wayout.Wait(time.Time{}, "wait a minute").Then(wayout.Apply), "Proxmox is removing its replication job")
+			r.refuse(remediation.Wait(time.Time{}, "wait a minute").Then(remediation.Apply), "Proxmox is removing its replication job")
 		}
 		if !r.replicated() {
 			stops = fmt.Sprintf("Proxmox replicates it to %s, and not to %s", job.GetNode(), r.g.Target.Name)
@@ -155,7 +155,7 @@ func (r *Route) checkReplication() (stops string) {
 }
 
 // checkSnippets makes sure that the Target can hold the files that the VM needs to start.
-func (r *Route) checkSnippets(fleet string) {
+func (r *Migration) checkSnippets(fleet string) {
 	own := mark.OwnSnippet(r.g.VM.GetSnippets(), fleet, r.g.Generation).Volume
 	for _, volid := range r.g.VM.GetSnippets() {
 		storage, name := pveparse.Snippet(volid)
@@ -163,7 +163,7 @@ func (r *Route) checkSnippets(fleet string) {
 		has := slices.Contains(there.GetSnippets(), name)
 		switch {
 		case there == nil || fact.IsNo(there.GetActive()):
-			r.refuse(wayout.Manual("enable the storage there in Proxmox"), "its cloud-init snippet is on storage %s, which %s does not have", storage, r.g.Target.Name)
+			r.refuse(remediation.Manual("enable the storage there in Proxmox"), "its cloud-init snippet is on storage %s, which %s does not have", storage, r.g.Target.Name)
 		case !there.GetShared() && !has && (own == "" || !strings.HasPrefix(volid, strings.TrimSuffix(own, "yaml"))):
 			r.Foreign = append(r.Foreign, volid)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // migratedTypes are the types of storage from which Proxmox copies volumes to another host.
@@ -18,14 +18,14 @@ var migratedTypes = []string{"dir", "btrfs", "zfspool", "lvmthin", "lvm"}
 
 // isCopied reports whether Proxmox copies a drive to the Target. It adds an obstacle for one that it neither copies
 // nor finds there.
-func (r *Route) isCopied(d *homelabv1.Drive) bool {
+func (r *Migration) isCopied(d *homelabv1.Drive) bool {
 	g := r.g
 	volid := d.GetVolid()
 	storage := g.Host.Storages[pveparse.Storage(volid)]
 	switch there := g.Target.Storages[storage.GetName()]; {
 	case strings.HasPrefix(volid, "/") && d.GetShared():
 	case storage.GetShared() && (there == nil || fact.IsNo(there.GetActive())):
-		r.refuse(wayout.Manual("enable the storage there in Proxmox"), "%s is on storage %s, which is not active on %s", describeDrive(d), storage.GetName(), g.Target.Name)
+		r.refuse(remediation.Manual("enable the storage there in Proxmox"), "%s is on storage %s, which is not active on %s", describeDrive(d), storage.GetName(), g.Target.Name)
 	case storage.GetShared():
 	case d.GetCdrom() && !isCloudInit(d):
 		r.refuse(r.toRemove(d, "to eject it", "--"+d.GetSlot()+" none,media=cdrom"), "its CD %s is only on %s", volid, g.Host.Name)
@@ -64,25 +64,25 @@ func describeDrive(d *homelabv1.Drive) string {
 }
 
 // toRemove returns the way to take a drive out of the VM with qm set. A drive in a snapshot goes only with that.
-func (r *Route) toRemove(d *homelabv1.Drive, purpose, option string) wayout.Way {
+func (r *Migration) toRemove(d *homelabv1.Drive, purpose, option string) remediation.Way {
 	switch {
 	case d.GetInSnapshot():
 		return r.toDeleteSnapshots()
 	case d.GetSlot() == "":
-		return wayout.OnHost(r.g.Host.Name, "it waits for the next start; to see it", "qm pending %d", r.g.VMID)
+		return remediation.OnHost(r.g.Host.Name, "it waits for the next start; to see it", "qm pending %d", r.g.VMID)
 	}
-	return wayout.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, option)
+	return remediation.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, option)
 }
 
-func (r *Route) toMove(d *homelabv1.Drive) wayout.Way {
+func (r *Migration) toMove(d *homelabv1.Drive) remediation.Way {
 	if heldBySnapshot := d.GetInSnapshot() && !isCloudInit(d); heldBySnapshot || d.GetSlot() == "" {
 		return r.toRemove(d, "", "")
 	}
-	return wayout.OnHost(r.g.Host.Name, "to move it to a storage that both hosts can use", "qm disk move %d %s %s --delete 1", r.g.VMID, d.GetSlot(), r.commonStorage(d))
+	return remediation.OnHost(r.g.Host.Name, "to move it to a storage that both hosts can use", "qm disk move %d %s %s --delete 1", r.g.VMID, d.GetSlot(), r.commonStorage(d))
 }
 
 // commonStorage returns another storage for a drive that both hosts have, or else a placeholder.
-func (r *Route) commonStorage(d *homelabv1.Drive) string {
+func (r *Migration) commonStorage(d *homelabv1.Drive) string {
 	holdsDisks := func(s *homelabv1.Storage) bool {
 		return fact.IsYes(s.GetActive()) && slices.Contains(s.GetContent(), contentImages)
 	}
@@ -96,12 +96,12 @@ func (r *Route) commonStorage(d *homelabv1.Drive) string {
 	return "STORAGE"
 }
 
-func (r *Route) toDeleteSnapshots() wayout.Way {
+func (r *Migration) toDeleteSnapshots() remediation.Way {
 	return DeleteSnapshots(r.g, "to delete its snapshots ("+strings.Join(r.g.VM.GetSnapshots(), ", ")+")")
 }
 
 // checkClone has a linked clone copied first, and says why that needs a stop.
-func (r *Route) checkClone(d *homelabv1.Drive) (stops string) {
+func (r *Migration) checkClone(d *homelabv1.Drive) (stops string) {
 	g := r.g
 	linked := describeDrive(d) + " is a linked clone"
 	switch {
@@ -121,7 +121,7 @@ func (r *Route) checkClone(d *homelabv1.Drive) (stops string) {
 	return ""
 }
 
-func (r *Route) snapshotStops(d *homelabv1.Drive) string {
+func (r *Migration) snapshotStops(d *homelabv1.Drive) string {
 	if !d.GetInSnapshot() || d.GetCdrom() || r.replicates(d) {
 		return ""
 	}
@@ -129,14 +129,14 @@ func (r *Route) snapshotStops(d *homelabv1.Drive) string {
 }
 
 // replicates reports whether the Target has a copy of a volume already.
-func (r *Route) replicates(d *homelabv1.Drive) bool {
+func (r *Migration) replicates(d *homelabv1.Drive) bool {
 	return r.replicated() && !d.GetNotReplicated() && !d.GetCdrom() && r.g.Host.Storages[pveparse.Storage(d.GetVolid())].GetType() == "zfspool"
 }
 
 // mapStorages chooses a storage on the Target for each storage that is copied. Proxmox takes one for all disks of a
 // storage. A disk that is where the Spec has it goes where the Spec has it on the Target. Any other keeps the name of
 // its storage if it can.
-func (r *Route) mapStorages() {
+func (r *Migration) mapStorages() {
 	g := r.g
 	chosenBy := map[string]*homelabv1.Drive{}
 	key := "hosts." + g.Target.Name + ".storage"
@@ -149,11 +149,11 @@ func (r *Route) mapStorages() {
 		} else if here != from || kind == "" {
 			continue
 		} else if !ok {
-			r.refuse(wayout.Edit(key+"."+kind, "", "add "+key+"."+kind+" to the Spec"), "%s has no storage for %s", g.Target.Name, kind)
+			r.refuse(remediation.Edit(key+"."+kind, "", "add "+key+"."+kind+" to the Spec"), "%s has no storage for %s", g.Target.Name, kind)
 			continue
 		}
 		if first := chosenBy[from]; first != nil && r.planned[from] != to {
-			r.refuse(wayout.Edit(key, "", "give both the same storage in "+key), "its disks %s and %s are both on %s, and Proxmox cannot send one to %s and the other to %s",
+			r.refuse(remediation.Edit(key, "", "give both the same storage in "+key), "its disks %s and %s are both on %s, and Proxmox cannot send one to %s and the other to %s",
 				first.GetSlot(), d.GetSlot(), from, r.planned[from], to)
 			continue
 		}
@@ -187,7 +187,7 @@ func storageKind(g *Guest, slot string) string {
 
 // checkTransfers adds the volumes that their new storage cannot import. While the VM runs, its attached disks are
 // mirrored, which works between all types of storage.
-func (r *Route) checkTransfers(live bool) {
+func (r *Migration) checkTransfers(live bool) {
 	g := r.g
 	var refused []*homelabv1.Drive
 	for _, d := range r.local {
@@ -211,8 +211,8 @@ func (r *Route) checkTransfers(live bool) {
 			if !strings.HasPrefix(d.GetSlot(), "scsi") { // other buses cannot unplug a drive
 				out = "--" + d.GetSlot() + " none,media=cdrom"
 			}
-			way = wayout.OnHost(g.Host.Name, "to move without it", "qm set %d %s", g.VMID, out).Then(wayout.Apply).
-				FollowedBy(wayout.OnHost(g.Target.Name, "then", "qm set %d --%s %s:cloudinit", g.VMID, d.GetSlot(), to.GetName()))
+			way = remediation.OnHost(g.Host.Name, "to move without it", "qm set %d %s", g.VMID, out).Then(remediation.Apply).
+				FollowedBy(remediation.OnHost(g.Target.Name, "then", "qm set %d --%s %s:cloudinit", g.VMID, d.GetSlot(), to.GetName()))
 		case !live && attached(d) && r.Stops != "":
 			unless = "\nit could while the VM runs, but " + r.Stops
 		}
@@ -221,10 +221,10 @@ func (r *Route) checkTransfers(live bool) {
 }
 
 // EjectsCloudInit reports whether the VM moves without its cloud-init drive, and gets a new one on the Target.
-func (r *Route) EjectsCloudInit() bool { return slices.ContainsFunc(r.local, r.ejects) }
+func (r *Migration) EjectsCloudInit() bool { return slices.ContainsFunc(r.local, r.ejects) }
 
 // ejects reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
-func (r *Route) ejects(d *homelabv1.Drive) bool {
+func (r *Migration) ejects(d *homelabv1.Drive) bool {
 	own := isCloudInit(d) && !r.g.Adopted() && pveparse.OwnCloudInitSlot(d.GetSlot())
 	agentsCan := r.g.Host.Obs.GetReplacesCloudInit() && r.g.Target.Obs.GetReplacesCloudInit()
 	if !own || !agentsCan || d.GetInSnapshot() {
@@ -235,13 +235,13 @@ func (r *Route) ejects(d *homelabv1.Drive) bool {
 }
 
 // ends returns the storage of a volume that is copied, and its storage on the Target.
-func (r *Route) ends(d *homelabv1.Drive) (from, to *homelabv1.Storage) {
+func (r *Migration) ends(d *homelabv1.Drive) (from, to *homelabv1.Storage) {
 	name := pveparse.Storage(d.GetVolid())
 	return r.g.Host.Storages[name], r.g.Target.Storages[r.planned[name]]
 }
 
 // format returns the format that a volume has when it is sent.
-func (r *Route) format(d *homelabv1.Drive) string {
+func (r *Migration) format(d *homelabv1.Drive) string {
 	if slices.Contains(r.Unlinks, d.GetSlot()) {
 		return "raw"
 	}
@@ -265,7 +265,7 @@ func stream(s *homelabv1.Storage, format string, withSnapshots bool) string {
 
 // room returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
 // write the whole disk, also to thin storage. The copy of a thin clone cannot exceed what its storage holds.
-func (r *Route) room() (here, there map[string]int64) {
+func (r *Migration) room() (here, there map[string]int64) {
 	here = map[string]int64{}
 	there = map[string]int64{}
 	for _, d := range r.local {

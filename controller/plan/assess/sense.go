@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Signal is one observation about a guest's health.
@@ -38,7 +38,7 @@ const (
 	SignalCloudInit    Signal = "cloud-init-failed"
 	SignalWrongAddress Signal = "wrong-address"
 	SignalMember       Signal = "membership"         // not a member, or its etcd member is unhealthy
-	SignalOldData      Signal = "old-cluster-data"   // see Stray
+	SignalOldData      Signal = "old-cluster-data"   // see UnusableData
 	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
 	SignalDiskMissing  Signal = "disk-missing" // its VM lacks a data disk that it had
@@ -70,16 +70,16 @@ var allSignals = []Signal{
 
 // sense returns the signals of a guest that has a VM, the most important first. blind are the signals that
 // could not be checked.
-func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
+func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	vm := g.VM
 	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {
 		return nil, allSignals
 	}
-	add := func(s Signal, text string) { seen = append(seen, Sighting{Signal: s, Text: text}) }
+	add := func(s Signal, text string) { seen = append(seen, Symptom{Signal: s, Text: text}) }
 	switch vm.GetPower() {
 	case homelabv1.Power_POWER_STOPPED:
 		text, since := g.howStopped()
-		return []Sighting{{Signal: SignalStopped, Text: text, Since: since}}, nil
+		return []Symptom{{Signal: SignalStopped, Text: text, Since: since}}, nil
 	case homelabv1.Power_POWER_PAUSED:
 		add(pausedSignal(vm), pausedText(vm))
 		return seen, nil
@@ -99,17 +99,17 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	case look.GetSsh() == nil || !fact.IsNo(look.GetSsh()):
 		blind = append(blind, SignalSilent, SignalSSHRefused, SignalWrongMachine)
 	case why == sshHostKey || why == sshMachine:
-		add(SignalWrongMachine, "another machine answers at its address"+block.Because(look.GetSsh()))
+		add(SignalWrongMachine, "another machine answers at its address"+blocker.Because(look.GetSsh()))
 	case why == sshRefused || why == SSHAuth:
-		add(SignalSSHRefused, "SSH refuses the connection"+block.Because(look.GetSsh()))
+		add(SignalSSHRefused, "SSH refuses the connection"+blocker.Because(look.GetSsh()))
 	case !sshSilent(why):
 	case fact.IsNo(vm.GetGuestAgent()):
-		add(SignalSilent, "neither its guest agent nor SSH answers"+block.Because(look.GetSsh()))
+		add(SignalSilent, "neither its guest agent nor SSH answers"+blocker.Because(look.GetSsh()))
 	case !fact.IsYes(vm.GetGuestAgent()):
 		blind = append(blind, SignalSilent)
 	}
 	reason := look.GetBooted().GetReason()
-	cause := block.CauseOf(look.GetBooted())
+	cause := blocker.CauseOf(look.GetBooted())
 	switch {
 	case fact.IsYes(look.GetBooted()):
 		add(SignalWell, "booted")
@@ -149,11 +149,11 @@ func unexpectedAddress(g *Guest) string {
 // senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts. While etcd
 // is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
 // several clusters, or for a stray: no restart helps there.
-func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
+func senseK3s(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	if !g.Want.IsMember() || !g.Record.Joined {
 		return nil, nil
 	}
-	if st.Stray(g).Why != "" {
+	if st.UnusableData(g).Why != "" {
 		return nil, nil
 	}
 	if st.Cluster.Full() || st.Cluster.Split != "" {
@@ -162,16 +162,16 @@ func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	asked := fact.IsYes(st.Cluster.API)
 	active := g.K3sActive()
 	provided := g.Look.GetK3S().GetProvided()
-	text := "k3s does not run" + block.Because(active)
+	text := "k3s does not run" + blocker.Because(active)
 	text, _, _ = strings.Cut(text, "\n")
 	if fact.IsNo(provided) {
 		text += "; " + provided.GetReason()
 	}
 	switch {
 	case fact.IsNo(active) && (asked || g.K3sDead()):
-		seen = append(seen, Sighting{Signal: SignalK3sDown, Text: text})
+		seen = append(seen, Symptom{Signal: SignalK3sDown, Text: text})
 	case g.K3sDead():
-		seen = append(seen, Sighting{Signal: SignalK3sDown, Text: provided.GetReason()})
+		seen = append(seen, Symptom{Signal: SignalK3sDown, Text: provided.GetReason()})
 	case !asked || !fact.IsYes(active):
 		blind = append(blind, SignalK3sDown)
 	}
@@ -181,8 +181,8 @@ func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	node := st.Cluster.Node(g.Want.NodeName())
 	switch {
 	case node == nil, fact.IsYes(node.GetReady()):
-	case fact.IsNo(node.GetReady()), block.CauseOf(node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT:
-		seen = append(seen, Sighting{Signal: SignalNotReady, Text: "Node " + node.GetName() + " is not Ready" + block.Because(node.GetReady())})
+	case fact.IsNo(node.GetReady()), blocker.CauseOf(node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT:
+		seen = append(seen, Symptom{Signal: SignalNotReady, Text: "Node " + node.GetName() + " is not Ready" + blocker.Because(node.GetReady())})
 	default:
 		blind = append(blind, SignalNotReady)
 	}
@@ -213,19 +213,19 @@ func (g *Guest) K3sDead() bool {
 func (g *Guest) K3sDeadAndUntried() bool { return g.K3sDead() && len(g.Record.Attempts) == 0 }
 
 // k3sWarning warns of a full disk, a wrong clock or expiring certificates in a guest that is still healthy.
-func k3sWarning(st *State, g *Guest) block.Reason {
+func k3sWarning(st *State, g *Guest) blocker.Reason {
 	f := g.Look.GetK3S().GetProvided()
 	known := fact.IsNo(f) || fact.IsYes(f)
-	v := block.Warning(f.GetReason())
+	v := blocker.Warning(f.GetReason())
 	switch {
 	case v.Text == "" || !known:
-		return block.Reason{}
+		return blocker.Reason{}
 	case f.GetCause() == homelabv1.Cause_CAUSE_DISK_FULL:
-		return v.With(wayout.InGuest(g.Name, "to remove images that no pod needs", "sudo k3s crictl rmi --prune"), st.Edit("guests."+g.Name, "or give it a larger disk"))
+		return v.With(remediation.InGuest(g.Name, "to remove images that no pod needs", "sudo k3s crictl rmi --prune"), st.Edit("guests."+g.Name, "or give it a larger disk"))
 	case f.GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG:
-		return v.With(wayout.InGuest(g.Name, "to see whether it reaches a time server", "timedatectl"))
+		return v.With(remediation.InGuest(g.Name, "to see whether it reaches a time server", "timedatectl"))
 	}
-	return v.With(wayout.Restart.To("to renew them", g.Name))
+	return v.With(remediation.Restart.To("to renew them", g.Name))
 }
 
 // sshSilent reports whether SSH failed as it does when a machine hangs. A machine that refuses the

@@ -16,9 +16,9 @@ type Service struct {
 	// Unknown is true if it cannot be told where the server is.
 	Unknown bool
 	// By is the server; nil if that is the host itself.
-	By *Resident
+	By *Instance
 	// Users run, and have disks on the storage.
-	Users []*Resident
+	Users []*Instance
 }
 
 // ServicesOf returns what others need from a host. A host outside its PVE cluster may use it too.
@@ -27,7 +27,7 @@ func (st *State) ServicesOf(h *inventory.Host) (all []Service) {
 	if h.Obs == nil || len(providers) == 0 {
 		return nil
 	}
-	residents := st.Residents(h)
+	residents := st.Instances(h)
 	for _, p := range providers {
 		s, matters := locate(st, h, p.Provider, residents)
 		if !matters {
@@ -54,7 +54,7 @@ type provider struct {
 }
 
 func providersAround(st *State, h *inventory.Host) (all []provider) {
-	for _, p := range st.Want.Inspection.Hosts[h.Name].GetProviders() {
+	for _, p := range st.Desired.Inspection.Hosts[h.Name].GetProviders() {
 		all = append(all, provider{p, inventory.PVEKey(h)})
 	}
 	for _, on := range st.Fleet.Order {
@@ -72,7 +72,7 @@ func providersAround(st *State, h *inventory.Host) (all []provider) {
 }
 
 // locate finds a provider. matters is false if it is elsewhere.
-func locate(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Resident) (s Service, matters bool) {
+func locate(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Instance) (s Service, matters bool) {
 	s = Service{Storage: p.GetStorage(), Server: p.GetServer()}
 	elsewhere := fact.IsNo(p.GetHere())
 	mayHide := len(p.GetAddresses()) == 0
@@ -99,7 +99,7 @@ func locate(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Re
 }
 
 func addressesOfHost(st *State, h *inventory.Host) []string {
-	all := slices.Clone(st.Want.Inspection.Hosts[h.Name].GetAddresses())
+	all := slices.Clone(st.Desired.Inspection.Hosts[h.Name].GetAddresses())
 	for _, b := range h.Obs.GetBridges() {
 		for _, n := range b.GetNetworks() {
 			address, _, _ := strings.Cut(n.GetAddress(), "/")
@@ -117,7 +117,7 @@ func overlap(a, b []string) bool {
 func storageServers(st *State, g *Guest) (all []string) {
 	for _, name := range storagesInUse(g.VM) {
 		all = append(all, g.Host.Storages[name].GetServers()...)
-		for _, p := range st.Want.Inspection.Hosts[g.Host.Name].GetProviders() {
+		for _, p := range st.Desired.Inspection.Hosts[g.Host.Name].GetProviders() {
 			if p.GetStorage() == name {
 				all = append(all, p.GetAddresses()...)
 			}

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
@@ -18,9 +18,9 @@ func (st *State) ClusterSilence() string {
 	case !st.clusterMayAnswer():
 		return ""
 	case !fact.IsYes(c.API):
-		return "the k3s API does not answer" + block.Because(c.API)
+		return "the k3s API does not answer" + blocker.Because(c.API)
 	case !fact.IsYes(c.Etcd):
-		return "etcd does not answer" + block.Because(c.Etcd)
+		return "etcd does not answer" + blocker.Because(c.Etcd)
 	}
 	return ""
 }
@@ -30,7 +30,7 @@ func (st *State) ClusterSilence() string {
 func (st *State) NodeSilence() string {
 	for _, g := range st.Guests {
 		recent := g.Condition.Signal == SignalNotReady && st.Now.Sub(g.Condition.Since) < nodeLag
-		if recent && fact.IsYes(g.K3sActive()) && block.CauseOf(st.Node(g).GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT {
+		if recent && fact.IsYes(g.K3sActive()) && blocker.CauseOf(st.Node(g).GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT {
 			return "the kubelet of " + g.Name + " does not report"
 		}
 	}
@@ -56,7 +56,7 @@ func (st *State) ServerSilence(s *Guest) string {
 	k := s.Look.GetK3S()
 	for _, known := range []*homelabv1.Fact{k.GetNodes().GetKnown(), k.GetEtcd().GetKnown()} {
 		if known != nil && !fact.IsYes(known) {
-			return "k3s on " + s.Name + " does not answer" + block.Because(known)
+			return "k3s on " + s.Name + " does not answer" + blocker.Because(known)
 		}
 	}
 	return ""

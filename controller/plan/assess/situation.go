@@ -3,10 +3,10 @@ package assess
 import (
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Situation is the state in which a guest was found. It depends on observations only.
@@ -26,7 +26,7 @@ const (
 	Unreadable   Situation = "unreadable"    // the VM exists, but its state is unknown
 	Stopped      Situation = "stopped"
 	Paused       Situation = "paused"
-	Booting      Situation = "booting" // the VM runs, and was not seen to have booted
+	StillBooting Situation = "booting" // the VM runs, and was not seen to have booted
 	Booted       Situation = "booted"
 )
 
@@ -41,7 +41,7 @@ func classify(st *State, g *Guest) {
 		g.VMID = g.VM.GetVmid()
 		g.Look = g.Host.Look(g.Name, g.VM)
 		// A guest counts as booting until its first boot is recorded. NeverBooted relies on that.
-		if g.Situation == Booting && fact.IsYes(g.Look.GetBooted()) && !g.NeverBooted() {
+		if g.Situation == StillBooting && fact.IsYes(g.Look.GetBooted()) && !g.NeverBooted() {
 			g.Situation = Booted
 		}
 		if g.Record.UUID == g.VM.GetUuid() {
@@ -50,18 +50,18 @@ func classify(st *State, g *Guest) {
 	}
 }
 
-func situationOf(st *State, g *Guest) (Situation, block.Reason) {
+func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 	h := g.Host
 	switch {
 	case h == nil:
-		return Unseen, block.Skipped("host " + g.Want.Host + " is not in the Spec")
+		return Unseen, blocker.Skipped("host " + g.Want.Host + " is not in the Spec")
 	case !h.Want.Enabled:
-		return HostDisabled, block.Info("host " + h.Name + " is disabled")
+		return HostDisabled, blocker.Info("host " + h.Name + " is disabled")
 	case h.Removed:
-		return Unseen, block.Skipped("its host "+h.Name+" was removed").With(
-			st.Edit("guests."+g.Name+".host", "to create it elsewhere, change guests.%s.host", g.Name), wayout.AddHost.To("or add the host again", "root@ADDRESS"))
+		return Unseen, blocker.Skipped("its host "+h.Name+" was removed").With(
+			st.Edit("guests."+g.Name+".host", "to create it elsewhere, change guests.%s.host", g.Name), remediation.AddHost.To("or add the host again", "root@ADDRESS"))
 	case h.Obs == nil:
-		return Unseen, block.Skipped(h.Silence(st.Now))
+		return Unseen, blocker.Skipped(h.Silence(st.Now))
 	}
 	ours := st.Fleet.Ours[g.Name]
 	if len(ours) == 1 && ours[0].Host == h.Name {
@@ -70,21 +70,21 @@ func situationOf(st *State, g *Guest) (Situation, block.Reason) {
 	}
 	switch s := workInFlight(st, g); {
 	case s != "":
-		return InFlight, block.Busy(s)
+		return InFlight, blocker.Busy(s)
 	case len(ours) > 1:
-		return Twice, block.Refused(fmt.Sprintf("there are %d VMs of it: %s; none is changed", len(ours), Places(ours))).With(Retire("its host", "the one that it shall not use", "VMID", g.Name))
+		return Twice, blocker.Refused(fmt.Sprintf("there are %d VMs of it: %s; none is changed", len(ours), FormatPlaces(ours))).With(Retire("its host", "the one that it shall not use", "VMID", g.Name))
 	case len(ours) == 1 && st.Fleet.Hosts[ours[0].Host] == nil:
-		return Elsewhere, block.Refused(fmt.Sprintf("its VM %d is on %s, which the Spec does not list", ours[0].VM.GetVmid(), ours[0].Host)).With(
-			st.Set("add "+ours[0].Host+" to hosts, ", "guests."+g.Name+".host", ours[0].Host).Then(wayout.Apply))
+		return Elsewhere, blocker.Refused(fmt.Sprintf("its VM %d is on %s, which the Spec does not list", ours[0].VM.GetVmid(), ours[0].Host)).With(
+			st.Set("add "+ours[0].Host+" to hosts, ", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
 	case len(ours) == 1 && g.VM == nil:
-		return Elsewhere, block.Refused(fmt.Sprintf("its VM %d is on %s, and not where the Spec has it", ours[0].VM.GetVmid(), ours[0].Host)).With(
-			st.Set("", "guests."+g.Name+".host", ours[0].Host).Then(wayout.Apply))
+		return Elsewhere, blocker.Refused(fmt.Sprintf("its VM %d is on %s, and not where the Spec has it", ours[0].VM.GetVmid(), ours[0].Host)).With(
+			st.Set("", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
 	}
 	switch {
 	case !fact.IsYes(h.Obs.GetVmsKnown()) && h.Blocked.Blocks():
 		return Unseen, h.Blocked
 	case !fact.IsYes(h.Obs.GetVmsKnown()):
-		return Unseen, block.Skipped("the VMs on " + h.Name + " could not be listed" + block.Because(h.Obs.GetVmsKnown()))
+		return Unseen, blocker.Skipped("the VMs on " + h.Name + " could not be listed" + blocker.Because(h.Obs.GetVmsKnown()))
 	}
 	if s, v := interruptedCreation(st, g); s != "" {
 		return s, v
@@ -93,11 +93,11 @@ func situationOf(st *State, g *Guest) (Situation, block.Reason) {
 		if v := st.Conflict(g); v.Blocks() {
 			return Foreign, v
 		}
-		return Absent, block.Reason{}
+		return Absent, blocker.Reason{}
 	}
 	if g.OlderCopy() {
-		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed",
-			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation)).With(wayout.Adopt.To("to go on with this copy", g.Name))
+		return Foreign, blocker.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed",
+			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation)).With(remediation.Adopt.To("to go on with this copy", g.Name))
 	}
 	return situationByPower(g.VM)
 }
@@ -126,44 +126,44 @@ func workInFlight(st *State, g *Guest) string {
 
 // interruptedCreation classifies a guest whose creation did not end, and returns "" for any other. The VM
 // at that VMID is rolled back only if it is half-built or has our mark: Proxmox may have reused the VMID.
-func interruptedCreation(st *State, g *Guest) (Situation, block.Reason) {
+func interruptedCreation(st *State, g *Guest) (Situation, blocker.Reason) {
 	open := st.Work.Intents[g.Name]
 	if len(open) == 0 {
-		return "", block.Reason{}
+		return "", blocker.Reason{}
 	}
 	first := open[0]
 	id := first.Intent.GetIdentity()
 	where := fmt.Sprintf("VM %d on %s", id.GetVmid(), first.Host.Name)
 	switch w := first.Intent.GetWorker(); {
 	case fact.IsYes(w):
-		return InFlight, block.Busy("it is still being created: " + where)
+		return InFlight, blocker.Busy("it is still being created: " + where)
 	case !fact.IsNo(w):
-		return Unseen, block.Skipped("it is unknown whether it is still being created: " + where + block.Because(w))
+		return Unseen, blocker.Skipped("it is unknown whether it is still being created: " + where + blocker.Because(w))
 	case !fact.IsYes(first.Host.Obs.GetVmsKnown()):
-		return Unseen, block.Skipped("its creation was interrupted, and the rest of it cannot be seen: " + where)
+		return Unseen, blocker.Skipped("its creation was interrupted, and the rest of it cannot be seen: " + where)
 	}
 	there := first.Host.VMs[id.GetVmid()]
 	mine := g.VM != nil && there == g.VM && g.VM.GetUuid() == id.GetUuid()
 	locked := there.GetLock() == "create"
 	switch {
 	case mine && first.Intent.GetDestroying() && !there.GetHalfBuilt():
-		return "", block.Reason{} // its destruction has begun, but the VM is still complete
+		return "", blocker.Reason{} // its destruction has begun, but the VM is still complete
 	case mine && !locked && (there.GetLock() != "" || !powerKnown(there)):
-		return "", block.Reason{} // the VM is locked or its state is unknown, which blocks it anyway
+		return "", blocker.Reason{} // the VM is locked or its state is unknown, which blocks it anyway
 	case mine && !locked && !there.GetHalfBuilt():
-		return Unfinished, block.Reason{}
+		return Unfinished, blocker.Reason{}
 	case there != nil && !mine && !there.GetHalfBuilt():
-		return Foreign, block.Refused(fmt.Sprintf("its creation as %s was interrupted, and another VM has that VMID now%s", where, InBrackets(there.GetName())))
+		return Foreign, blocker.Refused(fmt.Sprintf("its creation as %s was interrupted, and another VM has that VMID now%s", where, InBrackets(there.GetName())))
 	}
 	g.Abandoned = &first
 	if len(open) > 1 {
-		return HalfBuilt, block.Skipped(fmt.Sprintf("%d creations of it were interrupted; they are cleaned up one at a time: run it again", len(open)))
+		return HalfBuilt, blocker.Skipped(fmt.Sprintf("%d creations of it were interrupted; they are cleaned up one at a time: run it again", len(open)))
 	}
 	if g.VM != nil && !mine {
-		return HalfBuilt, block.Skipped("its creation as " + where + " was interrupted, and is cleaned up first: run it again")
+		return HalfBuilt, blocker.Skipped("its creation as " + where + " was interrupted, and is cleaned up first: run it again")
 	}
 	g.VM = nil
-	return HalfBuilt, block.Reason{}
+	return HalfBuilt, blocker.Reason{}
 }
 
 // powerKnown reports whether the VM is known to be running or stopped.
@@ -172,31 +172,31 @@ func powerKnown(vm *homelabv1.VirtualMachine) bool {
 }
 
 // Conflict returns a refusal if another VM has the name or VMID of a guest that has no VM.
-func (st *State) Conflict(g *Guest) block.Reason {
+func (st *State) Conflict(g *Guest) blocker.Reason {
 	if vm := g.Host.VMs[g.Record.VMID]; vm != nil && g.LostMark(g.Host.Name, vm) {
-		return block.Refused(fmt.Sprintf("VM %d%s was created for it, but its mark is gone: somebody replaced the VM's notes", vm.GetVmid(), InBrackets(vm.GetName()))).With(
-			wayout.Adopt.To("to write it again", g.Name, "--vmid", fmt.Sprint(vm.GetVmid())))
+		return blocker.Refused(fmt.Sprintf("VM %d%s was created for it, but its mark is gone: somebody replaced the VM's notes", vm.GetVmid(), InBrackets(vm.GetName()))).With(
+			remediation.Adopt.To("to write it again", g.Name, "--vmid", fmt.Sprint(vm.GetVmid())))
 	}
 	for _, p := range st.Fleet.Used[g.Record.VMID] {
 		if p.Guest != "" && p.Guest != g.Name && p.Guest != g.Want.Was && p.VM.GetUuid() == g.Record.UUID {
-			return block.Refused(fmt.Sprintf("its VM %d on %s has the name %s now, so it is not created again", p.VM.GetVmid(), p.Host, p.Guest)).With(
-				wayout.Edit("guests."+g.Name+".was", p.Guest, fmt.Sprintf(`in the Spec, rename it to %s; to keep the name %s, add "was: %[1]s" to it`, p.Guest, g.Name)).Then(wayout.Apply))
+			return blocker.Refused(fmt.Sprintf("its VM %d on %s has the name %s now, so it is not created again", p.VM.GetVmid(), p.Host, p.Guest)).With(
+				remediation.Edit("guests."+g.Name+".was", p.Guest, fmt.Sprintf(`in the Spec, rename it to %s; to keep the name %s, add "was: %[1]s" to it`, p.Guest, g.Name)).Then(remediation.Apply))
 		}
 	}
 	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
 		p := named[0]
-		return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s", p.VM.GetVmid(), p.Host, p.WhyNot())).With(
-			wayout.Adopt.To("it is not changed; to manage it", g.Name, "--vmid", fmt.Sprint(p.VM.GetVmid()), "-f", st.File()), wayout.Manual("otherwise rename one of them"))
+		return blocker.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s", p.VM.GetVmid(), p.Host, p.WhyNot())).With(
+			remediation.Adopt.To("it is not changed; to manage it", g.Name, "--vmid", fmt.Sprint(p.VM.GetVmid()), "-f", st.File()), remediation.Manual("otherwise rename one of them"))
 	}
 	vm := g.Host.VMs[int32(g.Want.VMID)]
-	otherVMID := func(before string) wayout.Way {
+	otherVMID := func(before string) remediation.Way {
 		return st.Edit("guests."+g.Name+".vmid", "%s change guests.%s.vmid", before, g.Name)
 	}
 	switch {
 	case vm == nil:
-		return block.Reason{}
+		return blocker.Reason{}
 	case vm.GetHalfBuilt():
-		return block.Refused(fmt.Sprintf("VM %d on %s is half-created by somebody else", vm.GetVmid(), g.Host.Name)).With(otherVMID("it is not changed;"))
+		return blocker.Refused(fmt.Sprintf("VM %d on %s is half-created by somebody else", vm.GetVmid(), g.Host.Name)).With(otherVMID("it is not changed;"))
 	}
 	p := st.Fleet.Used[vm.GetVmid()][0]
 	for _, q := range st.Fleet.Used[vm.GetVmid()] {
@@ -204,39 +204,39 @@ func (st *State) Conflict(g *Guest) block.Reason {
 			p = q
 		}
 	}
-	if st.Want.Guests[p.Guest].UUID == vm.GetUuid() && st.Spec.Guests[p.Guest] == nil && !st.Want.OfOthers[p.Guest] {
-		return block.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec", vm.GetVmid(), g.Host.Name, p.Guest)).With(RenameOrDelete(g.Name, p.Guest)...)
+	if st.Desired.Guests[p.Guest].UUID == vm.GetUuid() && st.Spec.Guests[p.Guest] == nil && !st.Desired.OfOthers[p.Guest] {
+		return blocker.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec", vm.GetVmid(), g.Host.Name, p.Guest)).With(RenameOrDelete(g.Name, p.Guest)...)
 	}
 	if p.Guest != "" {
-		return block.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest)).With(otherVMID("it is not changed;"))
+		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest)).With(otherVMID("it is not changed;"))
 	}
-	return block.Refused(fmt.Sprintf("VM %d%s on %s belongs to somebody else: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot())).With(
-		wayout.Adopt.To("it is not changed; to manage it", g.Name, "-f", st.File()), otherVMID("otherwise"))
+	return blocker.Refused(fmt.Sprintf("VM %d%s on %s belongs to somebody else: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot())).With(
+		remediation.Adopt.To("it is not changed; to manage it", g.Name, "-f", st.File()), otherVMID("otherwise"))
 }
 
 // situationByPower classifies a VM of ours by its process.
-func situationByPower(vm *homelabv1.VirtualMachine) (Situation, block.Reason) {
+func situationByPower(vm *homelabv1.VirtualMachine) (Situation, blocker.Reason) {
 	reason := ""
 	if vm.GetPowerReason() != "" {
 		reason = ": " + vm.GetPowerReason()
 	}
 	switch {
 	case !fact.IsYes(vm.GetReadable()):
-		return Unreadable, block.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable())))
+		return Unreadable, blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable())))
 	case vm.GetTemplate():
-		return Unreadable, block.Refused(fmt.Sprintf("VM %d was made a template", vm.GetVmid()))
+		return Unreadable, blocker.Refused(fmt.Sprintf("VM %d was made a template", vm.GetVmid()))
 	}
 	switch vm.GetPower() {
 	case homelabv1.Power_POWER_RUNNING:
-		return Booting, block.Reason{}
+		return StillBooting, blocker.Reason{}
 	case homelabv1.Power_POWER_STOPPED:
-		return Stopped, block.Reason{}
+		return Stopped, blocker.Reason{}
 	case homelabv1.Power_POWER_PAUSED:
-		return Paused, block.Reason{}
+		return Paused, blocker.Reason{}
 	case homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_UNSPECIFIED:
 		if fact.IsYes(vm.GetProcess()) {
-			return Booting, block.Reason{} // the process runs, but QEMU does not answer
+			return StillBooting, blocker.Reason{} // the process runs, but QEMU does not answer
 		}
 	}
-	return Unreadable, block.Skipped(fmt.Sprintf("it is unknown whether VM %d runs%s", vm.GetVmid(), reason))
+	return Unreadable, blocker.Skipped(fmt.Sprintf("it is unknown whether VM %d runs%s", vm.GetVmid(), reason))
 }

@@ -4,15 +4,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // CheckSource refuses an image that could only come from files that the host's agent may not read. The
 // checksum list is not needed once the digest is known.
-func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *block.Reasons) {
+func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *blocker.Reasons) {
 	if HasImage(h, i) || st.Images.copyOf(i.SHA256) != nil {
 		return
 	}
@@ -29,15 +29,15 @@ func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *block.Reasons)
 }
 
 // CheckManifests refuses manifests that are too large for the agent of a server's host.
-func CheckManifests(st *State, g *Guest) block.Reason {
+func CheckManifests(st *State, g *Guest) blocker.Reason {
 	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Obs.GetTakesLargeManifests() || !k3s.AreLarge(st.Spec.K3s.Manifests) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return OldAgent(g.Host.Name, "for manifests of this size")
 }
 
 // CheckK3sFiles refuses files of k3s.source that the agent of the member's host may not read, or cannot fetch.
-func CheckK3sFiles(st *State, g *Guest, f *block.Reasons) {
+func CheckK3sFiles(st *State, g *Guest, f *blocker.Reasons) {
 	if st.Spec.K3s == nil || !g.Want.IsMember() {
 		return
 	}
@@ -53,10 +53,10 @@ func CheckK3sFiles(st *State, g *Guest, f *block.Reasons) {
 	}
 }
 
-func refuseUnreadable(st *State, h *inventory.Host, what, file, key string, f *block.Reasons) {
+func refuseUnreadable(st *State, h *inventory.Host, what, file, key string, f *blocker.Reasons) {
 	f.Refuse("%s is the file %s, and the agent on %s reads files only below %s", what, file, h.Name, strings.Join(h.Obs.GetFileRoots(), ", ")).Offer(
 		st.Edit(key, "put it there and correct %s", key),
-		wayout.Manual("or add its folder to fileRoots in /etc/homelab/agent.yaml").FollowedBy(wayout.OnHost(h.Name, "then", "systemctl restart hl-agent")))
+		remediation.Manual("or add its folder to fileRoots in /etc/homelab/agent.yaml").FollowedBy(remediation.OnHost(h.Name, "then", "systemctl restart hl-agent")))
 }
 
 // filePath returns the file that an address in the Spec names. It returns "" for a network address, and for

@@ -4,16 +4,16 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan/account"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 )
 
 // roomForData returns what the guest's data disks need beyond their present size.
-func roomForData(g *Guest) account.Room {
-	need := account.Room{}
+func roomForData(g *Guest) capacity.StorageBytes {
+	need := capacity.StorageBytes{}
 	for _, d := range g.Want.DataDisks {
 		name, ok := g.Host.Want.Storage(d.Storage)
 		if held := DiskAt(g.Disks().InHolder(), d.Slot); ok && (held == nil || held.GetSizeBytes() > 0) {
@@ -24,29 +24,29 @@ func roomForData(g *Guest) account.Room {
 }
 
 // withSystemGrowth adds what the guest's present system disk needs to reach its size in the Spec.
-func withSystemGrowth(need account.Room, g *Guest) account.Room {
+func withSystemGrowth(need capacity.StorageBytes, g *Guest) capacity.StorageBytes {
 	need.AddGrowth(g.Host, g.VM, g.Disks().System(), g.Want.Disk)
 	return need
 }
 
 // FileOn describes an image for a host's account. c may be nil.
-func (c *ImageChoice) FileOn(h *inventory.Host) account.File {
+func (c *ImageChoice) FileOn(h *inventory.Host) capacity.File {
 	if c == nil {
-		return account.File{}
+		return capacity.File{}
 	}
-	return account.File{Image: c.Image, Storage: ImageStorage(h.Want, c.Entry), Present: HasImage(h, c)}
+	return capacity.File{Image: c.Image, Storage: ImageStorage(h.Want, c.Entry), Present: HasImage(h, c)}
 }
 
-func (cp *Capacity) newVM(g *Guest) account.NewVM {
+func (cp *Capacity) newVM(g *Guest) capacity.NewVM {
 	images := cp.st.Images
-	vm := account.NewVM{Size: g.Want.Disk, Clone: cp.CloneKind(g), Image: images.For(g, false).FileOn(g.Host), CD: images.For(g, true).FileOn(g.Host)}
+	vm := capacity.NewVM{Size: g.Want.Disk, Clone: cp.CloneKind(g), Image: images.For(g, false).FileOn(g.Host), CD: images.For(g, true).FileOn(g.Host)}
 	vm.Storage, _ = g.Host.Want.Storage(KindDisks)
 	vm.HasTemplate = vm.Image.VirtualBytes > 0 && vm.Clone != homelabv1.CloneKind_CLONE_KIND_IMPORT && images.Template(g, vm.Image.SHA256) != nil
 	return vm
 }
 
 // roomForNewVM returns what a new VM's disks need, and its images and template as far as that is known.
-func (cp *Capacity) roomForNewVM(g *Guest) account.Room {
+func (cp *Capacity) roomForNewVM(g *Guest) capacity.StorageBytes {
 	need := roomForData(g)
 	cp.account.AddNewVM(need, g.Host, new(cp.newVM(g)))
 	return need
@@ -58,17 +58,17 @@ func (cp *Capacity) reserveNewVM(g *Guest) {
 }
 
 // CheckSystemDisk adds what the host lacks for a larger system disk.
-func (cp *Capacity) CheckSystemDisk(g *Guest, f *block.Reasons) {
-	cp.checkRoom(g, withSystemGrowth(account.Room{}, g), nil, f)
+func (cp *Capacity) CheckSystemDisk(g *Guest, f *blocker.Reasons) {
+	cp.checkRoom(g, withSystemGrowth(capacity.StorageBytes{}, g), nil, f)
 }
 
 // ReserveSystemDisk reserves room for a larger system disk.
 func (cp *Capacity) ReserveSystemDisk(g *Guest) {
-	cp.account.Take(g.Host, withSystemGrowth(account.Room{}, g))
+	cp.account.Take(g.Host, withSystemGrowth(capacity.StorageBytes{}, g))
 }
 
 // CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks, beside a larger system disk.
-func (cp *Capacity) CheckDataDisks(g *Guest, f *block.Reasons) {
+func (cp *Capacity) CheckDataDisks(g *Guest, f *blocker.Reasons) {
 	cp.checkStorages(g, withSystemGrowth(roomForData(g), g), nil, f)
 }
 
@@ -86,11 +86,11 @@ func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	free := cp.account.Left(g.Host, name)
 	need := cp.roomForNewVM(g)[name]
 	if need > free {
-		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
+		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.SizeBelow(free, need), human.Size(need))
 	}
 	disks := roomForData(g)
 	vm := cp.newVM(g)
 	disks[vm.Storage] += vm.SystemDisk(g.Host)
-	cp.account.Take(g.Host, account.Room{name: disks[name]})
+	cp.account.Take(g.Host, capacity.StorageBytes{name: disks[name]})
 	return ""
 }

@@ -11,7 +11,7 @@
 //     somebody else has cordoned the Node
 //   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
-//   - k3s has data that the cluster cannot use (stray.go): at once
+//   - k3s has data that the cluster cannot use (unusabledata.go): at once
 //   - the agent is locked out, and the guest agent answers: the guest is taken back at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
 //
@@ -42,7 +42,7 @@ import (
 // State is the assessment of a fleet. Nothing changes its results after Of returns. It caches parsed files, so
 // goroutines must not share it.
 type State struct {
-	Want    Want
+	Desired Desired
 	Spec    *spec.Spec
 	Now     time.Time
 	Fleet   *inventory.Fleet
@@ -53,7 +53,7 @@ type State struct {
 	InRecreation *Guest
 	Guests       []*Guest // the Spec's guests, sorted by name
 	Servers      []*Guest // the Guests that are to be servers of the cluster
-	Work         Work
+	Work         PendingWork
 	Quorum       *Quorum
 	Images       *Images
 	Failures     Failures
@@ -68,16 +68,16 @@ type State struct {
 	droppedAt      map[string]string                  // running guests that left the Spec, by address
 	left           []string                           // the names of the records that the Spec lacks, sorted
 	formerNames    map[string]bool                    // the names in "was" of guests that have no VM under their new name
-	machines       map[netip.Addr][]inventory.Machine // cache for Stranger
+	machines       map[netip.Addr][]inventory.Machine // cache for OtherAddressOwner
 	othersAt       map[netip.Addr]string              // built at its first use
 	k3sSettings    k3s.KnownSettings                  // cache of parsed config.yaml files
 	manifests      k3s.Manifests                      // cache of the Spec's parsed manifests
 }
 
 // Of assesses a fleet. Each part below reads only the parts above it.
-func Of(want Want, seen Seen, now time.Time) *State {
+func Of(want Desired, seen Observed, now time.Time) *State {
 	n := len(want.Spec.Guests)
-	st := &State{Want: want, Spec: want.Spec, Now: now, byName: make(map[string]*Guest, n), byNode: make(map[string]*Guest, n), k3sSettings: k3s.KnownSettings{}}
+	st := &State{Desired: want, Spec: want.Spec, Now: now, byName: make(map[string]*Guest, n), byNode: make(map[string]*Guest, n), k3sSettings: k3s.KnownSettings{}}
 	st.Fleet = inventory.New(inventory.Input{
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})

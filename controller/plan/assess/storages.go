@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/account"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/space"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // The keys below hosts.NAME.storage.
@@ -29,10 +29,10 @@ const (
 const contentImages = "images"
 
 // checkStorages adds what is wrong with the storages that the guest uses. need and freed are as for checkRoom.
-func (cp *Capacity) checkStorages(g *Guest, need, freed account.Room, f *block.Reasons) {
+func (cp *Capacity) checkStorages(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
-		f.Unknown("the storages of %s are unknown%s", h.Name, block.Because(h.Obs.GetStoragesKnown()))
+		f.Unknown("the storages of %s are unknown%s", h.Name, blocker.Because(h.Obs.GetStoragesKnown()))
 		return
 	}
 	kinds := []string{KindDisks, KindImages, KindSnippets}
@@ -58,16 +58,16 @@ func (cp *Capacity) checkStorages(g *Guest, need, freed account.Room, f *block.R
 }
 
 // checkStorage adds what is wrong with the storage that a host has for a kind.
-func checkStorage(st *State, h *inventory.Host, name, kind string, f *block.Reasons) {
+func checkStorage(st *State, h *inventory.Host, name, kind string, f *blocker.Reasons) {
 	switch s := h.Storages[name]; {
 	case s == nil:
 		f.Refuse("storage %s (%s) does not exist on %s; it has %s", name, kind, h.Name, StorageList(h.Obs.GetStorages())).Offer(st.Correct(StorageKey(h, kind)))
 	case fact.IsNo(s.GetActive()):
-		f.Refuse("storage %s (%s) of %s is not active%s", name, kind, h.Name, block.Because(s.GetActive())).Offer(Activate(st, h, kind))
+		f.Refuse("storage %s (%s) of %s is not active%s", name, kind, h.Name, blocker.Because(s.GetActive())).Offer(Activate(st, h, kind))
 	case !fact.IsYes(s.GetActive()):
-		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
-	case space.LackOf(s.GetThinPool()).Why != "":
-		lack := space.LackOf(s.GetThinPool())
+		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, blocker.Because(s.GetActive()))
+	case space.ShortageOf(s.GetThinPool()).Why != "":
+		lack := space.ShortageOf(s.GetThinPool())
 		f.Refuse("storage %s of %s creates no volume: %s\n  %s, on %[2]s: %[5]s", name, h.Name, lack.Why, lack.Purpose, lack.Command)
 	default:
 		CheckContent(st, h, s, kind, f)
@@ -88,7 +88,7 @@ func kindOf(h *inventory.Host, storage string) string {
 }
 
 // checkRoom adds the storages of the guest's host that lack the bytes in need, although they get those in freed.
-func (cp *Capacity) checkRoom(g *Guest, need, freed account.Room, f *block.Reasons) {
+func (cp *Capacity) checkRoom(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		s := h.Storages[name]
@@ -96,14 +96,14 @@ func (cp *Capacity) checkRoom(g *Guest, need, freed account.Room, f *block.Reaso
 			continue
 		}
 		if !fact.IsYes(s.GetSpaceKnown()) {
-			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
+			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, blocker.Because(s.GetSpaceKnown()))
 		} else if there := cp.account.Left(h, name) + freed[name]; need[name] > there {
 			way := cp.st.Correct("guests." + g.Name + "." + largestKey(g, name))
 			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
-				way = wayout.Manual("nothing was changed; make room there").Then(wayout.Plan)
+				way = remediation.Manual("nothing was changed; make room there").Then(remediation.Plan)
 			}
-			f.Refuse("storage %s of %s: %s needed, %s free%s", name, h.Name, human.Size(need[name]), human.Less(there, need[name]),
-				account.UsedFor("guests of this plan", cp.account.Taken(h, name))).Offer(way)
+			f.Refuse("storage %s of %s: %s needed, %s free%s", name, h.Name, human.Size(need[name]), human.SizeBelow(there, need[name]),
+				capacity.UsedFor("guests of this plan", cp.account.Taken(h, name))).Offer(way)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func largestKey(g *Guest, storage string) string {
 }
 
 // CheckContent adds a refusal if a storage does not allow the content that its kind needs.
-func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind string, f *block.Reasons) {
+func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind string, f *blocker.Reasons) {
 	content := contentImages
 	switch kind {
 	case KindImages: // image files go into a plain folder, which needs no content type
@@ -140,26 +140,26 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind strin
 		f.Refuse("storage %s (%s) of %s is an iSCSI target, on which Proxmox creates no disks", s.GetName(), kind, h.Name).Offer(st.Correct(StorageKey(h, kind)))
 		return
 	}
-	planAddsIt := kind == KindSnippets && h.Obs.GetAllowsContent() && !st.Want.HealOnly // only a person changes a host's settings
+	planAddsIt := kind == KindSnippets && h.Obs.GetAllowsContent() && !st.Desired.HealOnly // only a person changes a host's settings
 	if !slices.Contains(s.GetContent(), content) && !planAddsIt {
 		key := StorageKey(h, kind)
 		f.Refuse("storage %s (%s) of %s does not allow content %q", s.GetName(), kind, h.Name, content).Offer(
-			wayout.OnHost(h.Name, "to allow it", "pvesm set %s --content %s", s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ",")),
-			st.Edit(key, "or correct %s", key).Then(wayout.Plan))
+			remediation.OnHost(h.Name, "to allow it", "pvesm set %s --content %s", s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ",")),
+			st.Edit(key, "or correct %s", key).Then(remediation.Plan))
 	}
 }
 
 // checkImageFits refuses an image that is larger than the guest's disk.
-func checkImageFits(st *State, g *Guest, f *block.Reasons) {
+func checkImageFits(st *State, g *Guest, f *blocker.Reasons) {
 	if i := st.Images.For(g, false); i != nil && i.VirtualBytes > g.Want.Disk {
 		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk)).Offer(st.Correct("guests." + g.Name + ".disk"))
 	}
 }
 
 // Activate returns the way out of the refusal of an inactive storage.
-func Activate(st *State, h *inventory.Host, kind string) wayout.Way {
+func Activate(st *State, h *inventory.Host, kind string) remediation.Way {
 	key := StorageKey(h, kind)
-	return wayout.Edit(key, "", fmt.Sprintf("activate it in Proxmox, or correct %s in %s (%s has %s)", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))).Then(wayout.Plan)
+	return remediation.Edit(key, "", fmt.Sprintf("activate it in Proxmox, or correct %s in %s (%s has %s)", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))).Then(remediation.Plan)
 }
 
 // StorageList names the storages that are not known to be inactive.
@@ -174,5 +174,5 @@ func StorageList(storages []*homelabv1.Storage) string {
 		return "no active storage"
 	}
 	slices.Sort(words)
-	return block.FewReasons(words, 6)
+	return blocker.FewReasons(words, 6)
 }

@@ -3,7 +3,7 @@ package assess
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -165,7 +165,7 @@ func (cp *Capacity) reserveTemplates() {
 }
 
 // checkClone refuses a kind of clone that the guest's storage cannot hold, or that has no VMID for its template.
-func (cp *Capacity) checkClone(g *Guest, f *block.Reasons) {
+func (cp *Capacity) checkClone(g *Guest, f *blocker.Reasons) {
 	disks, _ := g.Host.Want.Storage(KindDisks)
 	if g.Want.Clone == spec.CloneLinked && WithoutTemplates(g) != "" {
 		f.Refuse("storage %s of %s (%s) cannot hold linked clones", disks, g.Host.Name, g.Host.Storages[disks].GetType()).Offer(cp.st.Correct("guests." + g.Name + ".clone"))

@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 )
 
-// Places lists VMs as "VM 201 on pve1, VM 202 on pve2".
-func Places(list []inventory.Place) string {
+// FormatPlaces lists VMs as "VM 201 on pve1, VM 202 on pve2".
+func FormatPlaces(list []inventory.Place) string {
 	words := make([]string, len(list))
 	for i, p := range list {
 		words[i] = fmt.Sprintf("VM %d on %s", p.VM.GetVmid(), p.Host)
@@ -32,8 +32,8 @@ func List(words []string) string {
 	return strings.Join(words, " ")
 }
 
-// Short returns the first twelve digits of a digest.
-func Short(sha256 string) string { return sha256[:min(12, len(sha256))] }
+// ShortDigest returns the first twelve digits of a digest.
+func ShortDigest(sha256 string) string { return sha256[:min(12, len(sha256))] }
 
 // NoFreeVMID says that the Spec's range of VMIDs is used up.
 func (st *State) NoFreeVMID() string {

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/mark"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // assignVMIDs gives each guest without a VM a VMID: the Spec's, else the recorded one, else the lowest
@@ -33,7 +33,7 @@ func assignVMIDs(st *State, taken map[int32]bool) {
 			next++
 		}
 		if !st.Spec.VMIDs.Contains(next) {
-			g.NoVMID = block.Refused(st.NoFreeVMID())
+			g.NoVMID = blocker.Refused(st.NoFreeVMID())
 			continue
 		}
 		g.VMID = int32(next)
@@ -53,17 +53,17 @@ func takenVMIDs(st *State) map[int32]bool {
 	for vmid := range st.Fleet.Last {
 		taken[vmid] = true
 	}
-	for _, r := range st.Want.Guests {
+	for _, r := range st.Desired.Guests {
 		taken[r.VMID] = true
 		taken[r.Holder.VMID] = true
 	}
-	for _, old := range st.Want.Replaced {
+	for _, old := range st.Desired.Replaced {
 		taken[old.VMID] = true
 	}
-	for vmid := range vmidsOfOthers(st.Want.Others, true) {
+	for vmid := range vmidsOfOthers(st.Desired.Others, true) {
 		taken[vmid] = true
 	}
-	for _, vmid := range originVMIDs(st.Want) {
+	for _, vmid := range originVMIDs(st.Desired) {
 		taken[vmid] = true
 	}
 	for vmid := range st.Work.intentAt {
@@ -85,14 +85,14 @@ type vmidClaims struct {
 }
 
 func vmidClaimsOf(st *State) vmidClaims {
-	claims := vmidClaims{inSpec: map[int32]string{}, ofOthers: vmidsOfOthers(st.Want.Others, false), unseen: map[int32][]string{}}
+	claims := vmidClaims{inSpec: map[int32]string{}, ofOthers: vmidsOfOthers(st.Desired.Others, false), unseen: map[int32][]string{}}
 	for _, g := range st.Guests {
 		if vmid := int32(g.Want.VMID); vmid != 0 {
 			claims.inSpec[vmid] = g.Name
 		}
 	}
-	for name, r := range st.Want.Guests {
-		if h := st.Fleet.Hosts[r.Host]; r.VMID != 0 && !st.Want.Removed[r.Host] && (h == nil || !st.Fleet.Shows(h)) {
+	for name, r := range st.Desired.Guests {
+		if h := st.Fleet.Hosts[r.Host]; r.VMID != 0 && !st.Desired.Removed[r.Host] && (h == nil || !st.Fleet.Shows(h)) {
 			claims.unseen[r.VMID] = append(claims.unseen[r.VMID], name)
 			slices.Sort(claims.unseen[r.VMID])
 		}
@@ -102,8 +102,8 @@ func vmidClaimsOf(st *State) vmidClaims {
 
 // vmidConflict returns why a guest without a VM cannot have a VMID. Its own half-built VM is no conflict, because that is
 // rolled back first.
-func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block.Reason {
-	refuse := func(format string, args ...any) block.Reason { return block.Refused(fmt.Sprintf(format, args...)) }
+func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) blocker.Reason {
+	refuse := func(format string, args ...any) blocker.Reason { return blocker.Refused(fmt.Sprintf(format, args...)) }
 	own := func(host string) bool {
 		return g.Abandoned != nil && g.Abandoned.Intent.GetIdentity().GetVmid() == vmid && g.Abandoned.Host.Name == host
 	}
@@ -120,7 +120,7 @@ func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block.Reas
 		case p.Lost && g.Host != nil && !g.Host.Lists(vmid): // Proxmox allows that in another cluster
 		case p.Lost:
 			return refuse("VMID %d is still used by a VM that was lost with %s", vmid, p.Host).With(
-				st.Edit("guests."+g.Name+".vmid", "give the guest another vmid, or none"), wayout.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))
+				st.Edit("guests."+g.Name+".vmid", "give the guest another vmid, or none"), remediation.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))
 		case !own(p.Host):
 			return refuse("VMID %d is used by a VM%s on %s", vmid, InBrackets(p.VM.GetName()), p.Host)
 		}
@@ -128,7 +128,7 @@ func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block.Reas
 	for _, host := range st.Fleet.Leftover[vmid] {
 		// Leftovers on other hosts do no harm. If their storage is shared, this host shows them too.
 		if host == g.Want.Host && !own(host) {
-			return refuse("volumes of VMID %d on %s belong to no VM", vmid, host).With(wayout.Orphans.To("to see whose they are"), st.Edit("guests."+g.Name+".vmid", "or give the guest another VMID"))
+			return refuse("volumes of VMID %d on %s belong to no VM", vmid, host).With(remediation.Orphans.To("to see whose they are"), st.Edit("guests."+g.Name+".vmid", "or give the guest another VMID"))
 		}
 	}
 	if host := st.Fleet.Last[vmid]; host != "" && (g.Record.VMID != vmid || g.Record.Host != host) {
@@ -145,10 +145,10 @@ func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block.Reas
 	}
 	for _, guest := range claims.unseen[vmid] {
 		if guest != g.Name {
-			return refuse("VMID %d was last used by %s on %s, which cannot be checked", vmid, guest, st.Want.Guests[guest].Host)
+			return refuse("VMID %d was last used by %s on %s, which cannot be checked", vmid, guest, st.Desired.Guests[guest].Host)
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // VMIDPool gives out the VMIDs of holders, templates, and VMs that keep an old system disk.
@@ -159,12 +159,12 @@ type VMIDPool struct {
 	templates map[string]int32          // by TemplateKey
 	// No VMID below these is free for a holder, or for a template.
 	next, nextTemplate int
-	nextKeeper         int // no VMID above it is free
+	nextRollback       int // no VMID above it is free
 }
 
 func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
 	pool := &VMIDPool{
-		st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, nextKeeper: st.Spec.VMIDs.Last,
+		st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, nextRollback: st.Spec.VMIDs.Last,
 		holders: map[string]records.Holder{}, templates: map[string]int32{},
 	}
 	for _, g := range st.Guests {
@@ -209,17 +209,17 @@ func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 	return false
 }
 
-// Keeper returns a VMID for the VM that keeps the guest's system disk, or 0. It reuses the VMID of an
+// RollbackDiskVM returns a VMID for the VM that keeps the guest's system disk, or 0. It reuses the VMID of an
 // interrupted attempt. Otherwise it takes the highest free one, because people give low ones to new guests.
-func (pool *VMIDPool) Keeper(g *Guest) int32 {
-	last := g.Record.Keeper
+func (pool *VMIDPool) RollbackDiskVM(g *Guest) int32 {
+	last := g.Record.RollbackDiskVM
 	if k, ok := mark.KeptOf(last.Name); ok && k.UUID == g.VM.GetUuid() {
 		if vmid, free := pool.take(int(last.VMID)); free {
 			return vmid
 		}
 	}
-	for ; pool.st.Spec.VMIDs.Contains(pool.nextKeeper); pool.nextKeeper-- {
-		if vmid, ok := pool.take(pool.nextKeeper); ok {
+	for ; pool.st.Spec.VMIDs.Contains(pool.nextRollback); pool.nextRollback-- {
+		if vmid, ok := pool.take(pool.nextRollback); ok {
 			return vmid
 		}
 	}

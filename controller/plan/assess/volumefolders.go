@@ -19,7 +19,7 @@ func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 	uuid := cmp.Or(g.VM.GetUuid(), g.Record.UUID)
 	last, ok := g.History.of(SignalFolders, uuid)
 	if !ok {
-		last, _ = st.Want.History[g.Want.Was].of(SignalFolders, uuid)
+		last, _ = st.Desired.History[g.Want.Was].of(SignalFolders, uuid)
 	}
 	folders := last.volumes()
 	lastBound, _ := g.History.of(SignalVolumes, uuid)

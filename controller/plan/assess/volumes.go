@@ -68,7 +68,7 @@ func (st *State) VolumesOn(g *Guest) []cluster.Volume {
 }
 
 // volumes returns a copy of the sighting's list.
-func (s Sighting) volumes() (all []cluster.Volume) {
+func (s Symptom) volumes() (all []cluster.Volume) {
 	if len(s.Volumes) > 0 {
 		return slices.Clone(s.Volumes)
 	}
@@ -80,21 +80,21 @@ func (s Sighting) volumes() (all []cluster.Volume) {
 	return all
 }
 
-// volumesSighting stores the guest's local volumes, for times when the cluster does not answer.
-func volumesSighting(st *State, g *Guest) (s Sighting, ok bool) {
+// volumesSymptom stores the guest's local volumes, for times when the cluster does not answer.
+func volumesSymptom(st *State, g *Guest) (s Symptom, ok bool) {
 	volumes, known := st.Cluster.LocalVolumes(g.Want.NodeName())
 	if !known || !g.Want.IsMember() {
 		return g.History.of(SignalVolumes, g.VM.GetUuid())
 	}
-	return listSighting(st, g, SignalVolumes, volumes), true
+	return listSymptom(st, g, SignalVolumes, volumes), true
 }
 
-func listSighting(st *State, g *Guest, signal Signal, volumes []cluster.Volume) Sighting {
+func listSymptom(st *State, g *Guest, signal Signal, volumes []cluster.Volume) Symptom {
 	var words []string
 	for _, v := range volumes {
 		words = append(words, strings.TrimSuffix(v.Claim+":"+(&url.URL{Path: v.Path}).EscapedPath(), ":"))
 	}
-	s := Sighting{Signal: signal, Since: st.Now, Last: st.Now, UUID: g.VM.GetUuid(), Text: strings.Join(words, " "), Volumes: volumes}
+	s := Symptom{Signal: signal, Since: st.Now, Last: st.Now, UUID: g.VM.GetUuid(), Text: strings.Join(words, " "), Volumes: volumes}
 	if was, known := g.History.of(signal, s.UUID); known && was.Text == s.Text {
 		s.Since = was.Since
 	}

@@ -44,12 +44,12 @@ func (st *State) MissingVolumes() (all []MissingVolume) {
 
 // formerGuestOf returns the guest that had a Node before it was deleted or renamed, or "".
 func (st *State) formerGuestOf(node string) string {
-	for _, name := range slices.Sorted(maps.Keys(st.Want.Guests)) {
-		if !st.Want.OfOthers[name] && hadNode(st.Want.Guests[name], node) {
+	for _, name := range slices.Sorted(maps.Keys(st.Desired.Guests)) {
+		if !st.Desired.OfOthers[name] && hadNode(st.Desired.Guests[name], node) {
 			return name
 		}
 	}
-	if len(st.KeptOf(node)) > 0 && !st.Want.OfOthers[node] { // its record is lost
+	if len(st.KeptOf(node)) > 0 && !st.Desired.OfOthers[node] { // its record is lost
 		return node
 	}
 	return ""

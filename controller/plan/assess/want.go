@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Want holds what people ask for, and the records of earlier runs.
-type Want struct {
+// Desired holds what people ask for, and the records of earlier runs.
+type Desired struct {
 	Spec *spec.Spec
 	// Last is the version of it that was applied last, or nil.
 	Last *spec.Spec
@@ -69,8 +69,8 @@ type Want struct {
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership
 }
 
-// Seen holds the observations of the hosts.
-type Seen struct {
+// Observed holds the observations of the hosts.
+type Observed struct {
 	Hosts map[string]inventory.Observed // every host of the Spec, and the fleet's others
 	// External is the answer of the server in k3s.existing. It is nil if that server was not asked or
 	// did not answer.

@@ -3,81 +3,83 @@ package assess
 import (
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The ways out that several rules offer.
 
 // Edit returns the way of changing a key of the Spec. It adds the key's place to the text.
-func (st *State) Edit(key, format string, args ...any) wayout.Way {
-	return wayout.Edit(key, "", fmt.Sprintf(format, args...)+" ("+st.At(key)+")")
+func (st *State) Edit(key, format string, args ...any) remediation.Way {
+	return remediation.Edit(key, "", fmt.Sprintf(format, args...)+" ("+st.At(key)+")")
 }
 
 // Set returns the way of giving a key of the Spec a value. before introduces it, and may be empty.
-func (st *State) Set(before, key, value string) wayout.Way {
+func (st *State) Set(before, key, value string) remediation.Way {
 	w := st.Edit(key, "%sset %s to %s", before, key, value)
 	w.Value = value
 	return w
 }
 
 // Correct returns the way out of a refusal that another value of a key ends.
-func (st *State) Correct(key string) wayout.Way {
-	return wayout.Edit(key, "", fmt.Sprintf("nothing was changed; correct %s in %s", key, st.At(key))).Then(wayout.Plan)
+func (st *State) Correct(key string) remediation.Way {
+	return remediation.Edit(key, "", fmt.Sprintf("nothing was changed; correct %s in %s", key, st.At(key))).Then(remediation.Plan)
 }
 
 // OldAgent refuses what the agent of a host cannot do. what continues "is too old".
-func OldAgent(host, what string) block.Reason {
-	return block.Refused("the agent of " + host + " is too old " + what).With(UpgradeAgent(host))
+func OldAgent(host, what string) blocker.Reason {
+	return blocker.Refused("the agent of " + host + " is too old " + what).With(UpgradeAgent(host))
 }
 
 // UpgradeAgent returns the way to a newer agent on a host.
-func UpgradeAgent(host string) wayout.Way { return wayout.UpgradeHosts.To("to upgrade it", host) }
+func UpgradeAgent(host string) remediation.Way {
+	return remediation.UpgradeHosts.To("to upgrade it", host)
+}
 
 // Retire returns the way that makes a VM stop being a guest, and keeps its disks. Deleting the description deletes the mark.
-func Retire(host, which, vmid, guest string) wayout.Way {
-	return wayout.OnHost(host, "to retire "+which+" and keep its disks, while it is stopped", "qm set %s --onboot 0 --name old-%s --delete description", vmid, guest)
+func Retire(host, which, vmid, guest string) remediation.Way {
+	return remediation.OnHost(host, "to retire "+which+" and keep its disks, while it is stopped", "qm set %s --onboot 0 --name old-%s --delete description", vmid, guest)
 }
 
 // Rename returns the way of saying that a guest is an old one under another name.
-func Rename(guest, old string) wayout.Way {
-	return wayout.Edit("guests."+guest+".was", old, fmt.Sprintf("if it is the same guest under another name, add was: %s to guests.%s", old, guest))
+func Rename(guest, old string) remediation.Way {
+	return remediation.Edit("guests."+guest+".was", old, fmt.Sprintf("if it is the same guest under another name, add was: %s to guests.%s", old, guest))
 }
 
 // RenameOrDelete returns the two ways to deal with an old guest that is in the way of a new one.
-func RenameOrDelete(guest, old string) []wayout.Way {
-	return []wayout.Way{Rename(guest, old), wayout.Delete.To("else", old)}
+func RenameOrDelete(guest, old string) []remediation.Way {
+	return []remediation.Way{Rename(guest, old), remediation.Delete.To("else", old)}
 }
 
 // DeleteSnapshots returns the way to delete the snapshots of a guest's VM.
-func DeleteSnapshots(g *Guest, purpose string) wayout.Way {
-	return wayout.OnHost(g.Host.Name, purpose, "qm delsnapshot %d NAME", g.VMID)
+func DeleteSnapshots(g *Guest, purpose string) remediation.Way {
+	return remediation.OnHost(g.Host.Name, purpose, "qm delsnapshot %d NAME", g.VMID)
 }
 
 // OfAnotherSpec refuses a guest of a Spec with another name. before begins the text, and may be empty.
-func OfAnotherSpec(before string) block.Reason {
-	return block.Refused(before + "a guest of another Spec, and not changed").With(wayout.Status.To("to see which"))
+func OfAnotherSpec(before string) blocker.Reason {
+	return blocker.Refused(before + "a guest of another Spec, and not changed").With(remediation.Status.To("to see which"))
 }
 
 // IfClusterStaysDown are the ways out of a silent cluster that no start brings back.
-var IfClusterStaysDown = []wayout.Way{
-	wayout.K3sStatus.To("to see why"), wayout.RestoreSome("if too many servers are beyond repair"),
+var IfClusterStaysDown = []remediation.Way{
+	remediation.K3sStatus.To("to see why"), remediation.RestoreSome("if too many servers are beyond repair"),
 }
 
 // DisableHost is the way to go on without a host.
-var DisableHost = wayout.Edit("hosts", "", "for a host that is gone for good, set hosts.NAME.enabled: false in the Spec")
+var DisableHost = remediation.Edit("hosts", "", "for a host that is gone for good, set hosts.NAME.enabled: false in the Spec")
 
 // AddCNI is the way out of a cluster without a network plugin.
-var AddCNI = wayout.Edit("k3s.manifests", "", "add a CNI such as Cilium to k3s.manifests").Then(wayout.Apply)
+var AddCNI = remediation.Edit("k3s.manifests", "", "add a CNI such as Cilium to k3s.manifests").Then(remediation.Apply)
 
 // OtherVIP returns the way out of a shared address that a machine has as its own.
-func (st *State) OtherVIP() wayout.Way {
-	return st.Edit("k3s.endpoint.vip", "choose a free one that DHCP does not give out").Then(wayout.Apply)
+func (st *State) OtherVIP() remediation.Way {
+	return st.Edit("k3s.endpoint.vip", "choose a free one that DHCP does not give out").Then(remediation.Apply)
 }
 
 // Advise makes the ways out in a text of the status name the Spec, if the fleet has several.
-func (st *State) Advise(text wayout.Text) wayout.Text {
-	if len(st.Want.Others) == 0 {
+func (st *State) Advise(text remediation.Text) remediation.Text {
+	if len(st.Desired.Others) == 0 {
 		return text
 	}
 	return text.ForSpec(st.Spec.Name)

@@ -9,8 +9,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Work is the unfinished work of the agents.
-type Work struct {
+// PendingWork is the unfinished work of the agents.
+type PendingWork struct {
 	// Intents are the creations and destructions that have begun and not ended, by the name in their mark.
 	Intents map[string][]Intent
 	// Transfers are the running fetches and template builds, by id.
@@ -34,8 +34,8 @@ func (i *Intent) Reason() string {
 	return "its creation was interrupted"
 }
 
-func workOf(st *State) Work {
-	w := Work{Intents: map[string][]Intent{}, Transfers: map[string]bool{}, running: map[string]string{}, intentAt: map[int32]string{}}
+func workOf(st *State) PendingWork {
+	w := PendingWork{Intents: map[string][]Intent{}, Transfers: map[string]bool{}, running: map[string]string{}, intentAt: map[int32]string{}}
 	for _, h := range st.Fleet.Order {
 		for _, s := range h.Obs.GetSteps() {
 			if s.GetGuest() == "" {
@@ -49,7 +49,7 @@ func workOf(st *State) Work {
 			if old := w.intentAt[id.GetVmid()]; old == "" || id.GetGuest() < old {
 				w.intentAt[id.GetVmid()] = id.GetGuest()
 			}
-			if id.GetFleet() == st.Want.Fleet {
+			if id.GetFleet() == st.Desired.Fleet {
 				w.Intents[id.GetGuest()] = append(w.Intents[id.GetGuest()], Intent{Intent: i, Host: h})
 			}
 		}

@@ -23,7 +23,7 @@ const (
 // Gateway is the setting for the default route of a guest with a static address.
 const Gateway = "gateway"
 
-// dhcp is the value in Inside for an interface without a static address.
+// dhcp is the value in GuestSettings for an interface without a static address.
 const dhcp = "DHCP"
 
 // AddressOf returns the name of the address setting of an interface, counted from 0.
@@ -34,7 +34,7 @@ func AddressOf(nic int) string {
 	return fmt.Sprintf("net%d.ip", nic)
 }
 
-// Unplugged returns the recorded settings (Inside) without the addresses of the interfaces from position nics on,
+// Unplugged returns the recorded settings (GuestSettings) without the addresses of the interfaces from position nics on,
 // unless they are changing. An interface that is added there later is new to the guest.
 func Unplugged(got map[string]string, nics int) map[string]string {
 	unplugged := func(setting, text string) bool {
@@ -110,7 +110,7 @@ func Waiting(want, got map[string]string) (names []string) {
 }
 
 // AddressBefore returns an interface's current static address, or zero for DHCP. got holds the recorded
-// settings (Inside). Without a record it returns want, unless the first interface was last seen at another
+// settings (GuestSettings). Without a record it returns want, unless the first interface was last seen at another
 // address of that subnet: then it returns that address.
 func AddressBefore(got map[string]string, seen []string, nic int, want netip.Prefix) netip.Prefix {
 	if text, known := got[AddressOf(nic)]; known {
@@ -148,10 +148,10 @@ func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 	return a.next
 }
 
-// Seen resolves pending address changes and returns the updated settings, or nil if nothing changed. addresses
+// ResolveAddresses resolves pending address changes and returns the updated settings, or nil if nothing changed. addresses
 // are the guest's observed addresses, without prefix length. restarted is true if the guest was started after
 // Proxmox received the new value.
-func Seen(got map[string]string, addresses []string, restarted bool) map[string]string {
+func ResolveAddresses(got map[string]string, addresses []string, restarted bool) map[string]string {
 	var settled map[string]string
 	for setting, text := range got {
 		a := addressIn(text)
@@ -190,7 +190,7 @@ func Seen(got map[string]string, addresses []string, restarted bool) map[string]
 	return settled
 }
 
-// Configured returns the recorded settings (Inside) with the addresses and the gateway of want, as far as a VM's interfaces
+// Configured returns the recorded settings (GuestSettings) with the addresses and the gateway of want, as far as a VM's interfaces
 // have them. It leaves the settings whose change is recorded as begun.
 func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]string {
 	if got == nil {
@@ -210,7 +210,7 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 	return got
 }
 
-// AddressesOf returns the addresses and the gateway that Proxmox has for a VM's interfaces, as Inside names them.
+// AddressesOf returns the addresses and the gateway that Proxmox has for a VM's interfaces, as GuestSettings names them.
 func AddressesOf(nics []*homelabv1.Nic) map[string]string {
 	all := map[string]string{}
 	for i, nic := range nics {
@@ -228,7 +228,7 @@ func enoughAddresses(got map[string]string, addresses []string) bool {
 	return got[AddressOf(len(ipv4))] == ""
 }
 
-// HasAddress reports whether the recorded settings (Inside) show an address or DHCP on an interface.
+// HasAddress reports whether the recorded settings (GuestSettings) show an address or DHCP on an interface.
 func HasAddress(got map[string]string, nic int) bool { return addressIn(got[AddressOf(nic)]).has != "" }
 
 // address adds a difference of an address or the gateway.

@@ -24,7 +24,7 @@ func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1
 // adoption show which settings the Spec has changed since.
 func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{}
-	inside := Inside(sp, g)
+	inside := GuestSettings(sp, g)
 	put := func(setting string, value any) {
 		text, _ := json.Marshal(value) // cannot fail for values of a Spec
 		all[setting] = fmt.Sprintf("%.8x", sha256.Sum256(text))

@@ -127,7 +127,7 @@ func TestWhatMayHaveArrivedInAGuestIsChangedAgain(t *testing.T) {
 		{"a", "192.0.2.1", []string{"dns 192.0.2.2 -> 192.0.2.1", "sshKeys b -> "}},
 	} {
 		var all []string
-		for _, d := range change.DiffInside(map[string]string{change.SSHKeys: c.keys, change.DNS: c.dns}, got) {
+		for _, d := range change.DiffGuestSettings(map[string]string{change.SSHKeys: c.keys, change.DNS: c.dns}, got) {
 			all = append(all, fmt.Sprintf("%s %s -> %s", d.GetSetting(), d.GetFrom(), d.GetTo()))
 		}
 		if !slices.Equal(all, c.changes) {
@@ -234,7 +234,7 @@ func TestOneDiskIsLeftOutOfBackups(t *testing.T) {
 	}{
 		{"the key is added", with(none), with(in), with(out), "scsi1.backup LIVE"},
 		{"the key is removed", with(out), with(out), with(none), "scsi1.backup LIVE"},
-		{"its removal was interrupted", change.Both(with(none), with(out)), with(out), with(none), "scsi1.backup LIVE"},
+		{"its removal was interrupted", change.Union(with(none), with(out)), with(out), with(none), "scsi1.backup LIVE"},
 		{"somebody did it in Proxmox", with(none), with(out), with(none), ""},
 		{"an older agent", with(none), with(none), with(out), "scsi1.backup REFUSED"},
 	} {
@@ -248,17 +248,17 @@ func TestANewInterfaceComesUpAtTheNextStart(t *testing.T) {
 	for _, address := range []string{"198.51.100.5/24", "DHCP"} {
 		want := map[string]string{"net0.ip": "DHCP", "net1.ip": address}
 		got := change.Unplugged(want, 1) // an earlier net1 was removed
-		if changes := changeTexts(change.DiffInside(want, got)); changes != "net1.ip RESTART" {
+		if changes := changeTexts(change.DiffGuestSettings(want, got)); changes != "net1.ip RESTART" {
 			t.Errorf("%s: %q", address, changes)
 		}
 		got["net1.ip"] = change.Arrived(change.Sent("net1.ip", "", address))
-		if early := change.Seen(got, []string{"192.0.2.5"}, false); early != nil || len(change.Waiting(want, got)) != 1 {
+		if early := change.ResolveAddresses(got, []string{"192.0.2.5"}, false); early != nil || len(change.Waiting(want, got)) != 1 {
 			t.Errorf("%s before the start: %v", address, early)
 		}
-		if changes := changeTexts(change.DiffInside(want, change.Seen(got, []string{"192.0.2.5"}, true))); changes != "net1.ip RECREATE" {
+		if changes := changeTexts(change.DiffGuestSettings(want, change.ResolveAddresses(got, []string{"192.0.2.5"}, true))); changes != "net1.ip RECREATE" {
 			t.Errorf("%s did not come up: %q", address, changes)
 		}
-		got = change.Seen(got, []string{"192.0.2.5", "198.51.100.5"}, true)
+		got = change.ResolveAddresses(got, []string{"192.0.2.5", "198.51.100.5"}, true)
 		if !maps.Equal(got, want) {
 			t.Errorf("%s after the start: %v", address, got)
 		}

@@ -16,9 +16,9 @@ const (
 	Search  = "search"
 )
 
-// Inside returns the Spec's in-guest settings, by name. The VM's configuration does not show them, so the
+// GuestSettings returns the Spec's in-guest settings, by name. The VM's configuration does not show them, so the
 // guest's record stores what was applied. A value that may hold a secret is replaced by its digest.
-func Inside(sp *spec.Spec, g *spec.Guest) map[string]string {
+func GuestSettings(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{}
 	set := func(setting, value string) {
 		if value != "" {
@@ -75,9 +75,9 @@ func searchDomains(sp *spec.Spec, g *spec.Guest) []string {
 	return all
 }
 
-// DiffInside lists the differences between the wanted in-guest settings (Inside) and the recorded ones. It
+// DiffGuestSettings lists the differences between the wanted in-guest settings (GuestSettings) and the recorded ones. It
 // returns nil if nothing is recorded.
-func DiffInside(want, got map[string]string) []*homelabv1.Change {
+func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 	if got == nil || maps.Equal(got, want) {
 		return nil
 	}

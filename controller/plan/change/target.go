@@ -79,8 +79,8 @@ func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	return t
 }
 
-// Both returns what to record as applied while a VM may have the settings of want or those of applied.
-func Both(want, applied *homelabv1.Hardware) *homelabv1.Hardware {
+// Union returns what to record as applied while a VM may have the settings of want or those of applied.
+func Union(want, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	both := Target(want, applied, nil)
 	resetBackups(both, applied)
 	return both

@@ -7,23 +7,23 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // addressTaken returns why a guest cannot get an address yet: another running guest or a stranger has it.
-func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
+func addressTaken(p *planner, g *assess.Guest, address string) blocker.Reason {
 	address, _, _ = strings.Cut(address, "/")
 	if other := runsAt(p, address, g); other != "" {
 		if !waitsForAddressOf(p, p.Guest(other), g, nil) {
-			return block.Skipped(other + " still has that address").With(wayout.Apply.To("once it has another one"))
+			return blocker.Skipped(other + " still has that address").With(remediation.Apply.To("once it has another one"))
 		}
 		key := "guests." + min(g.Name, other) + ".networks"
-		return block.Refused(fmt.Sprintf("%s has that address, and waits for the one of %s; guests cannot swap addresses in one step", other, g.Name)).With(
-			p.Edit(key, "first write a free address into %s", key).Then(wayout.Apply).FollowedBy(wayout.Edit(key, "", "then write the address that it shall have")).Then(wayout.Apply))
+		return blocker.Refused(fmt.Sprintf("%s has that address, and waits for the one of %s; guests cannot swap addresses in one step", other, g.Name)).With(
+			p.Edit(key, "first write a free address into %s", key).Then(remediation.Apply).FollowedBy(remediation.Edit(key, "", "then write the address that it shall have")).Then(remediation.Apply))
 	}
 	if name := p.DroppedAt(address); name != "" {
-		return block.Refused(name + " has that address, and is no longer in the Spec").With(wayout.Delete.To("to delete it", name))
+		return blocker.Refused(name + " has that address, and is no longer in the Spec").With(remediation.Delete.To("to delete it", name))
 	}
 	a, _ := netip.ParseAddr(address) // nobody has the zero address, which dhcp gives
 	return refuseStrangersAddress(p, g, a)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -80,7 +80,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return decideStandby(p, g)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
 		takeBack(p, g, Unhealthy, g.WhyLockedOut()+"; its mark proves that it is ours, so that is repaired through its guest agent")
-	case needsSettingAside(p, g) && !p.Want.Destroy[g.Name]:
+	case needsSettingAside(p, g) && !p.Desired.Destroy[g.Name]:
 		if v := setAside(p, g, Unhealthy); v.Blocks() {
 			p.block(g, SetAside, v)
 		}
@@ -115,7 +115,7 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 	if k3sStarting(p, g) {
 		until = g.ReadyBy()
 	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.OfK3s() {
-		p.note(g, block.Info("the end of its k3s log:\n"+log))
+		p.note(g, blocker.Info("the end of its k3s log:\n"+log))
 	}
 	switch {
 	case r.kind == Recreate, g.Record.Recreating && p.MissingSystemDisk(g) != nil:
@@ -132,17 +132,17 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 		n.restart.start = true
 		return n
 	case g.Target != nil:
-		p.note(g, block.Info("it moves to "+g.Target.Name+" once it is healthy").With(thenApply))
+		p.note(g, blocker.Info("it moves to "+g.Target.Name+" once it is healthy").With(thenApply))
 	}
 	n := need{restart: changeSettings(p, g)}
 	switch {
 	case r.kind != Nothing:
 		repairInPlace(p, g, r)
-	case g.Situation == assess.Booting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
-		p.block(g, Boot, block.Skipped(assess.PowerUnknownText(g)).With(later("run it again in a minute"), ToWake("if it stays so", g)))
+	case g.Situation == assess.StillBooting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
+		p.block(g, Boot, blocker.Skipped(assess.PowerUnknownText(g)).With(later("run it again in a minute"), ToWake("if it stays so", g)))
 	case g.Condition.Doubted:
-		p.block(g, Boot, block.Skipped(g.Condition.Reason).With(later("run it again in a minute"), ToWake("if it stays so", g)))
-	case g.Situation == assess.Booting && !g.Condition.Warning.Blocks():
+		p.block(g, Boot, blocker.Skipped(g.Condition.Reason).With(later("run it again in a minute"), ToWake("if it stays so", g)))
+	case g.Situation == assess.StillBooting && !g.Condition.Warning.Blocks():
 		awaitBoot(p, g)
 	}
 	return n
@@ -150,7 +150,7 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 
 // waitUntil gives a waiting reason its end, so that a run can wait for it. A run waits before its first step, so
 // there is no end while servers must be started for the quorum.
-func waitUntil(p *planner, v block.Reason, until time.Time) block.Reason {
+func waitUntil(p *planner, v blocker.Reason, until time.Time) blocker.Reason {
 	if v.Kind == homelabv1.NoteKind_NOTE_KIND_WAITING && !p.Quorum.TooFewRun {
 		v.Until = until
 	}

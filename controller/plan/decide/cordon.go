@@ -11,7 +11,7 @@ import (
 )
 
 // canDrain reports whether a member's Node can be drained. That needs a running kubelet.
-func canDrain(g *assess.Guest, l cluster.Leaving) bool {
+func canDrain(g *assess.Guest, l cluster.Removal) bool {
 	return fact.IsYes(l.Node.GetReady()) && !g.Off()
 }
 
@@ -55,7 +55,7 @@ func anyServer(p *planner) *assess.Guest {
 func hasOpenNode(p *planner, g *assess.Guest) bool {
 	for _, n := range p.Cluster.Nodes {
 		other := p.GuestOfNode(n.GetName())
-		goesDown := other != nil && (other.Name == g.Name || p.Want.Operation.Maintains(other.Want.Host))
+		goesDown := other != nil && (other.Name == g.Name || p.Desired.Operation.Maintains(other.Want.Host))
 		if fact.IsYes(n.GetReady()) && !n.GetCordoned() && !goesDown {
 			return true
 		}

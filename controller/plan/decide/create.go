@@ -7,11 +7,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // create creates the guest's VM or completes its creation, and starts it unless it is a standby.
@@ -31,7 +31,7 @@ func create(p *planner, g *assess.Guest) {
 	default:
 	}
 	if k := p.DiskForUndo(g); k != nil && !g.Record.Recreating {
-		p.note(g, block.Info("its old system disk is kept in "+assess.KeptText(k.Describe())).With(wayout.Undo.To("to bring that back afterwards", g.Name)))
+		p.note(g, blocker.Info("its old system disk is kept in "+assess.KeptText(k.Describe())).With(remediation.Undo.To("to bring that back afterwards", g.Name)))
 	}
 	c, needs := provideImages(p, g, reason)
 	c.Slots = g.Disks().Waiting()
@@ -88,38 +88,38 @@ func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 func noteNewDisks(p *planner, g *assess.Guest) {
 	if kind := assess.WithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
 		storage, _ := g.Host.Want.Storage(assess.KindDisks)
-		p.note(g, block.Info(fmt.Sprintf("its disk is imported from the image and not cloned: storage %s (%s) has no templates", storage, kind)))
+		p.note(g, blocker.Info(fmt.Sprintf("its disk is imported from the image and not cloned: storage %s (%s) has no templates", storage, kind)))
 	}
 }
 
 func warnOfBridges(p *planner, g *assess.Guest) {
 	for _, text := range assess.BridgeWarnings(p.State, g) {
-		p.note(g, block.Warning(text))
+		p.note(g, blocker.Warning(text))
 	}
 }
 
 func warnOfUSB(p *planner, g *assess.Guest) {
 	for _, id := range assess.UnpluggedUSB(g) {
-		p.note(g, block.Warning(fmt.Sprintf("USB device %s is not plugged into %s; the guest gets it once it is", id, g.Host.Name)))
+		p.note(g, blocker.Warning(fmt.Sprintf("USB device %s is not plugged into %s; the guest gets it once it is", id, g.Host.Name)))
 	}
 }
 
 // mayCreate returns why the guest must not be created now.
-func mayCreate(p *planner, g *assess.Guest) block.Reason {
+func mayCreate(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Situation == assess.Unfinished {
-		var f block.Reasons
+		var f blocker.Reasons
 		f.Add(mayChange(p, g))
 		f.Add(mayUseHolder(p, g))
 		f.Add(runsWithoutDisks(g))
 		f.Add(g.Lacks)
 		return f.Reason()
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	f.Add(g.Host.Blocked)
 	f.Add(mayUseHolder(p, g))
 	f.Add(missingDisks(g))
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("it is not created, because it may exist on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("it is not created, because it may exist on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(unseenOnLastHost(p, g))
 	f.Add(addressOfDropped(p, g))
@@ -141,16 +141,16 @@ func mayCreate(p *planner, g *assess.Guest) block.Reason {
 }
 
 // nameTaken refuses a guest whose name another VM has.
-func nameTaken(p *planner, g *assess.Guest) block.Reason {
+func nameTaken(p *planner, g *assess.Guest) blocker.Reason {
 	named := g.WithoutAbandoned(p.Fleet.Named[g.Name])
 	if len(named) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s", named[0].VM.GetVmid(), named[0].Host, named[0].WhyNot()))
+	return blocker.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s", named[0].VM.GetVmid(), named[0].Host, named[0].WhyNot()))
 }
 
 // checkImageNames refuses a guest whose image or CD is not in the Spec.
-func checkImageNames(p *planner, g *assess.Guest, f *block.Reasons) {
+func checkImageNames(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if p.Spec.Images[g.Want.Image] == nil {
 		f.Refuse("image %q is not in the Spec", g.Want.Image)
 	}
@@ -160,38 +160,38 @@ func checkImageNames(p *planner, g *assess.Guest, f *block.Reasons) {
 }
 
 // unseenOnLastHost refuses a guest whose VM may still exist on the host where it was last, which cannot be observed.
-func unseenOnLastHost(p *planner, g *assess.Guest) block.Reason {
+func unseenOnLastHost(p *planner, g *assess.Guest) blocker.Reason {
 	last := g.Record.Host
 	vmid := g.Record.VMID
 	if at, seen := p.Fleet.LastSeen(g.Name); seen {
 		last = at.Host
 		vmid = at.VM.GetVmid()
 	}
-	if last == "" || last == g.Want.Host || p.Want.Removed[last] {
-		return block.Reason{}
+	if last == "" || last == g.Want.Host || p.Desired.Removed[last] {
+		return blocker.Reason{}
 	}
 	h := p.Fleet.Hosts[last]
 	was := fmt.Sprintf("it was last on %s (VM %d), which ", last, vmid)
 	switch {
 	case h == nil:
-		return block.Refused(was + "is no longer in the Spec and does not answer").With(wayout.RemoveHost.To("if that host is gone for good", last, "--no-ssh"))
+		return blocker.Refused(was + "is no longer in the Spec and does not answer").With(remediation.RemoveHost.To("if that host is gone for good", last, "--no-ssh"))
 	case p.Fleet.Shows(h):
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(was + "cannot be seen: " + strings.TrimPrefix(h.Silence(p.Now), "host "))
+	return blocker.Refused(was + "cannot be seen: " + strings.TrimPrefix(h.Silence(p.Now), "host "))
 }
 
 // addressOfDropped refuses a guest whose address a running guest has, which left the Spec.
-func addressOfDropped(p *planner, g *assess.Guest) block.Reason {
+func addressOfDropped(p *planner, g *assess.Guest) blocker.Reason {
 	for _, nic := range g.Want.NICs {
 		if name := p.DroppedAt(nic.Address.Addr().String()); nic.Address.IsValid() && name != "" {
 			ways := assess.RenameOrDelete(g.Name, name)
 			if p.Deletes(name) {
-				ways = []wayout.Way{wayout.Apply.To("once that is deleted"), assess.Rename(g.Name, name)}
+				ways = []remediation.Way{remediation.Apply.To("once that is deleted"), assess.Rename(g.Name, name)}
 			}
-			return block.Refused(fmt.Sprintf("%s runs as VM %d on %s with its address %s, and is no longer in the Spec",
-				name, p.Want.Guests[name].VMID, p.Fleet.Ours[name][0].Host, nic.Address.Addr())).With(ways...)
+			return blocker.Refused(fmt.Sprintf("%s runs as VM %d on %s with its address %s, and is no longer in the Spec",
+				name, p.Desired.Guests[name].VMID, p.Fleet.Ours[name][0].Host, nic.Address.Addr())).With(ways...)
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

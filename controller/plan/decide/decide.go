@@ -16,7 +16,7 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -61,12 +61,12 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 // All makes the decisions for the request in st.Want.
 func All(st *assess.State) Result {
 	p := newPlanner(st)
-	switch op := st.Want.Operation; {
+	switch op := st.Desired.Operation; {
 	case op == nil:
 		apply(p)
 		announceEscalation(p)
-	case op.Upkeep != nil && op.Host != "" && st.Fleet.Hosts[op.Host] == nil: // the Spec has changed since the goal began
-		p.noteHost(op.Host, block.Refused("it is no longer in the Spec"))
+	case op.Maintenance != nil && op.Host != "" && st.Fleet.Hosts[op.Host] == nil: // the Spec has changed since the goal began
+		p.noteHost(op.Host, blocker.Refused("it is no longer in the Spec"))
 	case operations[op.Kind] != nil:
 		operations[op.Kind](p, *op)
 	case op.Everyone:
@@ -74,11 +74,11 @@ func All(st *assess.State) Result {
 	default:
 		operateOnGuests(p, *op)
 	}
-	if st.Want.Operation != nil {
+	if st.Desired.Operation != nil {
 		labelArrivals(p)
 	}
 	for _, g := range p.guests {
-		if st.Want.Operation != nil && p.has(g, Init, Restore, Join) {
+		if st.Desired.Operation != nil && p.has(g, Init, Restore, Join) {
 			mountNow(p, g)
 		}
 		mountAtBoot(p, g)

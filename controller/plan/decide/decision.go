@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Decision is one thing that should happen. It does not say when, compared with other guests.
@@ -16,18 +16,18 @@ type Decision struct {
 	Kind     Kind
 	Cause    Cause
 	Disrupts Disruption
-	Blocked  block.Reason // why it does not happen now
-	Reason   string       // the cause, in words for people
+	Blocked  blocker.Reason // why it does not happen now
+	Reason   string         // the cause, in words for people
 	// Becomes is the guest afterwards, if the decision recreates or moves it.
 	Becomes *assess.Guest
 	// Instead may make a recreation needless, or is zero.
-	Instead wayout.Way
+	Instead remediation.Way
 	// Gate is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
 	Gate  *Gate
-	Doubt Doubt // of the guest, if the decision is a turn
+	Doubt FailureRisk // of the guest, if the decision is a turn
 	// Pods is set if the decision ends the pods on its guest's Node.
 	Pods *PodEnd
-	Comeback
+	Startup
 	Details
 }
 
@@ -141,8 +141,8 @@ const (
 	StopsVM
 )
 
-// Comeback says how a guest gets back to work at the end of a decision.
-type Comeback struct {
+// Startup says how a guest gets back to work at the end of a decision.
+type Startup struct {
 	Starts bool                // it is started, resumed, reset or migrated while running
 	Boots  bool                // its boot is awaited
 	Mounts []*homelabv1.Change // the mounts of its data disks that change

@@ -8,9 +8,9 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // purpose says why a VM is destroyed.
@@ -26,10 +26,10 @@ const (
 
 // mayDestroy is the one check before a guest's VM is destroyed. It gathers every reason against that, and for a
 // recreation also against creating the new VM. named is true if a person named the guest.
-func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.Leaving, block.Reason) {
-	var f block.Reasons
+func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.Removal, blocker.Reason) {
+	var f blocker.Reasons
 	f.Add(mayChange(p, g))
-	var limit block.Reason
+	var limit blocker.Reason
 	now := what == forRecreation || what == forDeletion
 	if now {
 		limit = safetyLimit(p, g, named)
@@ -40,7 +40,7 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 	if !limit.Blocks() && len(g.Disks().HeldAfterwards()) > 0 && !p.capacity.VMIDs.ReserveHolder(g) {
 		f.Refuse("its data disks need a holder VM, and %s", p.NoFreeVMID())
 	}
-	var l cluster.Leaving
+	var l cluster.Removal
 	if what == asLastResort && p.InCluster(g) {
 		if via, _ := healthyServer(p, g); via != nil {
 			l, _ = p.Leaving(g)
@@ -52,8 +52,8 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 		if what == forDeletion && l.Votes() {
 			f.Add(refuseOldToken(p, g))
 		}
-		if byApplyInPlace := p.Want.Operation == nil && g.Target == nil; what == forRecreation && byApplyInPlace && oneOfTwo(p, g) {
-			f.Refuse("one of two servers is recreated only by name").Offer(wayout.Recreate.To("to do that", g.Name))
+		if byApplyInPlace := p.Desired.Operation == nil && g.Target == nil; what == forRecreation && byApplyInPlace && oneOfTwo(p, g) {
+			f.Refuse("one of two servers is recreated only by name").Offer(remediation.Recreate.To("to do that", g.Name))
 		}
 	}
 	if what == forRecreation || what == forRestore || what == asLastResort {
@@ -63,7 +63,7 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 }
 
 // checkComeback adds the reasons for which a destroyed guest could not be created again, or not join again.
-func checkComeback(p *planner, g *assess.Guest, f *block.Reasons) {
+func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if why := g.VM.GetBound(); why != "" {
 		f.Refuse("%s", why)
 	}
@@ -78,7 +78,7 @@ func checkComeback(p *planner, g *assess.Guest, f *block.Reasons) {
 
 // safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
 // the hosts are silent. One of each is always allowed, and a guest that a person named does not count.
-func safetyLimit(p *planner, g *assess.Guest, named bool) block.Reason {
+func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	const shown = 6
 	t := p.Failures
 	unhealthy := t.Unhealthy
@@ -86,23 +86,23 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) block.Reason {
 		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool { return name == g.Name })
 	}
 	if most := max(1, t.Guests/3); len(unhealthy) > most {
-		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)",
-			len(unhealthy), t.Guests, block.Few(unhealthy, shown), most)).With(pastSafetyLimit(p, g)...)
+		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)",
+			len(unhealthy), t.Guests, blocker.JoinFirst(unhealthy, shown), most)).With(pastSafetyLimit(p, g)...)
 	}
 	if most := max(1, t.Hosts/3); len(t.Silent) > most {
-		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts do not answer: %s (safety limit: %d)", len(t.Silent), t.Hosts, block.Few(t.Silent, shown), most))
+		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts do not answer: %s (safety limit: %d)", len(t.Silent), t.Hosts, blocker.JoinFirst(t.Silent, shown), most))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // pastSafetyLimit says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
 // hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
-func pastSafetyLimit(p *planner, g *assess.Guest) []wayout.Way {
+func pastSafetyLimit(p *planner, g *assess.Guest) []remediation.Way {
 	const mostNames = 30 // in one command
 	const unrelated = "if they have no common cause"
 	t := p.Failures
 	_, unhealthy := slices.BinarySearch(t.Unhealthy, g.Name)
-	deleted := p.Want.Operation.Deletes() || p.Deletes(g.Name)
+	deleted := p.Desired.Operation.Deletes() || p.Deletes(g.Name)
 	votesUnknown := p.ClusterExists && !p.Cluster.HasQuorum()
 	if !unhealthy || deleted || votesUnknown {
 		return nil
@@ -114,7 +114,7 @@ func pastSafetyLimit(p *planner, g *assess.Guest) []wayout.Way {
 			break
 		}
 		if len(stop) == mostNames {
-			return []wayout.Way{wayout.Stop.To(unrelated+", stop each of the others", "NAME").Then(wayout.Recreate, g.Name)}
+			return []remediation.Way{remediation.Stop.To(unrelated+", stop each of the others", "NAME").Then(remediation.Recreate, g.Name)}
 		}
 		if other := p.Guest(name); name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
 			stop = append(stop, name)
@@ -124,21 +124,21 @@ func pastSafetyLimit(p *planner, g *assess.Guest) []wayout.Way {
 	case !within():
 		return nil
 	case len(stop) == 0:
-		return []wayout.Way{wayout.Recreate.To(unrelated, g.Name)}
+		return []remediation.Way{remediation.Recreate.To(unrelated, g.Name)}
 	}
-	return []wayout.Way{wayout.Stop.To(unrelated, stop...).Then(wayout.Recreate, g.Name)}
+	return []remediation.Way{remediation.Stop.To(unrelated, stop...).Then(remediation.Recreate, g.Name)}
 }
 
 // checkContents adds the reasons against destroying what the VM holds.
-func checkContents(p *planner, g *assess.Guest, named bool, f *block.Reasons) {
+func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) {
 	vm := g.VM
 	f.Add(mayUseDisks(g))
 	for _, name := range volumeStorages(vm) {
 		switch s := g.Host.Storages[name]; {
 		case s == nil && !fact.IsYes(g.Host.Obs.GetStoragesKnown()):
-			f.Unknown("the storages of %s are unknown%s", g.Host.Name, block.Because(g.Host.Obs.GetStoragesKnown()))
+			f.Unknown("the storages of %s are unknown%s", g.Host.Name, blocker.Because(g.Host.Obs.GetStoragesKnown()))
 		case s != nil && !fact.IsYes(s.GetActive()) && !fact.IsNo(s.GetActive()):
-			f.Unknown("it is unknown whether its storage %s is active%s", name, block.Because(s.GetActive()))
+			f.Unknown("it is unknown whether its storage %s is active%s", name, blocker.Because(s.GetActive()))
 		}
 	}
 	for _, d := range vm.GetDrives() {
@@ -158,10 +158,10 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *block.Reasons) {
 }
 
 // checkNewVM adds the reasons against creating the guest again, on its host or its Target.
-func checkNewVM(p *planner, old *assess.Guest, f *block.Reasons) {
+func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 	g := p.AtTarget(old)
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("it is not recreated, because VMs may exist on hosts that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("it is not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(nameTaken(p, g))
 	f.Add(missingDisks(g))
@@ -177,34 +177,34 @@ func checkNewVM(p *planner, old *assess.Guest, f *block.Reasons) {
 // refuseOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
 // a server and no cluster is known, or its role is unknown because the cluster does not answer. Nor is an agent
 // destroyed while its cluster may only be out of sight, because it would not be drained.
-func refuseOnlyCopy(p *planner, g *assess.Guest) block.Reason {
+func refuseOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
 	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	switch {
 	case g.Want.IsServer() && !p.InCluster(g) && !fact.IsNo(g.Look.GetK3S().GetServerData()):
-		return block.Skipped("no cluster is known, and it may have the only copy of its data" + block.Because(g.Look.GetK3S().GetServerData())).With(
+		return blocker.Skipped("no cluster is known, and it may have the only copy of its data" + blocker.Because(g.Look.GetK3S().GetServerData())).With(
 			ToWake("start it, so that it can be checked", g))
 	case g.Want.K3s == nil && g.Stated == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
-		return block.Skipped("its role in the cluster is unknown, because the k3s API does not answer" + block.Because(p.Cluster.API))
+		return blocker.Skipped("its role in the cluster is unknown, because the k3s API does not answer" + blocker.Because(p.Cluster.API))
 	case g.Want.IsAgent() && !p.InCluster(g) && !g.Record.GivenUp && !fact.IsNo(g.Look.GetK3S().GetAgentData()):
 		return mayHideCluster(p)
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayHideCluster returns why there may be a cluster although none is known.
-func mayHideCluster(p *planner) block.Reason {
+func mayHideCluster(p *planner) blocker.Reason {
 	const unknown = "no cluster is known, but it may be a member of one: "
 	if len(p.Fleet.Unseen) > 0 {
-		return block.Skipped(unknown + block.FewReasons(p.Fleet.Unseen, 3))
+		return blocker.Skipped(unknown + blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
 	for _, s := range p.Servers {
 		if data := s.Look.GetK3S().GetServerData(); s.MayHaveBooted() && !s.Record.GivenUp && !fact.IsNo(data) {
-			return block.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, block.Because(data))).With(later("once it runs and answers, run the same command again"))
+			return blocker.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, blocker.Because(data))).With(later("once it runs and answers, run the same command again"))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // destruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
@@ -212,14 +212,14 @@ func mayHideCluster(p *planner) block.Reason {
 func destruction(p *planner, g *assess.Guest, what purpose) *Destruction {
 	d := &Destruction{Holder: p.capacity.VMIDs.Holder(g)}
 	if what != forRecreation || g.Target == nil {
-		d.Kept, d.KeeperUUID = keepSystemDisk(p, g, what)
+		d.Kept, d.RollbackDiskVMUUID = keepSystemDisk(p, g, what)
 	}
 	d.Loss = listLoss(p, g, what, d.Kept)
 	return d
 }
 
 // deleteVM adds the destruction of a guest that this plan does not create again.
-func deleteVM(p *planner, g *assess.Guest, l cluster.Leaving, cause Cause, reason string) {
+func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reason string) {
 	p.add(Decision{Guest: g, Kind: Delete, Cause: cause, Disrupts: StopsVM, Reason: reason, Details: Details{
 		Destruction: destruction(p, g, forDeletion), Departure: departure(p, g, l, "it leaves the cluster for good"),
 	}})

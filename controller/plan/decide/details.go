@@ -28,21 +28,21 @@ type Details struct {
 	Renaming    *Renaming
 	Intent      *assess.Intent
 	Creation    *Creation
-	Departure   *Departure
+	Departure   *MemberRemoval
 	Destruction *Destruction
 	Return      *DiskReturn
 	Offline     *OfflineChanges
 	Restarting  *Restarting
 	Joining     *Joining
 	Swap        *DiskSwap
-	Route       *assess.Route
+	Route       *assess.Migration
 	Snippet     *SnippetWork
 	Image       *ImageWork
 	Pruning     *Pruning
 	Kept        *assess.KeptDisk
-	Freeing     *Freeing
+	Freeing     *HolderRemoval
 	Held        *assess.HolderState
-	Sweeping    *Sweeping
+	Sweeping    *FileCleanup
 }
 
 // Renaming names the VMs that get a guest's new name.
@@ -67,9 +67,9 @@ type Creation struct {
 	New *homelabv1.NewGuest
 }
 
-// Departure describes how a member leaves the cluster. Without Via, the cluster has nothing of it.
-type Departure struct {
-	cluster.Leaving
+// MemberRemoval describes how a member leaves the cluster. Without Via, the cluster has nothing of it.
+type MemberRemoval struct {
+	cluster.Removal
 	Via            *assess.Guest
 	Reason         string
 	Drains         bool
@@ -82,10 +82,10 @@ type Departure struct {
 
 // Destruction describes what happens to the disks of a VM that is destroyed.
 type Destruction struct {
-	Loss       *homelabv1.Loss
-	Kept       *homelabv1.KeptDisk // the system disk, if it is kept
-	KeeperUUID string              // the VM that already keeps it, after an interrupted run
-	Holder     records.Holder      // the VM that gets the data disks
+	Loss               *homelabv1.Loss
+	Kept               *homelabv1.KeptDisk // the system disk, if it is kept
+	RollbackDiskVMUUID string              // the VM that already keeps it, after an interrupted run
+	Holder             records.Holder      // the VM that gets the data disks
 }
 
 // DiskReturn describes data disks that come back from a holder. Without Slots, only the empty holder is removed.
@@ -152,11 +152,11 @@ type Pruning struct {
 	Template              *inventory.Place // nil for a file
 }
 
-// Freeing describes a holder VM that is destroyed with its data disks.
-type Freeing struct {
+// HolderRemoval describes a holder VM that is destroyed with its data disks.
+type HolderRemoval struct {
 	Holder records.Holder
 	Loss   *homelabv1.Loss
 }
 
-// Sweeping names the files of deleted guests on a host.
-type Sweeping struct{ Snippets, Keys []string }
+// FileCleanup names the files of deleted guests on a host.
+type FileCleanup struct{ Snippets, Keys []string }

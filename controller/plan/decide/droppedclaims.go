@@ -8,7 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
@@ -40,7 +40,7 @@ func warnOfDroppedClaims(p *planner, snap *homelabv1.Snapshot) {
 			heading += " (the API does not answer, so there may be more)"
 		}
 		slices.Sort(lines)
-		p.noteFleet(block.Warning(heading + ":\n" + strings.Join(lines, "\n")))
+		p.noteFleet(blocker.Warning(heading + ":\n" + strings.Join(lines, "\n")))
 	}
 	warn("Kubernetes forgets the volumes of these claims", certain)
 	warn("Kubernetes forgets the volumes of these claims, unless the snapshot has them", possible)

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -23,7 +23,7 @@ type Escalation struct {
 
 // announceEscalation tells what follows if the plan's repairs do not help. A plan with a rename has another second part.
 func announceEscalation(p *planner) {
-	if !p.Want.Escalate || slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return p.has(g, Rename) }) {
+	if !p.Desired.Escalate || slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return p.has(g, Rename) }) {
 		return
 	}
 	var e Escalation
@@ -72,7 +72,7 @@ func repairToEscalate(p *planner, g *assess.Guest) *Decision {
 
 // escalating reports whether a repair of the guest was tried, and this apply goes on to the next one if it must.
 func escalating(p *planner, g *assess.Guest) bool {
-	return p.Want.Escalate && g.Policy() == spec.PolicyRepair && len(g.Record.Attempts) > 0
+	return p.Desired.Escalate && g.Policy() == spec.PolicyRepair && len(g.Record.Attempts) > 0
 }
 
 // announceRecreation adds the guest's recreation to worst, and reports whether it did. Otherwise p gets a note, unless
@@ -84,7 +84,7 @@ func announceRecreation(p, worst *planner, g *assess.Guest) bool {
 	l, v := mayDestroy(worst, g, asLastResort, false)
 	v = cmp.Or(assess.Parked(g), v)
 	if v.Blocks() {
-		p.note(g, v.As(block.Info).After("this apply does not recreate it, even if it stays unhealthy: "))
+		p.note(g, v.As(blocker.Info).After("this apply does not recreate it, even if it stays unhealthy: "))
 		return false
 	}
 	recreate(worst, g, l, nil, Unhealthy, "only if no milder repair helps")

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // While etcd is full, no Node can report, join, leave or be drained. VMs are still created and started. The only change
@@ -18,13 +18,13 @@ import (
 
 // noteFullEtcd names the cause of all that waits for etcd, unless the plan ends it or gives the cluster up.
 func noteFullEtcd(p *planner) {
-	op := p.Want.Operation
+	op := p.Desired.Operation
 	if !p.Cluster.Full() || op.Is(assess.OpDefrag, assess.OpRestore, assess.OpDestroy) || slices.ContainsFunc(p.servers, p.updatesK3s) {
 		return
 	}
-	v := block.Warning("etcd is full (NOSPACE), so Kubernetes takes no changes").With(wayout.Defrag.To("to free space"))
+	v := blocker.Warning("etcd is full (NOSPACE), so Kubernetes takes no changes").With(remediation.Defrag.To("to free space"))
 	if op == nil || op.Is(assess.OpUpgrade) {
-		v = v.As(block.Skipped)
+		v = v.As(blocker.Skipped)
 	}
 	p.noteFleet(v)
 }
@@ -37,10 +37,10 @@ func awaitWrites(p *planner, members []*assess.Guest) {
 		case !g.Record.Joined:
 			p.block(g, Join, p.Cluster.MayWrite().After("does not join: "))
 		case p.acts(g):
-		case g.Condition.Health == assess.Unwell:
-			p.block(g, Join, block.Skipped(g.Condition.Text(p.Now)))
+		case g.Condition.Health == assess.Unhealthy:
+			p.block(g, Join, blocker.Skipped(g.Condition.Text(p.Now)))
 		default:
-			p.block(g, Join, block.Unchanged("it runs"))
+			p.block(g, Join, blocker.Unchanged("it runs"))
 		}
 	}
 }
@@ -80,35 +80,35 @@ func raiseQuota(p *planner) {
 		p.add(d)
 	}
 	if slices.ContainsFunc(p.servers, p.updatesK3s) {
-		p.noteFleet(block.Info("etcd is full, and takes writes again when all servers have the new quota").With(wayout.Apply.To("other changes of the cluster follow after that")))
+		p.noteFleet(blocker.Info("etcd is full, and takes writes again when all servers have the new quota").With(remediation.Apply.To("other changes of the cluster follow after that")))
 		warnOfPause(p)
 	}
 }
 
 // refuseOtherChanges refuses changes of k3s besides etcd's flags, because no soak could show that they work.
-func refuseOtherChanges(changes []*homelabv1.Change) block.Reason {
+func refuseOtherChanges(changes []*homelabv1.Change) blocker.Reason {
 	others := slices.DeleteFunc(slices.Clone(changes), func(c *homelabv1.Change) bool { return c.GetSetting() == assess.ConfigPrefix+k3s.EtcdArg })
 	if len(others) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused("nothing else of k3s can change with it: " + ChangeTexts(others)).With(wayout.Edit("k3s", "", "undo this in the Spec for now").Then(wayout.Apply))
+	return blocker.Refused("nothing else of k3s can change with it: " + ChangeTexts(others)).With(remediation.Edit("k3s", "", "undo this in the Spec for now").Then(remediation.Apply))
 }
 
 // refuseOlderAgent refuses a server whose agent reaches etcd, but does not know its size.
-func refuseOlderAgent(s *assess.Guest) block.Reason {
+func refuseOlderAgent(s *assess.Guest) blocker.Reason {
 	if v := s.Look.GetK3S().GetEtcd(); fact.IsYes(v.GetKnown()) && v.GetSpace() == nil {
-		return block.Refused(fmt.Sprintf("the agent of %s does not report the size of etcd, so it is probably too old", s.Host.Name)).With(assess.UpgradeAgent(s.Host.Name))
+		return blocker.Refused(fmt.Sprintf("the agent of %s does not report the size of etcd, so it is probably too old", s.Host.Name)).With(assess.UpgradeAgent(s.Host.Name))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayMaintainEtcd returns why the etcd member of a server cannot be defragmented or restarted.
-func mayMaintainEtcd(p *planner, s *assess.Guest) block.Reason {
+func mayMaintainEtcd(p *planner, s *assess.Guest) blocker.Reason {
 	switch {
 	case s.Blocked.Blocks():
 		return s.Blocked
 	case !s.Responds():
-		return block.Skipped("it does not run")
+		return blocker.Skipped("it does not run")
 	}
 	return cmp.Or(mayChange(p, s), mayWorkThrough(p, s))
 }
@@ -116,6 +116,6 @@ func mayMaintainEtcd(p *planner, s *assess.Guest) block.Reason {
 // warnOfPause warns that the cluster has no quorum while one of its servers does not answer.
 func warnOfPause(p *planner) {
 	if p.Cluster.Tally().Spare() == 0 {
-		p.noteFleet(block.Warning("the API of Kubernetes pauses while a server is worked on (" + p.Cluster.Arithmetic() + "); pods keep running"))
+		p.noteFleet(blocker.Warning("the API of Kubernetes pauses while a server is worked on (" + p.Cluster.QuorumText() + "); pods keep running"))
 	}
 }

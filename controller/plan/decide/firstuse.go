@@ -5,12 +5,12 @@ import (
 	"net/netip"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // checkNewAddresses refuses the addresses that a new VM would share with another machine.
-func checkNewAddresses(p *planner, g *assess.Guest, f *block.Reasons) {
+func checkNewAddresses(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if g.Stated == nil {
 		return
 	}
@@ -21,29 +21,29 @@ func checkNewAddresses(p *planner, g *assess.Guest, f *block.Reasons) {
 	}
 }
 
-func refuseStrangersAddress(p *planner, g *assess.Guest, a netip.Addr) block.Reason {
-	owner := p.Stranger(a)
+func refuseStrangersAddress(p *planner, g *assess.Guest, a netip.Addr) blocker.Reason {
+	owner := p.OtherAddressOwner(a)
 	if owner == "" {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	key := "guests." + g.Name + ".networks"
-	return block.Refused(fmt.Sprintf("%s is the address of %s", a, owner)).With(p.Edit(key, "give that machine another one, or write another ip under %s", key).Then(wayout.Plan))
+	return blocker.Refused(fmt.Sprintf("%s is the address of %s", a, owner)).With(p.Edit(key, "give that machine another one, or write another ip under %s", key).Then(remediation.Plan))
 }
 
 // refuseClusterAddresses refuses a new cluster, and VMs for it, while its addresses are those of something else.
-func refuseClusterAddresses(p *planner) block.Reason {
+func refuseClusterAddresses(p *planner) blocker.Reason {
 	if p.VIPTaken != "" {
-		return block.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
+		return blocker.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
 	}
 	return refuseOverlap(p)
 }
 
 // refuseOverlap refuses a new cluster whose members would lose a real network when k3s starts. A cluster that is restored
 // keeps the networks that it had.
-func refuseOverlap(p *planner) block.Reason {
-	restores := p.Want.Cluster.GetRestoration() != nil || p.Want.Operation.Is(assess.OpRestore)
+func refuseOverlap(p *planner) blocker.Reason {
+	restores := p.Desired.Cluster.GetRestoration() != nil || p.Desired.Operation.Is(assess.OpRestore)
 	if restores || p.overlap() == "" {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(p.overlap())
+	return blocker.Refused(p.overlap())
 }

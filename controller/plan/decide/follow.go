@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // k3s does not start with an address that its guest no longer has, and a recreation would not help. So its
@@ -16,7 +16,7 @@ import (
 
 // whyFollow says why a member's k3s must use another address, or returns "".
 func whyFollow(p *planner, g *assess.Guest) string {
-	if g.Situation == assess.Booting && reachable(p, g) {
+	if g.Situation == assess.StillBooting && reachable(p, g) {
 		return "SSH does not reach it"
 	}
 	return g.Uses.Why
@@ -29,7 +29,7 @@ func followAddress(p *planner, g *assess.Guest) need {
 	case p.Drift(g).NewAddress(): // the restart sets the address, and the present one may have been a mistake
 		n.restart = changeSettings(p, g)
 	case g.Uses.Old != "" && g.Policy() == spec.PolicyReport:
-		p.block(g, Follow, block.Refused(n.follow+"; its policy is report, so you decide").With(wayout.Join.To("to have its k3s use the new one", g.Name)))
+		p.block(g, Follow, blocker.Refused(n.follow+"; its policy is report, so you decide").With(remediation.Join.To("to have its k3s use the new one", g.Name)))
 	case g.Want.IsAgent():
 		n.restart = changeSettings(p, g)
 	default:
@@ -40,7 +40,7 @@ func followAddress(p *planner, g *assess.Guest) need {
 
 // follow makes a member's k3s use the present addresses, or says why not. servers get their new addresses first.
 func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
-	var f block.Reasons
+	var f blocker.Reasons
 	f.Add(p.Cluster.MayWrite())
 	f.Add(mayChange(p, g))
 	if g.Want.IsServer() {
@@ -50,7 +50,7 @@ func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 		f.Add(mayInterrupt(p, g))
 	} else if p.Quorum.Apart.Blocks() {
 		p.noteFleet(p.Quorum.Apart)
-		f.Add(block.Skipped("it waits for the quorum of its cluster"))
+		f.Add(blocker.Skipped("it waits for the quorum of its cluster"))
 	}
 	d := Decision{Guest: g, Kind: Follow, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{AwaitGuests: servers}}
 	if fact.IsYes(p.Node(g).GetReady()) {
@@ -62,7 +62,7 @@ func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	}
 	p.add(d)
 	if g.Want.IsServer() && len(p.Drift(g).Hardware())+len(p.Drift(g).Inside()) > 0 {
-		p.note(g, block.Info("its other changes follow when its k3s is healthy again").With(thenApply))
+		p.note(g, blocker.Info("its other changes follow when its k3s is healthy again").With(thenApply))
 	}
 }
 
@@ -78,7 +78,7 @@ func followServers(p *planner, needs needs) {
 		}
 		changing = append(changing, s)
 		if p.Spec.K3s.Endpoint == "" {
-			p.note(s, block.Info("kubectl may use its old address").With(wayout.Kubeconfig.To("to get another kubeconfig")))
+			p.note(s, blocker.Info("kubectl may use its old address").With(remediation.Kubeconfig.To("to get another kubeconfig")))
 		}
 		if restarts {
 			readdressed[s.Want.NICs[0].Address.Addr().String()] = s.Name
@@ -117,8 +117,8 @@ func leavingServers(p *planner) map[string]string {
 // warnOfOtherSubnet warns if a server's new address is in the subnet of no other server.
 func warnOfOtherSubnet(p *planner, g *assess.Guest) {
 	if to := g.Stated.NICs[0]; to.Address.IsValid() && !nearServers(p, g, to) {
-		p.note(g, block.Warning(fmt.Sprintf("%s is in another subnet: the other servers must reach it there, or it does not come back", to.Address.Addr())).With(
-			p.Edit("guests."+g.Name, "if so, write its old address into guests.%s.networks", g.Name).Then(wayout.Apply)))
+		p.note(g, blocker.Warning(fmt.Sprintf("%s is in another subnet: the other servers must reach it there, or it does not come back", to.Address.Addr())).With(
+			p.Edit("guests."+g.Name, "if so, write its old address into guests.%s.networks", g.Name).Then(remediation.Apply)))
 	}
 }
 

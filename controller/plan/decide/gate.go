@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // No guest that works is interrupted until the verify commands have succeeded: those of each guest that was interrupted before
@@ -19,20 +19,20 @@ type Gate struct {
 	Via *assess.Guest
 }
 
-// Doubt says how likely a guest is to fail a check. The most doubtful guest has its turn first, because that may be its cure.
-type Doubt int
+// FailureRisk says how likely a guest is to fail a check. The most doubtful guest has its turn first, because that may be its cure.
+type FailureRisk int
 
 // The doubts.
 const (
-	NoDoubt    Doubt = iota
-	Unverified       // an earlier run has interrupted it, and has not reached its checks
-	Failed           // it has failed them
-	Broken           // it is unhealthy, and may keep a workload down or make k3s.verify fail
+	NoDoubt    FailureRisk = iota
+	Unverified             // an earlier run has interrupted it, and has not reached its checks
+	Failed                 // it has failed them
+	Broken                 // it is unhealthy, and may keep a workload down or make k3s.verify fail
 )
 
-func doubtOf(p *planner, g *assess.Guest) Doubt {
+func doubtOf(p *planner, g *assess.Guest) FailureRisk {
 	switch {
-	case g.Condition.Health == assess.Unwell && g.Want.IsMember():
+	case g.Condition.Health == assess.Unhealthy && g.Want.IsMember():
 		return Broken
 	case !isUnverified(p, g):
 		return NoDoubt
@@ -91,7 +91,7 @@ func needsGate(p *planner, d *Decision, afterGate bool) bool {
 	case d.Kind == HostInstall, d.Kind == Reboot:
 		return true
 	case d.Kind == Drain, d.Kind == Stop:
-		return d.Cause == HostDrained && (afterGate || p.Want.Operation.Reboot() != nil)
+		return d.Cause == HostDrained && (afterGate || p.Desired.Operation.Reboot() != nil)
 	case !d.TakesTurn(), d.EtcdFull:
 		return false
 	}
@@ -100,56 +100,56 @@ func needsGate(p *planner, d *Decision, afterGate bool) bool {
 }
 
 // mayPassGate returns why a guest that works must not be interrupted in this plan, whatever its checks would find.
-func mayPassGate(p *planner, g *assess.Guest) block.Reason {
+func mayPassGate(p *planner, g *assess.Guest) blocker.Reason {
 	health := g.Condition.Health
-	named := p.Want.Operation.Is(assess.OpRestart, assess.OpRecreate)
+	named := p.Desired.Operation.Is(assess.OpRestart, assess.OpRecreate)
 	mayWork := health == assess.Healthy || (health == assess.Unknown && !named)
 	if !mayWork || g.Record.FailedVerify(g.Want) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if v := awaitOthers(p, g.Name); v.Blocks() {
 		return v
 	}
 	if verifiesCluster(p, g) && len(p.Quorum.Voters) > 0 && findVerifier(p, g) == nil {
-		return block.Skipped("k3s.verify must succeed first, and no server can run it now").With(wayout.Status.To("to see why"))
+		return blocker.Skipped("k3s.verify must succeed first, and no server can run it now").With(remediation.Status.To("to see why"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // holdup is a guest whose checks are due, and cannot run in this plan.
 type holdup struct {
 	guest string
-	why   block.Reason
+	why   blocker.Reason
 }
 
 // awaitOthers returns why the gate stays shut because of another guest than the named one.
-func awaitOthers(p *planner, guest string) block.Reason {
+func awaitOthers(p *planner, guest string) blocker.Reason {
 	for _, h := range p.holdups() {
 		if h.guest != guest {
 			return h.why
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 func findHoldups(p *planner) (all []holdup) {
 	for _, g := range p.Guests {
 		if v := whyUnchecked(p, g); v.Blocks() {
-			all = append(all, holdup{g.Name, v.As(block.Skipped)})
+			all = append(all, holdup{g.Name, v.As(blocker.Skipped)})
 		}
 	}
 	return all
 }
 
 // whyUnchecked returns why a guest that an earlier run has left unverified cannot be checked before the others have their turns.
-func whyUnchecked(p *planner, g *assess.Guest) block.Reason {
-	if p.AwaitsRename(g) && p.Want.Guests[g.Want.Was].AwaitsVerify(g.Want) {
-		return block.Skipped(g.Name + " must get its new name and pass its verify commands first").With(thenApply)
+func whyUnchecked(p *planner, g *assess.Guest) blocker.Reason {
+	if p.AwaitsRename(g) && p.Desired.Guests[g.Want.Was].AwaitsVerify(g.Want) {
+		return blocker.Skipped(g.Name + " must get its new name and pass its verify commands first").With(thenApply)
 	}
 	failed := g.Record.GateFailure(p.Spec, g.Want) != ""
 	isNew := g.Record.ReadyAt.IsZero() && !g.Record.Recreating && !failed
 	if !isUnverified(p, g) || isNew || !g.HostInService() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	key := "guests." + g.Name + ".verify"
 	first := g.Name + " must pass its verify commands first"
@@ -157,20 +157,20 @@ func whyUnchecked(p *planner, g *assess.Guest) block.Reason {
 		key = "k3s.verify"
 		first = "k3s.verify must succeed for " + g.Name + " first"
 	}
-	switch op := p.Want.Operation; {
-	case op.Maintains(g.Host.Name) && slices.Contains(p.Want.Drained[g.Host.Name].Guests, g.Name): // it is checked when it is back
+	switch op := p.Desired.Operation; {
+	case op.Maintains(g.Host.Name) && slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name): // it is checked when it is back
 	case g.Condition.Health != assess.Healthy:
-		back := wayout.Status.To("run it again when that guest is back; to see what it needs")
+		back := remediation.Status.To("run it again when that guest is back; to see what it needs")
 		if g.Off() && g.Record.Resting {
-			back = wayout.Start.To("to start it", g.Name)
+			back = remediation.Start.To("to start it", g.Name)
 		}
-		return block.Skipped(first+", and it is not healthy").With(back, p.Edit(key, "to go on without that check, remove %s", key))
+		return blocker.Skipped(first+", and it is not healthy").With(back, p.Edit(key, "to go on without that check, remove %s", key))
 	case failed && op == nil && g.Target != nil:
-		return block.Skipped(first + ", after its move to " + g.Target.Name).With(thenApply)
+		return blocker.Skipped(first + ", after its move to " + g.Target.Name).With(thenApply)
 	case g.Record.AwaitsVerify(g.Want):
 		return mayChange(p, g).After(first + ", and they cannot run now: ")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // verifyGuests runs the Spec's verify commands where they are due.
@@ -237,7 +237,7 @@ func clusterVerifier(p *planner, g *assess.Guest) *assess.Guest {
 	}
 	server := findVerifier(p, g)
 	if server == nil {
-		p.noteFleet(block.Warning("k3s.verify is not run, because no guest is a healthy server"))
+		p.noteFleet(blocker.Warning("k3s.verify is not run, because no guest is a healthy server"))
 	}
 	return server
 }

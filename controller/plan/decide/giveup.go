@@ -9,10 +9,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A restore and a new cluster both begin by giving up the present cluster. The next plan then creates the new one.
@@ -20,7 +20,7 @@ import (
 // givenUp reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
 // because that name confirms the whole operation.
 func givenUp(p *planner, g *assess.Guest) bool {
-	return p.Want.Destroy[g.Name] && g.Name != p.Spec.Name
+	return p.Desired.Destroy[g.Name] && g.Name != p.Spec.Name
 }
 
 // survivors returns the servers that may still have the cluster's data and are not given up.
@@ -29,17 +29,17 @@ func survivors(p *planner) ([]*assess.Guest, cluster.Tally) {
 }
 
 // mayGiveUp returns why the cluster must not be given up: one of its servers may come back.
-func mayGiveUp(p *planner) block.Reason {
+func mayGiveUp(p *planner) blocker.Reason {
 	if p.Spec.K3s.Existing != nil {
-		return block.Refused("the Spec names a server of a cluster that was created elsewhere").With(p.Edit("k3s.existing", "take k3s.existing out first"))
+		return blocker.Refused("the Spec names a server of a cluster that was created elsewhere").With(p.Edit("k3s.existing", "take k3s.existing out first"))
 	}
 	if unseen := p.UnseenHosts(); len(unseen) > 0 {
-		return block.Skipped("a server may run on a host that cannot be checked: "+block.Few(unseen, 3)).With(wayout.Hosts.To("to see them"), assess.DisableHost)
+		return blocker.Skipped("a server may run on a host that cannot be checked: "+blocker.JoinFirst(unseen, 3)).With(remediation.Hosts.To("to see them"), assess.DisableHost)
 	}
 	left, t := survivors(p)
 	var off, unchecked []string
 	for _, s := range left {
-		mayStillAnswer := p.Want.GivenUpFor == "" && !p.Cluster.Answers() && p.Quorum.JustStarted(s)
+		mayStillAnswer := p.Desired.GivenUpFor == "" && !p.Cluster.Answers() && p.Quorum.JustStarted(s)
 		switch {
 		case s.Off():
 			off = append(off, s.Name)
@@ -47,24 +47,24 @@ func mayGiveUp(p *planner) block.Reason {
 			unchecked = append(unchecked, s.Name)
 		}
 	}
-	switch begun := p.Want.GivenUpFor != ""; {
+	switch begun := p.Desired.GivenUpFor != ""; {
 	case len(unchecked) > 0 && (begun || p.Cluster.Answers()):
-		return block.Skipped(strings.Join(unchecked, ", ")+" cannot be checked, and would keep its present data").With(
-			wayout.Why.To("see", unchecked[0]), destroying(asked(p), "or give up what is on its disk", unchecked...))
+		return blocker.Skipped(strings.Join(unchecked, ", ")+" cannot be checked, and would keep its present data").With(
+			remediation.Why.To("see", unchecked[0]), destroying(asked(p), "or give up what is on its disk", unchecked...))
 	case len(unchecked) > 0:
-		return block.Skipped("the cluster may still answer: "+strings.Join(unchecked, ", ")+" has just started, or cannot be checked").With(
-			later("wait some minutes and run it again"), wayout.Why.To("or see", unchecked[0]),
+		return blocker.Skipped("the cluster may still answer: "+strings.Join(unchecked, ", ")+" has just started, or cannot be checked").With(
+			later("wait some minutes and run it again"), remediation.Why.To("or see", unchecked[0]),
 			destroying(asked(p), "if that does not help, give them up with their disks", unchecked...))
 	case !begun && !p.Cluster.Answers() && len(off) > 0 && t.Holds():
-		return block.Refused(fmt.Sprintf("the cluster can come back: %d of its %d servers exist, %d are needed, and these are off: %s", t.Up, t.Voters, t.Needed(), strings.Join(off, ", "))).With(
-			wayout.Start.To("start them", off...), destroying(asked(p), "if they do not start, give them up with their disks", off...))
+		return blocker.Refused(fmt.Sprintf("the cluster can come back: %d of its %d servers exist, %d are needed, and these are off: %s", t.Up, t.Voters, t.Needed(), strings.Join(off, ", "))).With(
+			remediation.Start.To("start them", off...), destroying(asked(p), "if they do not start, give them up with their disks", off...))
 	}
 	return mayStartOver(p)
 }
 
 // mayStartOver returns why no cluster could be created once the present one is given up.
-func mayStartOver(p *planner) block.Reason {
-	var f, first block.Reasons
+func mayStartOver(p *planner) blocker.Reason {
+	var f, first blocker.Reasons
 	warnOfVIP(p)
 	if p.VIPTaken != "" {
 		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).Offer(p.Edit("k3s.endpoint.vip", "choose a free one"))
@@ -85,7 +85,7 @@ func mayStartOver(p *planner) block.Reason {
 		if !givenUp(p, g) {
 			f.Add(refuseUnmounted(g))
 		}
-		var v block.Reasons
+		var v blocker.Reasons
 		v.Add(g.Blocked)
 		v.Add(g.Host.Blocked)
 		v.Add(g.Host.ClockOff())
@@ -94,11 +94,11 @@ func mayStartOver(p *planner) block.Reason {
 		first.Add(v.Reason().After("server " + g.Name + ": "))
 	}
 	if !can {
-		f.Add(cmp.Or(first.Reason(), block.Refused("the Spec has no server on an enabled host")))
+		f.Add(cmp.Or(first.Reason(), blocker.Refused("the Spec has no server on an enabled host")))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
-		if !p.Want.Guests[name].Made {
-			f.Add(whyDroppedHoldsData(p, name).As(block.Refused))
+		if !p.Desired.Guests[name].Made {
+			f.Add(whyDroppedHoldsData(p, name).As(blocker.Refused))
 		}
 	}
 	v := f.Reason()
@@ -121,7 +121,7 @@ func giveUpCluster(p *planner) {
 			continue
 		}
 		if v := mayWipe(p, g); v.Blocks() {
-			p.note(g, v.As(block.Warning).After("it keeps the k3s of the old cluster: ").With(wayout.Recreate.To("afterwards", g.Name)))
+			p.note(g, v.As(blocker.Warning).After("it keeps the k3s of the old cluster: ").With(remediation.Recreate.To("afterwards", g.Name)))
 			continue
 		}
 		wipe(p, g)
@@ -141,7 +141,7 @@ func nothingToWipe(g *assess.Guest) bool {
 }
 
 // mayWipe returns why the old cluster's k3s cannot be removed from a guest.
-func mayWipe(p *planner, g *assess.Guest) block.Reason {
+func mayWipe(p *planner, g *assess.Guest) blocker.Reason {
 	switch v := mayChange(p, g); {
 	case v.Blocks():
 		return v
@@ -149,13 +149,13 @@ func mayWipe(p *planner, g *assess.Guest) block.Reason {
 		_, v = mayDestroy(p, g, withCluster, true)
 		return v
 	case nothingToWipe(g), g.Situation == assess.Booted:
-		return block.Reason{}
+		return blocker.Reason{}
 	case g.Situation == assess.Stopped:
 		return mayUseDisks(g)
 	case g.Situation == assess.Paused:
-		return block.Refused("it is paused").With(wayout.Start.To("resume it first", g.Name))
+		return blocker.Refused("it is paused").With(remediation.Start.To("resume it first", g.Name))
 	}
-	return block.Skipped("it cannot be checked")
+	return blocker.Skipped("it cannot be checked")
 }
 
 // wipe stops the old cluster's k3s in a guest, or destroys a guest that is given up.
@@ -163,12 +163,12 @@ func wipe(p *planner, g *assess.Guest) {
 	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
 	switch {
 	case givenUp(p, g):
-		deleteVM(p, g, cluster.Leaving{}, Requested, "you gave it up; the next apply creates it again")
+		deleteVM(p, g, cluster.Removal{}, Requested, "you gave it up; the next apply creates it again")
 		return
 	case nothingToWipe(g):
 		return
 	case g.Situation == assess.Stopped:
-		var v block.Reason
+		var v blocker.Reason
 		d.Return, v = heldDisks(p, g)
 		if v.Blocks() {
 			p.block(g, Attach, v)

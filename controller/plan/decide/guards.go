@@ -7,42 +7,42 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mayChange returns why a VM of ours must not be changed now.
-func mayChange(p *planner, g *assess.Guest) block.Reason {
+func mayChange(p *planner, g *assess.Guest) blocker.Reason {
 	return cmp.Or(g.Host.Blocked, p.Guard(g.Host.Name, g.VM))
 }
 
 // mayStart is mayChange, except that a running start task is no reason: a host that has just booted may be
 // starting the VM itself.
-func mayStart(p *planner, g *assess.Guest) block.Reason {
-	return cmp.Or(g.Host.Blocked, p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.Occupied(g.VM, assess.TasksBesidesStart(g.VM)))
+func mayStart(p *planner, g *assess.Guest) blocker.Reason {
+	return cmp.Or(g.Host.Blocked, p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.LockOrTask(g.VM, assess.TasksBesidesStart(g.VM)))
 }
 
 // mayUseDisks returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is
 // unavailable.
-func mayUseDisks(g *assess.Guest) block.Reason {
+func mayUseDisks(g *assess.Guest) blocker.Reason {
 	switch {
 	case g.VM.GetTemplate():
-		return block.Refused(fmt.Sprintf("VM %d is a template", g.VM.GetVmid()))
+		return blocker.Refused(fmt.Sprintf("VM %d is a template", g.VM.GetVmid()))
 	case len(g.VM.GetLinkedClones()) > 0:
-		return block.Refused("other VMs are linked clones of its disks: " + strings.Join(g.VM.GetLinkedClones(), ", "))
+		return blocker.Refused("other VMs are linked clones of its disks: " + strings.Join(g.VM.GetLinkedClones(), ", "))
 	}
 	for _, name := range volumeStorages(g.VM) {
 		switch s := g.Host.Storages[name]; {
 		case s == nil && fact.IsYes(g.Host.Obs.GetStoragesKnown()):
-			return block.Refused("its storage " + name + " does not exist on " + g.Host.Name)
+			return blocker.Refused("its storage " + name + " does not exist on " + g.Host.Name)
 		case fact.IsNo(s.GetActive()):
-			return block.Refused("its storage " + name + " is not active" + block.Because(s.GetActive()))
+			return blocker.Refused("its storage " + name + " is not active" + blocker.Because(s.GetActive()))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 func volumeStorages(vm *homelabv1.VirtualMachine) []string {
@@ -59,30 +59,30 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 
 // mayInterrupt returns why a guest must not be off for a moment: its cluster would lose its quorum, or that is
 // unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
-func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
+func mayInterrupt(p *planner, g *assess.Guest) blocker.Reason {
 	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
 	if !p.InCluster(g) || p.Quorum.SurelyLost() || idle || isDown(g) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	l, v := mayLeave(p, g)
 	voteUnknown := g.Want.IsServer() && !fact.IsYes(p.Cluster.Etcd) && len(p.Cluster.Servers()) > 1
 	unknownToCluster := !l.Any() && fact.IsYes(p.Cluster.API) && !voteUnknown
 	onlyServer := l.Member != nil && p.Cluster.Voters == 1
 	if unknownToCluster || onlyServer {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if off := restingVoters(p); len(off) > 0 && v.Blocks() {
-		return v.With(wayout.Start.To("first start the servers that are off", off...))
+		return v.With(remediation.Start.To("first start the servers that are off", off...))
 	}
 	return v
 }
 
 // mayPause is mayInterrupt for a restart that a person wants. One of two healthy servers may have that too, although
 // Kubernetes then pauses. It could never be changed otherwise. It gets no new address, because etcd needs a quorum to learn that.
-func mayPause(p *planner, g *assess.Guest) block.Reason {
-	mayMoveAway := hasOtherAddress(g) && !p.Want.Operation.Is(assess.OpUpdate)
+func mayPause(p *planner, g *assess.Guest) blocker.Reason {
+	mayMoveAway := hasOtherAddress(g) && !p.Desired.Operation.Is(assess.OpUpdate)
 	if oneOfTwo(p, g) && !mayMoveAway && !hasPendingAddress(g) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return mayInterrupt(p, g)
 }
@@ -94,20 +94,20 @@ func hasPendingAddress(g *assess.Guest) bool {
 
 // refusePendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
 // to learn those. The cluster would not come back with their host.
-func refusePendingAddresses(p *planner, stop []*assess.Guest) block.Reason {
+func refusePendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HoldsCluster() || !hasPendingAddress(g) })
 	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.SurelyLost() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if fact.IsYes(p.Cluster.Etcd) && p.Quorum.Without(moving).Holds() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	for _, g := range moving {
 		key := "guests." + g.Name + ".networks"
-		way := wayout.Apply.To("to take that change back")
+		way := remediation.Apply.To("to take that change back")
 		if hasOtherAddress(g) {
-			way = p.Edit(key, "write its present address into %s", key).Then(wayout.Apply)
+			way = p.Edit(key, "write its present address into %s", key).Then(remediation.Apply)
 		}
 		f.Refuse("%s would start with a new address, and etcd needs a quorum of the other servers to learn that", g.Name).Offer(way)
 	}
@@ -130,9 +130,9 @@ func isDown(g *assess.Guest) bool {
 }
 
 // mayRestart is mayPause for a restart that nobody asked for by name. The guest must also be reachable.
-func mayRestart(p *planner, g *assess.Guest) block.Reason {
+func mayRestart(p *planner, g *assess.Guest) blocker.Reason {
 	if !reachable(p, g) {
-		return block.Skipped("it has not booted" + block.Because(g.Look.GetBooted()))
+		return blocker.Skipped("it has not booted" + blocker.Because(g.Look.GetBooted()))
 	}
 	if v := p.Cluster.MayWrite(); v.Blocks() && p.InCluster(g) {
 		return v
@@ -146,10 +146,10 @@ func mayRestart(p *planner, g *assess.Guest) block.Reason {
 // reachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong
 // and its guest agent answers.
 func reachable(p *planner, g *assess.Guest) bool {
-	if g.Situation != assess.Booting {
+	if g.Situation != assess.StillBooting {
 		return g.Situation == assess.Booted
 	}
-	bootIsOver := !g.NeverBooted() && g.Condition.Health != assess.OnItsWay
+	bootIsOver := !g.NeverBooted() && g.Condition.Health != assess.Booting
 	onlyGuestAgent := fact.IsNo(g.Look.GetSsh()) && fact.IsYes(g.VM.GetGuestAgent())
 	return bootIsOver && onlyGuestAgent && p.Drift(g).NewAddress()
 }

@@ -42,7 +42,7 @@ func healsCordon(p *planner, g *assess.Guest) bool {
 // host kept running.
 func stoppedByPerson(p *planner, g *assess.Guest) bool {
 	if g.Record.Resting {
-		return !g.Record.Restarting && !slices.Contains(p.Want.Drained[g.Host.Name].Guests, g.Name)
+		return !g.Record.Restarting && !slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name)
 	}
 	return g.ShutDown() && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), p.Now)
 }

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // No machine installs or boots the package versions with which another has failed, in any Spec. A person may name the failed machine
@@ -23,7 +23,7 @@ type hold struct {
 }
 
 func findHolds(p *planner) (all []hold) {
-	for _, machine := range slices.Sorted(maps.Keys(p.Want.Maintenance)) {
+	for _, machine := range slices.Sorted(maps.Keys(p.Desired.Maintenance)) {
 		m := p.Maintenance(machine)
 		held := m.Held()
 		if isCheckedFirst(p, machine) {
@@ -54,35 +54,35 @@ func afterBoot(p *planner, machine records.Machine, pk *homelabv1.Packages) reco
 }
 
 // mayGet returns why a machine must not get an update with which a machine has failed.
-func mayGet(p *planner, machine records.Machine, u records.PackageSet) block.Reason {
-	op := p.Want.Operation
+func mayGet(p *planner, machine records.Machine, u records.PackageSet) blocker.Reason {
+	op := p.Desired.Operation
 	triesAgain := !op.Everyone && !u.Shared(p.Maintenance(machine).Held()).IsZero()
 	for _, h := range p.holds() {
 		shared := u.Shared(h.update)
 		failed := h.by.Name()
 		ownTurn := h.by == machine && h.awaited
-		if shared.IsZero() || triesAgain || ownTurn || slices.Contains(op.Upkeep.Despite, failed) {
+		if shared.IsZero() || triesAgain || ownTurn || slices.Contains(op.Maintenance.Despite, failed) {
 			continue
 		}
-		despite := wayout.Update.To("to go on all the same", machine.Name(), "--despite", failed)
+		despite := remediation.Update.To("to go on all the same", machine.Name(), "--despite", failed)
 		if h.awaited {
-			return block.Skipped("it does not get "+shared.String()+" until "+failed+" is back from the same update").With(later("then run it again"), despite)
+			return blocker.Skipped("it does not get "+shared.String()+" until "+failed+" is back from the same update").With(later("then run it again"), despite)
 		}
 		text := "it does not get " + shared.String() + ", because " + failed + " failed after the same update"
-		return block.Refused(text).With(wayout.Status.To("that ends when "+failed+" runs well with it, or with newer versions; to see what it needs"), despite)
+		return blocker.Refused(text).With(remediation.Status.To("that ends when "+failed+" runs well with it, or with newer versions; to see what it needs"), despite)
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // warnOfOverrides names the holds that the request ends.
 func warnOfOverrides(p *planner) {
-	op := p.Want.Operation
-	if op == nil || op.Upkeep == nil {
+	op := p.Desired.Operation
+	if op == nil || op.Maintenance == nil {
 		return
 	}
 	for _, h := range p.holds() {
-		if slices.Contains(op.Upkeep.Despite, h.by.Name()) {
-			p.noteFleet(block.Warning("from now on all machines may get " + h.update.String() + ", although " + h.by.Name() + " was not seen to run well with that"))
+		if slices.Contains(op.Maintenance.Despite, h.by.Name()) {
+			p.noteFleet(blocker.Warning("from now on all machines may get " + h.update.String() + ", although " + h.by.Name() + " was not seen to run well with that"))
 		}
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // attachHeld brings back the data disks that are still in the guest's holder. It reports whether the guest may be
@@ -29,9 +29,9 @@ func attachHeld(p *planner, g *assess.Guest) bool {
 }
 
 // heldDisks returns the disks that the guest must get back before it runs, or why it cannot get them.
-func heldDisks(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
+func heldDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 	if k := p.MissingSystemDisk(g); k != nil {
-		return nil, block.Refused(fmt.Sprintf("its system disk is in VM %d, because a command was interrupted", k.VM.GetVmid())).With(toUndo(g.Name))
+		return nil, blocker.Refused(fmt.Sprintf("its system disk is in VM %d, because a command was interrupted", k.VM.GetVmid())).With(toUndo(g.Name))
 	}
 	disks := g.Disks()
 	if v := cmp.Or(heldElsewhere(g, disks.Expected()), refuseStranded(p, g)); v.Blocks() {
@@ -40,12 +40,12 @@ func heldDisks(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
 	// A running guest gets a disk that has returned to the Spec at a restart (changeSettings).
 	lacks := slices.ContainsFunc(disks.Waiting(), func(slot string) bool { return !g.NotStopped() || slices.Contains(disks.Expected(), slot) })
 	if !lacks && !disks.HolderEmpty() && len(g.Holders) < 2 {
-		return nil, block.Reason{}
+		return nil, blocker.Reason{}
 	}
 	if v := cmp.Or(mayUseHolder(p, g), mayChange(p, g), runsWithoutDisks(g)); v.Blocks() {
 		return nil, v
 	}
-	return diskReturn(p, g, disks.Waiting()), block.Reason{}
+	return diskReturn(p, g, disks.Waiting()), blocker.Reason{}
 }
 
 // diskReturn describes the return of disks from the holder. It returns nil if there is neither a disk to attach nor
@@ -59,7 +59,7 @@ func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
 
 // growReturning lets an apply grow the disks that a new VM gets back. g is the guest before that.
 func growReturning(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
-	if r == nil || p.Want.Operation != nil || p.policy.omits(SpecChanged) {
+	if r == nil || p.Desired.Operation != nil || p.policy.omits(SpecChanged) {
 		return r
 	}
 	for _, slot := range r.Slots {
@@ -70,7 +70,7 @@ func growReturning(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
 
 // heldElsewhere returns a reason not to create an empty disk in one of the slots: the old disk may still be in a
 // holder VM that is on another host or has the guest's former name.
-func heldElsewhere(g *assess.Guest, slots []string) block.Reason {
+func heldElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 	for _, slot := range slots {
 		if g.Disks().Has(slot) || assess.DiskIn(g.Disks().InHolder(), slot) {
 			continue
@@ -78,41 +78,41 @@ func heldElsewhere(g *assess.Guest, slots []string) block.Reason {
 		for _, place := range g.OtherHolders {
 			switch {
 			case !fact.IsYes(place.VM.GetReadable()):
-				return block.Skipped(fmt.Sprintf("its data disk %s may be in holder VM %d on %s, which cannot be seen", slot, place.VM.GetVmid(), place.Host))
+				return blocker.Skipped(fmt.Sprintf("its data disk %s may be in holder VM %d on %s, which cannot be seen", slot, place.VM.GetVmid(), place.Host))
 			case !assess.DiskIn(place.VM.GetDisks(), slot):
 			case place.Host != g.Want.Host:
-				return block.Refused(fmt.Sprintf("its data disk %s is in holder VM %d on %s, but the Spec has it on %s", slot, place.VM.GetVmid(), place.Host, g.Want.Host)).With(
-					wayout.OnHost(place.Host, "to bring the disk", "qm migrate %d %s", place.VM.GetVmid(), g.Want.Host), otherSlot(g))
+				return blocker.Refused(fmt.Sprintf("its data disk %s is in holder VM %d on %s, but the Spec has it on %s", slot, place.VM.GetVmid(), place.Host, g.Want.Host)).With(
+					remediation.OnHost(place.Host, "to bring the disk", "qm migrate %d %s", place.VM.GetVmid(), g.Want.Host), otherSlot(g))
 			default:
-				return block.Refused(fmt.Sprintf("its data disk %s is in holder VM %d, which has its earlier name", slot, place.VM.GetVmid())).With(
-					wayout.OnHost(place.Host, "to attach it", "qm disk move %d %s --target-vmid %d", place.VM.GetVmid(), slot, g.VMID), otherSlot(g))
+				return blocker.Refused(fmt.Sprintf("its data disk %s is in holder VM %d, which has its earlier name", slot, place.VM.GetVmid())).With(
+					remediation.OnHost(place.Host, "to attach it", "qm disk move %d %s --target-vmid %d", place.VM.GetVmid(), slot, g.VMID), otherSlot(g))
 			}
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // otherSlot returns the way to an empty data disk beside an old one.
-func otherSlot(g *assess.Guest) wayout.Way {
+func otherSlot(g *assess.Guest) remediation.Way {
 	key := "guests." + g.Name + ".dataDisks"
-	return wayout.Edit(key, "", "for an empty disk, choose another slot in "+key)
+	return remediation.Edit(key, "", "for an empty disk, choose another slot in "+key)
 }
 
 // mayUseHolder returns why the guest's holder cannot be used: there are two, its disks are on another host, it is
 // unreadable or busy, or it has a disk in a slot that the VM uses too.
-func mayUseHolder(p *planner, g *assess.Guest) block.Reason {
-	var f block.Reasons
+func mayUseHolder(p *planner, g *assess.Guest) blocker.Reason {
+	var f blocker.Reasons
 	switch v := heldElsewhere(g, g.Disks().Expected()); {
 	case v.Blocks():
 		return v
 	case len(g.Holders) > 1:
-		return block.Refused(fmt.Sprintf("two VMs keep data disks of it: %s", assess.Places(g.Holders))).With(
-			wayout.Manual("in Proxmox, remove the line that begins with hl1: from the notes of the one that it shall not use"))
+		return blocker.Refused(fmt.Sprintf("two VMs keep data disks of it: %s", assess.FormatPlaces(g.Holders))).With(
+			remediation.Manual("in Proxmox, remove the line that begins with hl1: from the notes of the one that it shall not use"))
 	case len(g.Holders) == 0:
 		if g.Holder.UUID != "" && len(p.Fleet.Used[g.Holder.VMID]) > 0 {
-			return block.Refused(fmt.Sprintf("VMID %d was reserved for its data disks, but another VM has it", g.Holder.VMID))
+			return blocker.Refused(fmt.Sprintf("VMID %d was reserved for its data disks, but another VM has it", g.Holder.VMID))
 		}
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	vm := g.Holders[0].VM
 	for _, d := range g.Disks().InHolder() {
@@ -124,19 +124,19 @@ func mayUseHolder(p *planner, g *assess.Guest) block.Reason {
 	}
 	switch guard := p.Guard(g.Holders[0].Host, vm); {
 	case !fact.IsYes(vm.GetReadable()):
-		f.Unknown("the configuration of its holder VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable()))
+		f.Unknown("the configuration of its holder VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable()))
 	case guard.Blocks():
 		f.Add(guard.After("holder "))
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
-		f.Refuse("holder VM %d runs", vm.GetVmid()).Offer(wayout.OnHost(g.Holders[0].Host, "to stop it", "qm stop %d", vm.GetVmid()))
+		f.Refuse("holder VM %d runs", vm.GetVmid()).Offer(remediation.OnHost(g.Holders[0].Host, "to stop it", "qm stop %d", vm.GetVmid()))
 	}
 	return f.Reason()
 }
 
 // missingDisks refuses to create a guest with empty data disks while its old ones are not found.
-func missingDisks(g *assess.Guest) block.Reason {
+func missingDisks(g *assess.Guest) blocker.Reason {
 	if g.HadNoData() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	var missing []string
 	for _, slot := range g.Disks().Recorded() {
@@ -145,11 +145,11 @@ func missingDisks(g *assess.Guest) block.Reason {
 		}
 	}
 	if len(missing) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	key := "guests." + g.Name + ".dataDisks"
-	return block.Refused("its data disk "+strings.Join(missing, ", ")+" is missing, so it is not created with an empty one").With(
-		wayout.Orphans.To("to look for it"), wayout.Edit(key, "", "to go on without it, remove it from "+key))
+	return blocker.Refused("its data disk "+strings.Join(missing, ", ")+" is missing, so it is not created with an empty one").With(
+		remediation.Orphans.To("to look for it"), remediation.Edit(key, "", "to go on without it, remove it from "+key))
 }
 
 // lostSlots returns the slots of the data disks that the guest's VM lacks, and that no holder has.
@@ -166,19 +166,19 @@ func refuseLostDisks(p *planner, g *assess.Guest) {
 		return
 	}
 	for _, slot := range lostSlots(g) {
-		p.block(g, Attach, block.Refused(fmt.Sprintf("its data disk %[1]s is missing from VM %[2]d, and is not replaced by an empty one", slot, g.VMID)).With(
-			wayout.Orphans.To("to look for its volume").FollowedBy(wayout.OnHost(g.Host.Name, "to attach that, with the VMID in its name", "qm set VMID --%s VOLUME", slot)), otherSlot(g)))
+		p.block(g, Attach, blocker.Refused(fmt.Sprintf("its data disk %[1]s is missing from VM %[2]d, and is not replaced by an empty one", slot, g.VMID)).With(
+			remediation.Orphans.To("to look for its volume").FollowedBy(remediation.OnHost(g.Host.Name, "to attach that, with the VMID in its name", "qm set VMID --%s VOLUME", slot)), otherSlot(g)))
 	}
 }
 
 // refuseStranded refuses a stopped guest whose configuration may name a volume that an interrupted move has renamed.
-func refuseStranded(p *planner, g *assess.Guest) block.Reason {
-	refuse := func(vm *homelabv1.VirtualMachine, slot string) block.Reason {
-		giveBack := wayout.OnHost(g.Host.Name, "if pvesm list no longer has the guest's "+slot, "qm set %d --%s VOLUME; qm set %d --delete %[2]s", vm.GetVmid(), slot, g.VMID)
-		return block.Refused(strandedText(vm)).With(wayout.Orphans.To("to see it").FollowedBy(giveBack), wayout.Manual("if it is something else, give it to its owner in Proxmox"))
+func refuseStranded(p *planner, g *assess.Guest) blocker.Reason {
+	refuse := func(vm *homelabv1.VirtualMachine, slot string) blocker.Reason {
+		giveBack := remediation.OnHost(g.Host.Name, "if pvesm list no longer has the guest's "+slot, "qm set %d --%s VOLUME; qm set %d --delete %[2]s", vm.GetVmid(), slot, g.VMID)
+		return blocker.Refused(strandedText(vm)).With(remediation.Orphans.To("to see it").FollowedBy(giveBack), remediation.Manual("if it is something else, give it to its owner in Proxmox"))
 	}
 	if g.NotStopped() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	for _, at := range g.Holders {
 		if slots := g.Disks().Outgoing(); len(slots) > 0 && p.Stranded(at.Host, at.VM) {
@@ -190,7 +190,7 @@ func refuseStranded(p *planner, g *assess.Guest) block.Reason {
 			return refuse(k.VM, diskslot.System)
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 func strandedText(vm *homelabv1.VirtualMachine) string {
@@ -198,12 +198,12 @@ func strandedText(vm *homelabv1.VirtualMachine) string {
 }
 
 // runsWithoutDisks refuses to attach disks to a running VM.
-func runsWithoutDisks(g *assess.Guest) block.Reason {
+func runsWithoutDisks(g *assess.Guest) blocker.Reason {
 	if !g.Disks().Missed() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them (%s)", g.Holder.VMID, strings.Join(g.Disks().Waiting(), ", "))).With(
-		wayout.Stop.To("stop it first", g.Name).Then(wayout.Apply))
+	return blocker.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them (%s)", g.Holder.VMID, strings.Join(g.Disks().Waiting(), ", "))).With(
+		remediation.Stop.To("stop it first", g.Name).Then(remediation.Apply))
 }
 
 // noteDetached warns that a new data disk is empty while the guest's holder has a detached disk. That may be the old
@@ -212,8 +212,8 @@ func noteDetached(p *planner, g *assess.Guest, slot string) {
 	for _, place := range g.Holders {
 		for _, v := range place.VM.GetVolumes() {
 			if pveparse.Unused(v.GetSlot()) {
-				p.note(g, block.Warning(fmt.Sprintf("%s is a new, empty disk, and holder VM %d keeps a detached one", slot, place.VM.GetVmid())).With(
-					wayout.OnHost(place.Host, "to get that one instead, first", "qm set %d --%s %s", place.VM.GetVmid(), slot, v.GetVolid())))
+				p.note(g, blocker.Warning(fmt.Sprintf("%s is a new, empty disk, and holder VM %d keeps a detached one", slot, place.VM.GetVmid())).With(
+					remediation.OnHost(place.Host, "to get that one instead, first", "qm set %d --%s %s", place.VM.GetVmid(), slot, v.GetVolid())))
 			}
 		}
 	}

@@ -7,23 +7,23 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // No host reboots while something is missing that ran on another, and that Proxmox should have started again. It may be the
 // other half of a pair. The host's record has the list, so that this outlasts the command and the controller.
 
-func asBystander(a records.Awaited) assess.Bystander {
-	return assess.Bystander{VMID: a.VMID, Name: a.Name, Container: a.Container}
+func asUnmanaged(a records.Awaited) assess.UnmanagedGuest {
+	return assess.UnmanagedGuest{VMID: a.VMID, Name: a.Name, Container: a.Container}
 }
 
 // awaitedOn returns what a host's record awaits, without what a person does without.
 func awaitedOn(p *planner, host string) []records.Awaited {
-	despite := p.Want.Operation.Overrides()
-	allOfHost := slices.Contains(despite, host) && p.Want.Operation.Host != host // its own new reboot is awaited as any other
+	despite := p.Desired.Operation.Overrides()
+	allOfHost := slices.Contains(despite, host) && p.Desired.Operation.Host != host // its own new reboot is awaited as any other
 	m := p.Maintenance(records.HostMachine(host))
 	m.StopAwaiting(func(a records.Awaited) bool { return a.IsAmong(despite) || allOfHost })
 	return m.Awaited
@@ -31,7 +31,7 @@ func awaitedOn(p *planner, host string) []records.Awaited {
 
 // absence is what has not come back to a host.
 type absence struct {
-	missing, delayed []assess.Bystander
+	missing, delayed []assess.UnmanagedGuest
 	// overdue is true if the time for a missing one is up. left is the time that the slowest still has.
 	overdue bool
 	left    time.Duration
@@ -46,11 +46,11 @@ func findAbsence(p *planner, host string, awaited []records.Awaited) (found abse
 			if h != nil && h.Obs != nil {
 				left = a.Within - time.Duration(h.Obs.GetUptimeSeconds())*time.Second
 			}
-			found.missing = append(found.missing, asBystander(a))
+			found.missing = append(found.missing, asUnmanaged(a))
 			found.overdue = found.overdue || left <= 0
 			found.left = max(found.left, left+a.Up)
 		case r.Delay > 0:
-			found.delayed = append(found.delayed, asBystander(a))
+			found.delayed = append(found.delayed, asUnmanaged(a))
 			found.left = max(found.left, r.Delay)
 		}
 	}
@@ -61,15 +61,15 @@ func findAbsence(p *planner, host string, awaited []records.Awaited) (found abse
 func (a absence) String() string {
 	switch {
 	case len(a.missing) > 0:
-		return "Proxmox has not started " + block.Few(describeBystanders(a.missing), mostBystanders)
+		return "Proxmox has not started " + blocker.JoinFirst(describeUnmanaged(a.missing), maxUnmanaged)
 	case len(a.delayed) > 0:
-		return "the start delay of " + block.Few(describeBystanders(a.delayed), mostBystanders) + " has not passed"
+		return "the start delay of " + blocker.JoinFirst(describeUnmanaged(a.delayed), maxUnmanaged) + " has not passed"
 	}
 	return ""
 }
 
 // awaitResidents returns why the turn of a host that has rebooted is not over. Of its guests, only the start delays count here.
-func awaitResidents(p *planner, host string, guests []*assess.Guest) block.Reason {
+func awaitResidents(p *planner, host string, guests []*assess.Guest) blocker.Reason {
 	awaited := awaitedOn(p, host)
 	for _, g := range guests {
 		if up := assess.StartDelay(g.VM); up > 0 && !g.Off() && !protectionOf(p, g).Blocks() {
@@ -79,18 +79,18 @@ func awaitResidents(p *planner, host string, guests []*assess.Guest) block.Reaso
 	found := findAbsence(p, host, awaited)
 	switch {
 	case found.String() == "":
-		return block.Reason{}
+		return blocker.Reason{}
 	case found.overdue:
-		return block.Refused("not all is back from the reboot, so no other host is changed: " + found.String()).With(toBringBack(p, host, found.missing[0]))
+		return blocker.Refused("not all is back from the reboot, so no other host is changed: " + found.String()).With(toBringBack(p, host, found.missing[0]))
 	}
-	v := block.Waiting(found.String() + " yet")
+	v := blocker.Waiting(found.String() + " yet")
 	v.Until = p.Now.Add(found.left)
 	return v
 }
 
 // awaitOtherHosts returns why h must not go down while something is missing on another host.
-func awaitOtherHosts(p *planner, h *inventory.Host) block.Reason {
-	for _, machine := range slices.Sorted(maps.Keys(p.Want.Maintenance)) {
+func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
+	for _, machine := range slices.Sorted(maps.Keys(p.Desired.Maintenance)) {
 		host := machine.Name()
 		other := p.Fleet.Hosts[host]
 		if !machine.IsHost() || other == h || !isInService(p, host) {
@@ -100,28 +100,28 @@ func awaitOtherHosts(p *planner, h *inventory.Host) block.Reason {
 		if len(found.missing) > 0 {
 			way := toBringBack(p, host, found.missing[0])
 			if other == nil || other.Obs == nil {
-				way = wayout.Status.To("to see what " + host + " needs")
+				way = remediation.Status.To("to see what " + host + " needs")
 			}
 			name := host
 			if len(found.missing) == 1 {
 				name = fmt.Sprint(found.missing[0].VMID)
 			}
-			text := "not back since " + host + " went down: " + block.Few(describeBystanders(found.missing), mostBystanders)
-			v := block.Refused(text + "\nif that is one of a pair, the other may go down with " + h.Name).With(way)
-			if p.Want.Operation.Is(assess.OpDrain) {
+			text := "not back since " + host + " went down: " + blocker.JoinFirst(describeUnmanaged(found.missing), maxUnmanaged)
+			v := blocker.Refused(text + "\nif that is one of a pair, the other may go down with " + h.Name).With(way)
+			if p.Desired.Operation.Is(assess.OpDrain) {
 				return v
 			}
 			return v.With(toInsist(p, h, "or, to stop waiting for that", name))
 		}
 		if len(found.delayed) > 0 {
-			return block.Skipped("on " + host + ", " + found.String()).With(later("then run it again"))
+			return blocker.Skipped("on " + host + ", " + found.String()).With(later("then run it again"))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // toBringBack says how to start something that ran on a host, on the node that has it now.
-func toBringBack(p *planner, host string, b assess.Bystander) wayout.Way {
+func toBringBack(p *planner, host string, b assess.UnmanagedGuest) remediation.Way {
 	if h := p.Fleet.Hosts[host]; h != nil {
 		for _, v := range h.Obs.GetClusterVmids() {
 			if v.GetVmid() == b.VMID && v.GetNode() != h.Obs.GetNodeName() {
@@ -137,7 +137,7 @@ func isInService(p *planner, host string) bool {
 	if h := p.Fleet.Hosts[host]; h != nil {
 		return h.InService()
 	}
-	return slices.ContainsFunc(p.Want.Others, func(o assess.OtherSpec) bool {
+	return slices.ContainsFunc(p.Desired.Others, func(o assess.OtherSpec) bool {
 		return !o.Destroyed && o.Spec.Hosts[host] != nil && o.Spec.Hosts[host].Enabled
 	})
 }
@@ -153,10 +153,10 @@ func absentNAS(p *planner, g *assess.Guest) absence {
 // whyStillBooting says what a host that answers has yet to do for the guests that ran before, or returns "".
 func whyStillBooting(p *planner, h *inventory.Host) string {
 	for _, g := range p.guests {
-		if g.Host != h || !slices.Contains(p.Want.Drained[h.Name].Guests, g.Name) {
+		if g.Host != h || !slices.Contains(p.Desired.Drained[h.Name].Guests, g.Name) {
 			continue
 		}
-		if g.Situation == assess.Booting && protectionOf(p, g).Blocks() && g.Condition.Health == assess.OnItsWay {
+		if g.Situation == assess.StillBooting && protectionOf(p, g).Blocks() && g.Condition.Health == assess.Booting {
 			return g.Name + " is starting"
 		}
 		if g.Situation != assess.Stopped {

@@ -30,7 +30,7 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	case disk.Why != "":
 		c.Reason += "; " + disk.Why
 	case disk.Old:
-		c.Reason += fmt.Sprintf("; from its older image (sha256 %s…), not from the current %s", assess.Short(disk.SHA256), disk.Entry.Name)
+		c.Reason += fmt.Sprintf("; from its older image (sha256 %s…), not from the current %s", assess.ShortDigest(disk.SHA256), disk.Entry.Name)
 	}
 	if c.Clone == homelabv1.CloneKind_CLONE_KIND_IMPORT {
 		return c, append(needs, fetch(p, g.Host, disk)...)
@@ -66,7 +66,7 @@ func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 		newest := c.Replaces != ""
 		switch {
 		case c.Old:
-			reason = fmt.Sprintf("a guest of %s was created from this older image (sha256 %s…)", h.Name, assess.Short(c.SHA256))
+			reason = fmt.Sprintf("a guest of %s was created from this older image (sha256 %s…)", h.Name, assess.ShortDigest(c.SHA256))
 		case c.Replaces != "":
 			reason = buildGoneText(c)
 		case c.SHA256 == "" && c.Entry.SHA512 == "" && c.Entry.Checksums == "":
@@ -100,7 +100,7 @@ func fetchFromTemplate(p *planner, h *inventory.Host, work ImageWork, cause Caus
 }
 
 func buildGoneText(c *assess.ImageChoice) string {
-	return fmt.Sprintf("no host has the build that was fetched before (sha256 %s…), so this takes the one in its list of checksums", assess.Short(c.Replaces))
+	return fmt.Sprintf("no host has the build that was fetched before (sha256 %s…), so this takes the one in its list of checksums", assess.ShortDigest(c.Replaces))
 }
 
 // buildTemplate creates or completes the template that a guest needs, once for all guests that can be cloned from it.

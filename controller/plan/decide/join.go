@@ -7,10 +7,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // joinMembers creates the cluster if there is none, and joins the guests that are not members yet.
@@ -26,7 +26,7 @@ func joinMembers(p *planner, needs needs) {
 		p.noteFleet(p.Cluster.WhyLost())
 		for _, g := range members {
 			if !p.leftAlone(g) {
-				p.block(g, Join, block.Skipped("it waits for the new cluster"))
+				p.block(g, Join, blocker.Skipped("it waits for the new cluster"))
 			}
 		}
 		return
@@ -67,13 +67,13 @@ func noteSilentCluster(p *planner) {
 	if p.Spec.K3s.Existing != nil && !slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return g.VM != nil }) {
 		return // its servers are not ours
 	}
-	v := block.Warning("the cluster does not answer, although enough of its servers run")
+	v := blocker.Warning("the cluster does not answer, although enough of its servers run")
 	for _, g := range p.servers {
 		if g.K3sDead() {
-			v = v.With(wayout.Restart.To("k3s does not run in "+g.Name, g.Name))
+			v = v.With(remediation.Restart.To("k3s does not run in "+g.Name, g.Name))
 		}
 	}
-	p.noteFleet(cmp.Or(p.Quorum.Missing(nil).As(block.Warning), v.With(assess.IfClusterStaysDown...)))
+	p.noteFleet(cmp.Or(p.Quorum.Missing(nil).As(blocker.Warning), v.With(assess.IfClusterStaysDown...)))
 }
 
 // joinAll joins those of the guests that need it, to the existing cluster or to the one that this plan creates.
@@ -106,7 +106,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 			continue
 		}
 		if stranger != nil && g.Want.IsServer() {
-			p.block(g, Join, block.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time",
+			p.block(g, Join, blocker.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time",
 				cluster.MemberName(stranger))).With(cluster.AwaitLearner))
 			continue
 		}
@@ -135,7 +135,7 @@ func strangeLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 }
 
 // join returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
-func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
+func join(p *planner, g *assess.Guest, stale *cluster.Removal) *Decision {
 	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as agent", Details: Details{Joining: &Joining{}}}
 	if g.Want.IsServer() {
 		d.Reason = "as server"
@@ -144,7 +144,7 @@ func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
 	}
 	if stale != nil {
 		via, _ := healthyServer(p, g)
-		d.Departure = &Departure{Leaving: *stale, Via: via, Reason: "its " + stale.What() + " of an earlier VM must be removed before it joins"}
+		d.Departure = &MemberRemoval{Removal: *stale, Via: via, Reason: "its " + stale.What() + " of an earlier VM must be removed before it joins"}
 		return d
 	}
 	if staysMember := p.InRecreation != nil && g.HasJoined(); !p.ClusterExists && !staysMember {
@@ -160,7 +160,7 @@ func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
 		d.Joining.Detail = ": " + why
 	}
 	if g.Want.IsServer() {
-		d.Joining.Detail += " (" + p.Cluster.Arithmetic() + ")"
+		d.Joining.Detail += " (" + p.Cluster.QuorumText() + ")"
 	}
 	return d
 }
@@ -194,15 +194,15 @@ func awaitQuorum(p *planner, g *assess.Guest) bool {
 	missing := p.Quorum.Missing(p.revives)
 	if missing.Blocks() {
 		p.noteFleet(missing)
-		p.block(g, Join, block.Skipped("it waits for the quorum of its cluster"))
+		p.block(g, Join, blocker.Skipped("it waits for the quorum of its cluster"))
 	}
 	return missing.Blocks()
 }
 
 // decideJoin reports whether a guest is to join now, and says why not if it should. stale is what an earlier VM of it
 // left in the cluster, or nil.
-func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
-	refuse := func(v block.Reason) (*cluster.Leaving, bool) {
+func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
+	refuse := func(v blocker.Reason) (*cluster.Removal, bool) {
 		p.block(g, Join, v)
 		return nil, false
 	}
@@ -218,10 +218,10 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	switch state, why := p.Membership(g); {
 	case p.leftAlone(g) && !p.acts(g):
 		return nil, false
-	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.Booting):
+	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.StillBooting):
 		return nil, false
 	case state == cluster.Stray:
-		return refuse(block.Skipped(why).With(p.Stray(g).Ways(g.Name)...).With(wayout.Apply.To("once it has booted")))
+		return refuse(blocker.Skipped(why).With(p.UnusableData(g).Ways(g.Name)...).With(remediation.Apply.To("once it has booted")))
 	case state == cluster.Stale:
 		l, v := mayRemoveStale(p, g, why)
 		if v.Blocks() {
@@ -231,12 +231,12 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Joined && membershipKnown(p, g):
 		// The repair brings it back.
 	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && membershipKnown(p, g):
-		return refuse(waitUntil(p, block.Waiting(why), g.ReadyBy()))
+		return refuse(waitUntil(p, blocker.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
-	case state == cluster.Unhealthy && g.Condition.Health != assess.OnItsWay && !g.Host.JustBooted():
-		return refuse(block.Skipped(why).With(wayout.K3sLogs.To("to see why", g.Name), wayout.Rejoin.To("if it stays so, join it as a new member", g.Name)))
+	case state == cluster.Unhealthy && g.Condition.Health != assess.Booting && !g.Host.JustBooted():
+		return refuse(blocker.Skipped(why).With(remediation.K3sLogs.To("to see why", g.Name), remediation.Rejoin.To("if it stays so, join it as a new member", g.Name)))
 	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && membershipKnown(p, g)):
-		return refuse(block.Skipped(why))
+		return refuse(blocker.Skipped(why))
 	}
 	v := cmp.Or(mayInstall(p, g), p.Cluster.MayJoin())
 	switch {
@@ -259,13 +259,13 @@ func membershipKnown(p *planner, g *assess.Guest) bool {
 
 // mayInstall returns why k3s must not be installed in a guest now: the guest will not be reachable, or its host's
 // clock is too far off for etcd.
-func mayInstall(p *planner, g *assess.Guest) block.Reason {
-	var f block.Reasons
+func mayInstall(p *planner, g *assess.Guest) blocker.Reason {
+	var f blocker.Reasons
 	switch why := cmp.Or(p.blockedAt(g, RollBack), g.Blocked); {
 	case p.leftAlone(g) && why.Blocks():
 		f.Add(why)
 	case p.leftAlone(g):
-		f.Add(block.Skipped("it is not running"))
+		f.Add(blocker.Skipped("it is not running"))
 	case g.VM != nil:
 		f.Add(mayChange(p, g))
 	}

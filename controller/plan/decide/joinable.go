@@ -6,18 +6,18 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mayJoin returns why the cluster would not accept a guest with the Spec's k3s. Every rule that makes a guest join
 // asks this first.
-func mayJoin(p *planner, g *assess.Guest) block.Reason {
-	var f block.Reasons
+func mayJoin(p *planner, g *assess.Guest) blocker.Reason {
+	var f blocker.Reasons
 	f.Add(refuseOtherVersion(p, g))
 	f.Add(refuseOtherSettings(p, g))
 	f.Add(refuseOldToken(p, g))
@@ -26,36 +26,36 @@ func mayJoin(p *planner, g *assess.Guest) block.Reason {
 }
 
 // refuseDeadStranger refuses a new server while a voter that belongs to no guest is down. etcd adds no member then.
-func refuseDeadStranger(p *planner, g *assess.Guest) block.Reason {
+func refuseDeadStranger(p *planner, g *assess.Guest) blocker.Reason {
 	for _, e := range p.Cluster.Members {
 		deadVoter := e.GetName() != "" && !e.GetLearner() && fact.IsNo(e.GetHealthy())
 		removed := func(d *Decision) bool { return d.Departure.Member == e }
 		if g.Want.IsServer() && deadVoter && !p.IsGuest(e) && !slices.ContainsFunc(p.deletedVoters, removed) {
-			return block.Refused(fmt.Sprintf("etcd takes no new server while its voter %s is down, which belongs to no guest of the Spec", e.GetName())).With(
-				wayout.Manual("start that machine"), wayout.Status.To("or see how to remove it"))
+			return blocker.Refused(fmt.Sprintf("etcd takes no new server while its voter %s is down, which belongs to no guest of the Spec", e.GetName())).With(
+				remediation.Manual("start that machine"), remediation.Status.To("or see how to remove it"))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayJoinExisting returns why no VM is created for a new member of the cluster in k3s.existing. Only the server's
 // answer shows whether that cluster can take members.
-func mayJoinExisting(p *planner, g *assess.Guest) block.Reason {
+func mayJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !g.Want.IsMember() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
 	case p.Cluster.LacksEtcd():
 		return p.Cluster.MayJoin()
 	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Joined }):
-		return block.Skipped("it is created once the server of k3s.existing answers" + block.Because(p.Cluster.API))
+		return blocker.Skipped("it is created once the server of k3s.existing answers" + blocker.Because(p.Cluster.API))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that
 // server. A server may join an upgrade that has begun: the upgrade cannot go on before that server is back.
-func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
+func refuseOtherVersion(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Want.IsServer() && upgradeHasBegun(p, g) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	for _, n := range p.Cluster.Servers() {
 		if n.GetVersion() == "" || n.GetVersion() == p.Spec.K3s.Version {
@@ -65,25 +65,25 @@ func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 		if follows := other != nil && (other.Name == g.Name || p.updatesK3s(other)); follows || foreignPatch(p, n) {
 			continue
 		}
-		v := block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused", n.GetName(), n.GetVersion(), p.Spec.K3s.Version))
+		v := blocker.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused", n.GetName(), n.GetVersion(), p.Spec.K3s.Version))
 		return v.With(waysToVersion(p, g, n.GetVersion())...)
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // waysToVersion returns the ways out of a join that is refused while a server still runs another version of k3s.
-func waysToVersion(p *planner, g *assess.Guest, has string) []wayout.Way {
-	upgrade := wayout.Apply.To("to upgrade the cluster first")
+func waysToVersion(p *planner, g *assess.Guest, has string) []remediation.Way {
+	upgrade := remediation.Apply.To("to upgrade the cluster first")
 	fails := p.Node(g) != nil && g.Condition.Health != assess.Healthy
 	switch begun := upgradeHasBegun(p, g); {
 	case begun && fact.IsNo(p.EtcdMember(g).GetHealthy()):
-		return []wayout.Way{wayout.Remove.To("its old etcd member holds the upgrade up; to remove that", g.Name).Then(wayout.Apply)}
+		return []remediation.Way{remediation.Remove.To("its old etcd member holds the upgrade up; to remove that", g.Name).Then(remediation.Apply)}
 	case begun: // k3s does not go back
-		return []wayout.Way{upgrade}
+		return []remediation.Way{upgrade}
 	case fails || len(p.UnhealthyMembers) > 0:
-		return []wayout.Way{p.Set("the upgrade needs healthy members, so repair them first: ", "k3s.version", has).Then(wayout.Apply)}
+		return []remediation.Way{p.Set("the upgrade needs healthy members, so repair them first: ", "k3s.version", has).Then(remediation.Apply)}
 	}
-	return []wayout.Way{upgrade, p.Set("if the version is wrong, ", "k3s.version", has)}
+	return []remediation.Way{upgrade, p.Set("if the version is wrong, ", "k3s.version", has)}
 }
 
 // foreignPatch reports whether a server of k3s.existing differs from the Spec only in its patch release. Kubernetes
@@ -112,12 +112,12 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 
 // refuseOtherSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
 // cluster-cidr counts, which decides the addresses of its Node.
-func refuseOtherSettings(p *planner, g *assess.Guest) block.Reason {
+func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 	next := g.Stated
 	if next == nil || !next.IsMember() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	var v block.Reason
+	var v blocker.Reason
 	for _, s := range p.servers {
 		differ, known := p.Drift(s).Critical(next.K3s)
 		if s.Name == g.Name || !known {
@@ -129,7 +129,7 @@ func refuseOtherSettings(p *planner, g *assess.Guest) block.Reason {
 			return onlyForServers || serverGetsIt
 		})
 		if len(differ) == 0 {
-			return block.Reason{}
+			return blocker.Reason{}
 		}
 		if !v.Blocks() {
 			v = refuseSetting(p, s, differ[0])
@@ -139,7 +139,7 @@ func refuseOtherSettings(p *planner, g *assess.Guest) block.Reason {
 }
 
 // refuseSetting refuses a critical setting that the server s does not have.
-func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) block.Reason {
+func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) blocker.Reason {
 	key := assess.ConfigPrefix + d.Key
 	text := action.ChangeText(&homelabv1.Change{Setting: key, From: d.From, To: d.To})
 	correct := p.Edit(key, "set %s to %s, as %s has it", key, d.From, s.Name)
@@ -147,32 +147,32 @@ func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) block.Reason {
 		correct = p.Edit(key, "take %s out of the Spec", key)
 	}
 	correct.Value = d.From
-	if !p.Want.Operation.Is(assess.OpRestore) {
-		correct = correct.Then(wayout.Apply)
+	if !p.Desired.Operation.Is(assess.OpRestore) {
+		correct = correct.Then(remediation.Apply)
 	}
 	if why := k3s.WhyFixed(d.Key); why != "" {
-		return block.Refused(text + " is not possible in this cluster: " + why).With(correct)
+		return blocker.Refused(text + " is not possible in this cluster: " + why).With(correct)
 	}
 	correct.Purpose = "or " + correct.Purpose
-	return block.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s", s.Name, text)).With(wayout.Apply.To("first change the servers"), correct)
+	return blocker.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s", s.Name, text)).With(remediation.Apply.To("first change the servers"), correct)
 }
 
 // refuseOldToken refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
 // Before that no server accepts the token, and the guest may have its only copy.
-func refuseOldToken(p *planner, g *assess.Guest) block.Reason {
+func refuseOldToken(p *planner, g *assess.Guest) blocker.Reason {
 	var old []string
 	for _, s := range p.servers {
 		switch {
 		case s.Name == g.Name || !s.Record.Joined || s.Look.GetK3S().GetTokenId() == "":
 		case !p.OldToken(s) || p.updatesK3s(s):
-			return block.Reason{}
+			return blocker.Reason{}
 		default:
 			old = append(old, s.Name)
 		}
 	}
 	if len(old) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused("the cluster's token was rotated, and the old one is still in "+strings.Join(old, ", ")).With(
-		wayout.Apply.To("first give them the new one"), wayout.Manual("while a member is unhealthy, write it into "+k3s.TokenPath+" there and restart k3s"))
+	return blocker.Refused("the cluster's token was rotated, and the old one is still in "+strings.Join(old, ", ")).With(
+		remediation.Apply.To("first give them the new one"), remediation.Manual("while a member is unhealthy, write it into "+k3s.TokenPath+" there and restart k3s"))
 }

@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // k3sUpdate is a change of a member's k3s that needs a restart of k3s.
@@ -27,7 +27,7 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 	switch {
 	case p.policy.omits(SpecChanged), p.policy.postpones(k3sRestart(g)).Blocks():
 		return false
-	case p.Want.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
+	case p.Desired.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
 		return false
 	case !g.Condition.OfK3s(), k3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
 		return false
@@ -52,7 +52,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	var changes []*homelabv1.Change
 	for _, c := range p.Drift(g).K3s() {
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
-			p.noteFleet(block.Refused(action.ChangeText(c) + " is not possible: " + k3s.WhyFixed(strings.TrimPrefix(c.GetSetting(), assess.ConfigPrefix))))
+			p.noteFleet(blocker.Refused(action.ChangeText(c) + " is not possible: " + k3s.WhyFixed(strings.TrimPrefix(c.GetSetting(), assess.ConfigPrefix))))
 		} else {
 			changes = append(changes, c)
 		}
@@ -64,7 +64,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	case p.Cluster.Full(): // see raiseQuota
 		return k3sUpdate{}
 	case p.VIPTaken != "": // every update writes the manifest of kube-vip
-		p.noteFleet(block.Refused("k3s is not changed until k3s.endpoint.vip is a free address"))
+		p.noteFleet(blocker.Refused("k3s is not changed until k3s.endpoint.vip is a free address"))
 		return k3sUpdate{}
 	case !canReplaceManifests(p, g):
 		return k3sUpdate{}
@@ -86,9 +86,9 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 }
 
 // mayUpdate returns why a member's k3s must not be changed now: the version is out of reach, or a member is unhealthy.
-func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs needs) block.Reason {
+func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs needs) blocker.Reason {
 	if needs[g.Name].newK3s {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if v := mayChangeVersion(p, changes); v.Blocks() {
 		return v
@@ -99,85 +99,85 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 		switch c := other.Condition; {
 		case other.Name == g.Name && g.Record.Updating, finishes && !other.Want.IsServer():
 		case needs[other.Name].newK3s:
-			return block.Skipped(other.Name + " gets the new settings first, because it is unhealthy").With(wayout.Apply.To("once it is healthy"))
+			return blocker.Skipped(other.Name + " gets the new settings first, because it is unhealthy").With(remediation.Apply.To("once it is healthy"))
 		default:
-			return block.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.Name, cmp.Or(c.Text(p.Now), string(c.Health))))
+			return blocker.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.Name, cmp.Or(c.Text(p.Now), string(c.Health))))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // RefusedVersion returns why a member cannot go to the Spec's version of k3s.
-func RefusedVersion(st *assess.State) block.Reason {
+func RefusedVersion(st *assess.State) blocker.Reason {
 	p := newPlanner(st)
 	for _, g := range p.guests {
 		if v := mayChangeVersion(p, p.Drift(g).K3s()); v.Blocks() {
 			return v
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayChangeVersion is mayUpgrade for the version among a member's changes.
-func mayChangeVersion(p *planner, changes []*homelabv1.Change) block.Reason {
+func mayChangeVersion(p *planner, changes []*homelabv1.Change) blocker.Reason {
 	for _, c := range changes {
 		if c.GetSetting() == "k3s.version" {
 			return mayUpgrade(p, c.GetFrom())
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // upgradeStep returns the way to a version or channel in between: the same command for an upgrade, else the edit.
-func upgradeStep(p *planner, to, releases string) wayout.Way {
-	if p.Want.Operation.Is(assess.OpUpgrade) {
-		return wayout.Upgrade.To("first run", to)
+func upgradeStep(p *planner, to, releases string) remediation.Way {
+	if p.Desired.Operation.Is(assess.OpUpgrade) {
+		return remediation.Upgrade.To("first run", to)
 	}
-	return p.Edit("k3s.version", "first write a release %s into k3s.version", releases).Then(wayout.Apply)
+	return p.Edit("k3s.version", "first write a release %s into k3s.version", releases).Then(remediation.Apply)
 }
 
 // mayUpgrade returns why the cluster cannot go from a version of k3s to the Spec's.
-func mayUpgrade(p *planner, from string) block.Reason {
+func mayUpgrade(p *planner, from string) blocker.Reason {
 	want, err := k3s.ParseVersion(p.Spec.K3s.Version)
 	have, err2 := k3s.ParseVersion(from)
 	if err != nil || err2 != nil {
-		return block.Refused(fmt.Sprintf("%q is not a release of k3s", from))
+		return blocker.Refused(fmt.Sprintf("%q is not a release of k3s", from))
 	}
 	stay := p.Set("", "k3s.version", from)
-	restore := wayout.RestoreSome("to go back with the data of then")
-	back := p.Want.Operation != nil && p.Want.Operation.Back
+	restore := remediation.RestoreSome("to go back with the data of then")
+	back := p.Desired.Operation != nil && p.Desired.Operation.Back
 	switch {
 	case want.Compare(have) < 0 && !want.SameMinor(have):
-		return block.Refused("k3s cannot go back to an earlier minor version: its data are those of "+from).With(stay, restore)
+		return blocker.Refused("k3s cannot go back to an earlier minor version: its data are those of "+from).With(stay, restore)
 	case want.Compare(have) < 0 && !want.SameData(have):
-		return block.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s", want, from)).With(stay, restore)
+		return blocker.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s", want, from)).With(stay, restore)
 	case want.Compare(have) < 0 && !back:
-		return block.Refused("the cluster runs a newer k3s, and an apply does not go back").With(stay, wayout.Upgrade.To("or go back", want.String(), "--back"))
+		return blocker.Refused("the cluster runs a newer k3s, and an apply does not go back").With(stay, remediation.Upgrade.To("or go back", want.String(), "--back"))
 	}
 	for _, n := range p.Cluster.Servers() {
 		switch v, err := k3s.ParseVersion(n.GetVersion()); {
 		case err != nil:
 		case want.Major != v.Major || want.Minor > v.Minor+1:
 			next := k3s.Version{Major: v.Major, Minor: v.Minor + 1}.Channel()
-			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version", n.GetName(), v)).With(upgradeStep(p, string(next), "of "+string(next)))
+			return blocker.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version", n.GetName(), v)).With(upgradeStep(p, string(next), "of "+string(next)))
 		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0 && !foreignPatch(p, n):
-			return block.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec", n.GetName(), v)).With(wayout.Manual("upgrade it first, since no member may be newer than a server"))
+			return blocker.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec", n.GetName(), v)).With(remediation.Manual("upgrade it first, since no member may be newer than a server"))
 		}
 	}
 	return mayUpgradeEtcd(p, want)
 }
 
 // mayUpgradeEtcd returns why the servers need a release in between before they get the etcd of want.
-func mayUpgradeEtcd(p *planner, want k3s.Version) block.Reason {
+func mayUpgradeEtcd(p *planner, want k3s.Version) blocker.Reason {
 	if n := unreadyServer(p, want, k3s.Version.HasEtcd36, k3s.Version.ReadyForEtcd36); n != nil {
 		text := fmt.Sprintf("%s has etcd 3.6, which needs etcd 3.5.26 first, or removed members can come back and cost the quorum; server %s runs %s", want, n.GetName(), n.GetVersion())
-		return block.Refused(text).With(upgradeStep(p, k3s.LastEtcd35.String(), fmt.Sprintf("from %s to %s", k3s.EtcdBridge, k3s.LastEtcd35)))
+		return blocker.Refused(text).With(upgradeStep(p, k3s.LastEtcd35.String(), fmt.Sprintf("from %s to %s", k3s.EtcdBridge, k3s.LastEtcd35)))
 	}
 	if n := unreadyServer(p, want, k3s.Version.HasEtcd37, k3s.Version.ReadyForEtcd37); n != nil {
 		text := fmt.Sprintf("%s has etcd 3.7, which needs etcd 3.6.11 on all servers first, as in %s or later; server %s runs %s", want, k3s.Etcd37Bridge, n.GetName(), n.GetVersion())
-		return block.Refused(text).With(upgradeStep(p, k3s.Etcd37Bridge.String(), "such as "+k3s.Etcd37Bridge.String()))
+		return blocker.Refused(text).With(upgradeStep(p, k3s.Etcd37Bridge.String(), "such as "+k3s.Etcd37Bridge.String()))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // unreadyServer returns the first server that is not ready for the newer etcd of want, or nil. Once a server has that
@@ -201,6 +201,6 @@ func unreadyServer(p *planner, want k3s.Version, hasNewer, ready func(k3s.Versio
 // warnOfVIP warns of a host or guest that has the API's shared address as its own.
 func warnOfVIP(p *planner) {
 	if p.VIPTaken != "" {
-		p.noteFleet(block.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip", p.VIPTaken, p.Spec.K3s.VIP)).With(p.OtherVIP()))
+		p.noteFleet(blocker.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip", p.VIPTaken, p.Spec.K3s.VIP)).With(p.OtherVIP()))
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // keepSystemDisk returns where the system disk of a VM that is destroyed is kept, or nil with a note that says why not.
 //
 // While an older disk is still kept, two kinds are not: the disk of a guest that was never healthy, which has no
 // data, and a disk that heal replaces, which could fill the storage while nobody watches.
-func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, keeperUUID string) {
-	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Want.Operation.KeepsNothing() {
+func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, rollbackVMUUID string) {
+	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Desired.Operation.KeepsNothing() {
 		return nil, ""
 	}
 	if k := p.MissingSystemDisk(g); k != nil {
@@ -32,10 +32,10 @@ func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.
 		why = p.capacity.ReserveBeside(g, g.Disks().System())
 	}
 	if why == "" {
-		kept, why = chooseKeeper(p, g)
+		kept, why = chooseRollbackDiskVM(p, g)
 	}
 	if why != "" {
-		p.note(g, block.Info("its old system disk is not kept: "+why))
+		p.note(g, blocker.Info("its old system disk is not kept: "+why))
 	}
 	return kept, ""
 }
@@ -69,9 +69,9 @@ func whyImmovable(g *assess.Guest) string {
 	return ""
 }
 
-// chooseKeeper chooses the VM that keeps the guest's present system disk, or says why there is none.
-func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
-	vmid := p.capacity.VMIDs.Keeper(g)
+// chooseRollbackDiskVM chooses the VM that keeps the guest's present system disk, or says why there is none.
+func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
+	vmid := p.capacity.VMIDs.RollbackDiskVM(g)
 	disk := g.Disks().System()
 	if vmid == 0 {
 		return nil, p.NoFreeVMID()
@@ -98,12 +98,12 @@ func freeKeptDisks(p *planner) {
 		if k.Until.After(p.Now) || inUse || p.Fleet.Hosts[k.Host].Blocked.Blocks() {
 			continue
 		}
-		if needsKept(p, k) || p.Stranded(k.Host, vm) || p.Want.OfOthers[k.Kept.Guest] {
+		if needsKept(p, k) || p.Stranded(k.Host, vm) || p.Desired.OfOthers[k.Kept.Guest] {
 			continue
 		}
 		if more := besideSystemDisk(vm); more != "" {
-			p.noteHost(k.Host, block.Info(fmt.Sprintf("the old system disk of %s is not freed yet: VM %d, which keeps it, also holds %s",
-				k.Kept.Guest, vm.GetVmid(), more)).With(wayout.Manual("move that to another VM in Proxmox").Then(wayout.Apply)))
+			p.noteHost(k.Host, blocker.Info(fmt.Sprintf("the old system disk of %s is not freed yet: VM %d, which keeps it, also holds %s",
+				k.Kept.Guest, vm.GetVmid(), more)).With(remediation.Manual("move that to another VM in Proxmox").Then(remediation.Apply)))
 			continue
 		}
 		p.add(Decision{Kind: FreeKept, Cause: Cleanup, Reason: "its old system disk was kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})

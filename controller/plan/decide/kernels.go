@@ -6,51 +6,51 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mayBoot returns why a machine must not boot its next kernel. pk may be nil.
-func mayBoot(name string, pk *homelabv1.Packages) block.Reason {
+func mayBoot(name string, pk *homelabv1.Packages) blocker.Reason {
 	if pk.GetBootObstacle() == "" {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused(pk.GetBootObstacle()).With(wayout.Update.To("then", name))
+	return blocker.Refused(pk.GetBootObstacle()).With(remediation.Update.To("then", name))
 }
 
 // mayBootWithGuests returns why a host, or a guest that goes down with it, must not boot its next kernel. Updates may bring the
 // missing modules, so where some are installed first, that step checks them.
-func mayBootWithGuests(p *planner, h *inventory.Host, stop []*assess.Guest) block.Reason {
-	found := p.Want.Inspection.Hosts[h.Name]
+func mayBootWithGuests(p *planner, h *inventory.Host, stop []*assess.Guest) blocker.Reason {
+	found := p.Desired.Inspection.Hosts[h.Name]
 	if missing := found.GetMissingModules(); len(missing) > 0 && !assess.HasUpdates(found.GetPackages()) {
-		plain := block.Refused("the kernel that boots next lacks the DKMS module " + strings.Join(missing, ", ")).With(
-			wayout.OnHost(h.Name, "install that kernel's headers, or pin the one that runs; to see the modules", "dkms status"))
+		plain := blocker.Refused("the kernel that boots next lacks the DKMS module " + strings.Join(missing, ", ")).With(
+			remediation.OnHost(h.Name, "install that kernel's headers, or pin the one that runs; to see the modules", "dkms status"))
 		return cmp.Or(mayBoot(h.Name, found.GetPackages()), plain)
 	}
-	op := *p.Want.Operation
+	op := *p.Desired.Operation
 	for _, g := range stop {
 		v := mayBoot(g.Name, p.Packages(g))
 		if v.Blocks() && (!op.Names(g.Name) || mayUpdateGuest(p, g, op, false).Blocks()) {
 			return v.After("it does not reboot, because of " + g.Name + ": ")
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // removeKernels is the last part of an update that has several. A machine that is not well keeps its kernels.
 func removeKernels(p *planner, op assess.Operation) {
 	for _, g := range p.guests {
-		kernels := op.Upkeep.Kernels[records.GuestMachine(g.Name)]
+		kernels := op.Maintenance.Kernels[records.GuestMachine(g.Name)]
 		if len(kernels) > 0 && !g.Blocked.Blocks() && g.Condition.Health == assess.Healthy {
 			removeKernelsOf(p, g, kernels)
 		}
 	}
 	for _, h := range p.Fleet.Order {
-		kernels := op.Upkeep.Kernels[records.HostMachine(h.Name)]
+		kernels := op.Maintenance.Kernels[records.HostMachine(h.Name)]
 		if len(kernels) > 0 && h.Obs != nil && !h.Blocked.Blocks() {
 			d := kernelRemoval(HostRemoveKernels, kernels)
 			d.Host = h

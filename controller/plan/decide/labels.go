@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -51,7 +51,7 @@ func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	if server := labelVia(p); server != nil {
 		p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
 	} else {
-		p.note(g, block.Skipped("its labels and taints are left for later: no server answers"))
+		p.note(g, blocker.Skipped("its labels and taints are left for later: no server answers"))
 	}
 }
 

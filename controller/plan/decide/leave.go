@@ -6,24 +6,24 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // mayLeave returns what the cluster loses when a guest leaves, and why the guest must stay. One of two servers may
 // leave only if a person removes, deletes or recreates it by name.
-func mayLeave(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
+func mayLeave(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason) {
 	l, v := p.Leaving(g)
 	if p.demoted != "" && p.demoted != g.Name && l.Votes() && !v.Blocks() {
-		return l, block.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum").With(later("run it again afterwards"))
+		return l, blocker.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum").With(later("run it again afterwards"))
 	}
-	removed := p.Want.Operation.Is(assess.OpRemove) && p.Want.Operation.Names(g.Name)
+	removed := p.Desired.Operation.Is(assess.OpRemove) && p.Desired.Operation.Names(g.Name)
 	switch {
 	case l.Only:
 		return l, v.With(pastOnlyServer(p, g))
 	case l.First && (removed || p.Deletes(g.Name) || recreatedByName(p, g)):
-		return l, block.Reason{}
+		return l, blocker.Reason{}
 	}
 	l.First = false
 	return l, v
@@ -31,8 +31,8 @@ func mayLeave(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
 
 // recreatedByName reports whether a person asks for the recreation of this very guest, and it can still run commands.
 func recreatedByName(p *planner, g *assess.Guest) bool {
-	op := p.Want.Operation
-	named := p.Want.Destroy[g.Name] || (op.Is(assess.OpRecreate) && op.Names(g.Name))
+	op := p.Desired.Operation
+	named := p.Desired.Destroy[g.Name] || (op.Is(assess.OpRecreate) && op.Names(g.Name))
 	return op.Recreates() && named && g.Situation == assess.Booted
 }
 
@@ -44,7 +44,7 @@ func oneOfTwo(p *planner, g *assess.Guest) bool {
 
 // checkDeparture adds the reasons against taking a member out of the cluster, and returns what the cluster loses.
 // asServer is true if the guest joins again as a server.
-func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *block.Reasons) cluster.Leaving {
+func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reasons) cluster.Removal {
 	l, v := mayLeave(p, g)
 	f.Add(v)
 	if asServer || l.Member != nil { // while etcd has another learner, no server may leave or join
@@ -59,8 +59,8 @@ func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *block.Reasons
 
 // departure describes how a member leaves the cluster. Its pods move away first. If some stay, nothing more happens,
 // unless a person named the guest with --ignore-budgets.
-func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *Departure {
-	d := &Departure{Leaving: l, Reason: reason}
+func departure(p *planner, g *assess.Guest, l cluster.Removal, reason string) *MemberRemoval {
+	d := &MemberRemoval{Removal: l, Reason: reason}
 	if !l.Any() {
 		return d
 	}
@@ -72,16 +72,16 @@ func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *D
 
 // ignoreBudgets reports whether a person lets a guest lose its disk although pods stay, and warns of that.
 func ignoreBudgets(p *planner, g *assess.Guest) bool {
-	named := p.Want.IgnoreBudgets[g.Name]
+	named := p.Desired.IgnoreBudgets[g.Name]
 	if named {
-		p.note(g, block.Warning("--ignore-budgets: "+DrainLimitText(g)+"; what only this Node has may be lost"))
+		p.note(g, blocker.Warning("--ignore-budgets: "+DrainLimitText(g)+"; what only this Node has may be lost"))
 	}
 	return named
 }
 
 // healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
 // answers over SSH, on a host that may do etcd work. Otherwise it returns nil and the reason. g may be nil.
-func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
+func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, blocker.Reason) {
 	if v := p.Cluster.MayWrite(); v.Blocks() {
 		return nil, v
 	}
@@ -89,11 +89,11 @@ func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
 }
 
 // serverFor is healthyServer for work that writes nothing. none is the beginning of the reason.
-func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.Reason) {
+func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, blocker.Reason) {
 	if p.Cluster.Lost != "" {
-		return nil, p.Cluster.WhyLost().As(block.Skipped)
+		return nil, p.Cluster.WhyLost().As(blocker.Skipped)
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	for _, s := range p.servers {
 		itself := g != nil && s.Name == g.Name
 		seen := s.VM != nil && s.Host.Obs != nil
@@ -106,50 +106,50 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.R
 		}
 		f.AddOnce(v)
 	}
-	return nil, cmp.Or(f.Reason().As(block.Skipped).After(none+": "), block.Skipped(none))
+	return nil, cmp.Or(f.Reason().As(blocker.Skipped).After(none+": "), blocker.Skipped(none))
 }
 
 // mayWorkThrough returns why the cluster cannot be reached through a server during this plan.
-func mayWorkThrough(p *planner, s *assess.Guest) block.Reason {
+func mayWorkThrough(p *planner, s *assess.Guest) blocker.Reason {
 	switch {
 	case s.Host == s.Target: // this plan moves it
-		return block.Skipped(s.Name + " moves to " + s.Target.Name + " first").With(thenApply)
-	case p.Want.Operation.Maintains(s.Host.Name):
-		return block.Skipped(s.Name + " is on that host too")
+		return blocker.Skipped(s.Name + " moves to " + s.Target.Name + " first").With(thenApply)
+	case p.Desired.Operation.Maintains(s.Host.Name):
+		return blocker.Skipped(s.Name + " is on that host too")
 	}
 	return mayReachCluster(p, s)
 }
 
 // mayReachCluster returns why the cluster cannot be reached through a server now. While etcd is full, its API need not answer.
-func mayReachCluster(p *planner, s *assess.Guest) block.Reason {
+func mayReachCluster(p *planner, s *assess.Guest) blocker.Reason {
 	switch k := s.Look.GetK3S(); {
 	case s.Host.Blocked.Blocks():
 		return s.Host.Blocked
 	case s.Host.ClockOff().Blocks():
 		return s.Host.ClockOff()
 	case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
-		return block.Skipped(s.Name + " cannot be checked" + block.Because(s.Look.GetSsh()))
+		return blocker.Skipped(s.Name + " cannot be checked" + blocker.Because(s.Look.GetSsh()))
 	case !fact.IsYes(k.GetEtcd().GetKnown()), !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.Full():
-		return block.Skipped("k3s on " + s.Name + " does not answer" + block.Because(k.GetNodes().GetKnown()))
+		return blocker.Skipped("k3s on " + s.Name + " does not answer" + blocker.Because(k.GetNodes().GetKnown()))
 	case !p.HealthyVoter(s):
-		return block.Skipped(s.Name + " is not a healthy voter")
+		return blocker.Skipped(s.Name + " is not a healthy voter")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayRemoveStale returns why the Node and etcd member of an earlier VM must not be removed. They block the join of the
 // new VM. If they still answer, another machine may have the guest's name.
-func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Leaving, block.Reason) {
+func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Removal, blocker.Reason) {
 	l, v := mayLeave(p, g)
 	if v.Blocks() {
 		return l, v.After(why + "\n")
 	}
 	if !l.Dead() {
 		if owner := p.DroppedWithNode(g.Want.NodeName()); owner != "" && owner != g.Name && !p.Deletes(owner) {
-			return l, block.Refused(owner + " is no longer in the Spec, but still runs as Node " + g.Want.NodeName()).With(assess.RenameOrDelete(g.Name, owner)...)
+			return l, blocker.Refused(owner + " is no longer in the Spec, but still runs as Node " + g.Want.NodeName()).With(assess.RenameOrDelete(g.Name, owner)...)
 		}
-		return l, block.Skipped(why+", and it is still running: an old VM or another machine may have its name").With(
-			wayout.K3sStatus.To("to see its address"), wayout.Manual("switch that machine off").Then(wayout.Apply))
+		return l, blocker.Skipped(why+", and it is still running: an old VM or another machine may have its name").With(
+			remediation.K3sStatus.To("to see its address"), remediation.Manual("switch that machine off").Then(remediation.Apply))
 	}
 	if _, v := healthyServer(p, g); v.Blocks() {
 		return l, v.After(why + "\n")
@@ -158,7 +158,7 @@ func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Leaving, b
 }
 
 // warnOfTolerance warns that the cluster survives fewer failures once a voter has left.
-func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Leaving) {
+func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Removal) {
 	if !l.Votes() {
 		return
 	}
@@ -175,5 +175,5 @@ func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Leaving) {
 	default:
 		return
 	}
-	p.noteOn(g.Name, g.Want.Host, block.Warning(text))
+	p.noteOn(g.Name, g.Want.Host, blocker.Warning(text))
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -28,7 +28,7 @@ type ledger struct {
 
 func newLedger(st *assess.State) *ledger {
 	l := &ledger{
-		policy: policyOf(st.Want), guests: slices.Clone(st.Guests), servers: slices.Clone(st.Servers),
+		policy: policyOf(st.Desired), guests: slices.Clone(st.Guests), servers: slices.Clone(st.Servers),
 		hosts: st.Fleet.Hosts, byGuest: make(map[string][]*Decision, len(st.Guests)), shared: map[string]*Decision{},
 	}
 	for _, g := range st.Guests {
@@ -74,21 +74,21 @@ func (l *ledger) replace(next *assess.Guest) {
 }
 
 // block records that something does not happen to a guest, with a note that says why.
-func (l *ledger) block(g *assess.Guest, kind Kind, v block.Reason) *Decision {
+func (l *ledger) block(g *assess.Guest, kind Kind, v blocker.Reason) *Decision {
 	l.noteOn(g.Name, g.Want.Host, v)
 	return l.record(&Decision{Guest: g, Kind: kind, Blocked: v})
 }
 
 // skip leaves a guest alone without a note.
 func (l *ledger) skip(g *assess.Guest) {
-	l.record(&Decision{Guest: g, Blocked: block.Info("not part of this plan")})
+	l.record(&Decision{Guest: g, Blocked: blocker.Info("not part of this plan")})
 }
 
 // confirm makes a person type a name before the plan runs.
 func (l *ledger) confirm(name string) { l.result.ByName = append(l.result.ByName, name) }
 
 // noteOn adds a note about a guest, a host, or both.
-func (l *ledger) noteOn(guest, host string, v block.Reason) {
+func (l *ledger) noteOn(guest, host string, v blocker.Reason) {
 	n := v.Note(guest, host)
 	if h := l.hosts[host]; v.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED && h != nil && h.Obs == nil {
 		n.Cause = homelabv1.Cause_CAUSE_HOST_SILENT
@@ -98,11 +98,11 @@ func (l *ledger) noteOn(guest, host string, v block.Reason) {
 	}
 }
 
-func (l *ledger) note(g *assess.Guest, v block.Reason) { l.noteOn(g.Name, g.Host.Name, v) }
+func (l *ledger) note(g *assess.Guest, v blocker.Reason) { l.noteOn(g.Name, g.Host.Name, v) }
 
-func (l *ledger) noteHost(host string, v block.Reason) { l.noteOn("", host, v) }
+func (l *ledger) noteHost(host string, v blocker.Reason) { l.noteOn("", host, v) }
 
-func (l *ledger) noteFleet(v block.Reason) { l.noteOn("", "", v) }
+func (l *ledger) noteFleet(v blocker.Reason) { l.noteOn("", "", v) }
 
 // last returns the guest's latest decision that is not blocked and that matches, or nil.
 func (l *ledger) last(g *assess.Guest, match func(*Decision) bool) *Decision {
@@ -169,13 +169,13 @@ func (l *ledger) leftAlone(g *assess.Guest) bool {
 }
 
 // blockedAt returns why a decision of that kind is blocked for the guest, or the zero Reason.
-func (l *ledger) blockedAt(g *assess.Guest, kind Kind) block.Reason {
+func (l *ledger) blockedAt(g *assess.Guest, kind Kind) blocker.Reason {
 	for _, d := range l.byGuest[g.Name] {
 		if d.Kind == kind && d.Blocked.Blocks() {
 			return d.Blocked
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // idle reports whether the plan does nothing so far.

@@ -4,26 +4,26 @@ import (
 	"cmp"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // A guest that we must not stop does not keep its host up. Its Node is drained, and Proxmox stops or moves its VM.
 
 // protectionOf returns why a guest's VM is neither started nor stopped.
-func protectionOf(p *planner, g *assess.Guest) block.Reason {
+func protectionOf(p *planner, g *assess.Guest) blocker.Reason {
 	if g.VM == nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM)
 }
 
-func weStop(p *planner, r *assess.Resident) bool {
+func weStop(p *planner, r *assess.Instance) bool {
 	return r.Guest != nil && !protectionOf(p, r.Guest).Blocks()
 }
 
 // mayGoWithHost is mayChange without the protections.
-func mayGoWithHost(g *assess.Guest) block.Reason {
-	return cmp.Or(g.Host.Blocked, assess.Occupied(g.VM, g.VM.GetTasks()))
+func mayGoWithHost(g *assess.Guest) blocker.Reason {
+	return cmp.Or(g.Host.Blocked, assess.LockOrTask(g.VM, g.VM.GetTasks()))
 }
 
 // whyLeftToProxmox says why a guest is not stopped before its host goes down, or returns "".
@@ -35,7 +35,7 @@ func whyLeftToProxmox(p *planner, g *assess.Guest, services []assess.Service) st
 		if s.By == nil || s.By.Guest != g {
 			continue
 		}
-		if users := usersOf(s, func(r *assess.Resident) bool { return r.Host == g.Host.Name && !weStop(p, r) }); users != "" {
+		if users := usersOf(s, func(r *assess.Instance) bool { return r.Host == g.Host.Name && !weStop(p, r) }); users != "" {
 			return "it serves the disks of " + users
 		}
 	}
@@ -51,7 +51,7 @@ func noteLeftToProxmox(p *planner, g *assess.Guest, why string) {
 	if staysOff(p, g) {
 		text += "\nwithout onboot, it does not start again with the host"
 	}
-	p.note(g, block.Warning(text))
+	p.note(g, blocker.Warning(text))
 }
 
 // staysOff reports whether neither Proxmox nor a plan starts a guest after its host's boot.

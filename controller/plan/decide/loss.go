@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/loss"
@@ -19,23 +19,23 @@ import (
 func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDisk) *homelabv1.Loss {
 	l := loss.Of(g.VM, append(g.Disks().Outgoing(), kept.GetSlot())...)
 	lost := alsoDestroyed(g)
-	warn := func(text string) { p.note(g, block.Warning(text)) }
+	warn := func(text string) { p.note(g, blocker.Warning(text)) }
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
 	case kept != nil && len(claims) > 0:
 		warn(fmt.Sprintf("pods have volumes on it (%s); they stay on its old system disk, and are deleted with that on %s",
-			block.Few(claims, 3), kept.GetUntil().AsTime().Format(time.DateOnly)))
+			blocker.JoinFirst(claims, 3), kept.GetUntil().AsTime().Format(time.DateOnly)))
 	case kept != nil:
 	case !known:
 		lost = append(lost, "pods may have volumes on its system disk")
 	case len(claims) > 0:
 		l.Claims = claims
-		lost = append(lost, "pods have volumes on its system disk ("+block.Few(claims, 3)+")")
+		lost = append(lost, "pods have volumes on its system disk ("+blocker.JoinFirst(claims, 3)+")")
 	}
 	for _, text := range lost {
 		warn(text + "; that is destroyed too")
 	}
 	for _, slot := range g.Disks().Data() {
-		switch op := p.Want.Operation; {
+		switch op := p.Desired.Operation; {
 		case op != nil && op.DataDisks:
 			warnOfClaims(p, g, slot, "they are destroyed too")
 		case what != forRecreation || !slices.Contains(g.Disks().Wanted(), slot):
@@ -46,12 +46,12 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 			warnOfClaims(p, g, slot, "no pod can use them, because they stay bound to Node "+g.Want.NodeName()+"; k3s.name keeps that name")
 		}
 	}
-	if len(lost) > 0 && !p.Want.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
+	if len(lost) > 0 && !p.Desired.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
 		p.confirm(g.Name)
 	}
 	for _, v := range g.VM.GetVolumes() {
 		if pveparse.Foreign(v.GetVolid(), g.VM.GetVmid()) {
-			p.note(g, block.Info(foreignText(v)+", so it is only unplugged"))
+			p.note(g, blocker.Info(foreignText(v)+", so it is only unplugged"))
 		}
 	}
 	return l
@@ -60,7 +60,7 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 // warnOfClaims says what becomes of the volumes that pods have on a data disk, if there are any.
 func warnOfClaims(p *planner, g *assess.Guest, slot, fate string) {
 	if claims, _ := claimsOnDisk(p, g, slot); len(claims) > 0 {
-		p.note(g, block.Warning(fmt.Sprintf("pods have volumes on its data disk %s (%s); %s", slot, block.Few(claims, 3), fate)))
+		p.note(g, blocker.Warning(fmt.Sprintf("pods have volumes on its data disk %s (%s); %s", slot, blocker.JoinFirst(claims, 3), fate)))
 	}
 }
 

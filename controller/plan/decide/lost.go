@@ -6,30 +6,30 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The rules for guests whose VMs were lost with a removed host. hlctl hosts remove stops no VM, so they first look for
 // signs that the VM still runs.
 
 // refuseRunning refuses to go on without a lost VM while its host is on, or the cluster hears from it.
-func refuseRunning(p *planner, g *assess.Guest) block.Reason {
+func refuseRunning(p *planner, g *assess.Guest) blocker.Reason {
 	old := g.Lost
 	if old == nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	again := wayout.AddHost.To("to manage it again", "root@ADDRESS")
+	again := remediation.AddHost.To("to manage it again", "root@ADDRESS")
 	if old.HostRuns {
-		return block.Refused(fmt.Sprintf("its VM %d is on %s, which was removed but is still on", old.VMID, old.Host)).With(
-			again, wayout.OnHost(old.Host, "to go on without it, switch that host off; or", "qm stop %d; qm destroy %[1]d", old.VMID))
+		return blocker.Refused(fmt.Sprintf("its VM %d is on %s, which was removed but is still on", old.VMID, old.Host)).With(
+			again, remediation.OnHost(old.Host, "to go on without it, switch that host off; or", "qm stop %d; qm destroy %[1]d", old.VMID))
 	}
 	if l, _ := p.Leaving(g); p.InCluster(g) && !l.Dead() {
-		return block.Refused(fmt.Sprintf("its VM %d is on %s, which was removed, but the cluster still hears from it", old.VMID, old.Host)).With(
-			again, wayout.Manual("to go on without it: switch "+old.Host+" off").FollowedBy(wayout.Apply.To("and after a minute")))
+		return blocker.Refused(fmt.Sprintf("its VM %d is on %s, which was removed, but the cluster still hears from it", old.VMID, old.Host)).With(
+			again, remediation.Manual("to go on without it: switch "+old.Host+" off").FollowedBy(remediation.Apply.To("and after a minute")))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // warnOfLoss says what a guest that is created again has lost with its host. Only a member that the cluster shows to be down
@@ -42,11 +42,11 @@ func warnOfLoss(p *planner, g *assess.Guest) {
 	text := fmt.Sprintf("its VM %d is lost with %s, which was removed", old.VMID, old.Host)
 	lost := lostData(p, g)
 	if len(lost) == 0 {
-		p.note(g, block.Info(text+"; it gets a new system disk"))
+		p.note(g, blocker.Info(text+"; it gets a new system disk"))
 		return
 	}
 	p.confirm(g.Name)
-	p.note(g, block.Warning(text+"\n"+strings.Join(lost, "\n")+"\nthe old VM must stay off; it is never this guest again"))
+	p.note(g, blocker.Warning(text+"\n"+strings.Join(lost, "\n")+"\nthe old VM must stay off; it is never this guest again"))
 }
 
 // lostData describes the data that may have been only on a guest's lost VM, or in its holder.
@@ -74,7 +74,7 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 	case r.Role == "":
 		lost = append(lost, "all data on its system disk is lost")
 	case len(claims) > 0:
-		lost = append(lost, "the volumes of its pods are empty afterwards ("+block.Few(claims, 3)+")")
+		lost = append(lost, "the volumes of its pods are empty afterwards ("+blocker.JoinFirst(claims, 3)+")")
 	case !fact.IsYes(p.Cluster.API):
 		lost = append(lost, "the cluster does not answer, so it is unknown whether the old VM still runs, and what only it has")
 	case !known:
@@ -84,13 +84,13 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 }
 
 // deleteLost takes a dropped guest out of the cluster, or returns why not. The controller then deletes its record.
-func deleteLost(p *planner, g *assess.Guest, cause Cause, reason string) block.Reason {
+func deleteLost(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
 	v := refuseRunning(p, g)
 	if !v.Blocks() {
 		v = expelRemains(p, g, cause, reason)
 	}
 	if !v.Blocks() {
-		p.block(g, Nothing, block.Info(fmt.Sprintf("its VM %d is lost with %s, which was removed; the controller forgets it", g.Lost.VMID, g.Lost.Host)))
+		p.block(g, Nothing, blocker.Info(fmt.Sprintf("its VM %d is lost with %s, which was removed; the controller forgets it", g.Lost.VMID, g.Lost.Host)))
 	}
 	return v
 }
@@ -100,8 +100,8 @@ func noteReplaced(p *planner) {
 	for name := range p.Fleet.Lost {
 		for _, at := range p.OldVMs(name) {
 			vmid := at.VM.GetVmid()
-			p.noteOn(name, at.Host, block.Warning(fmt.Sprintf("VM %d on %s is its old VM, with the same address, and must not run", vmid, at.Host)).With(
-				wayout.OnHost(at.Host, "to stop it", "qm stop %d", vmid), wayout.OnHost(at.Host, "to destroy it", "qm destroy %d", vmid), assess.Retire(at.Host, "it", fmt.Sprint(vmid), name)))
+			p.noteOn(name, at.Host, blocker.Warning(fmt.Sprintf("VM %d on %s is its old VM, with the same address, and must not run", vmid, at.Host)).With(
+				remediation.OnHost(at.Host, "to stop it", "qm stop %d", vmid), remediation.OnHost(at.Host, "to destroy it", "qm destroy %d", vmid), assess.Retire(at.Host, "it", fmt.Sprint(vmid), name)))
 		}
 	}
 }

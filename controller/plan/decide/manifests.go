@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -58,5 +58,5 @@ func warnOfDeletes(p *planner) {
 			text += ", with all its data"
 		}
 	}
-	p.noteFleet(block.Warning(text))
+	p.noteFleet(blocker.Warning(text))
 }

@@ -5,13 +5,13 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A guest that runs gets its mounts at once: before a restart takes a disk away, and before it moves. What remains
@@ -32,10 +32,10 @@ func mountNow(p *planner, g *assess.Guest) {
 		return
 	}
 	if g.Want.Standby() {
-		p.note(g, block.Info(ChangeTexts(changes)+" is left until its next start, because the Spec says state: stopped"))
+		p.note(g, blocker.Info(ChangeTexts(changes)+" is left until its next start, because the Spec says state: stopped"))
 		return
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	f.Add(assess.MayMount(g))
 	f.Add(mayChange(p, g))
 	if v := f.Reason(); v.Blocks() {
@@ -55,12 +55,12 @@ func mountNow(p *planner, g *assess.Guest) {
 		}
 	}
 	if len(plain) > 0 {
-		p.add(Decision{Guest: g, Kind: Mount, Cause: Missing, Comeback: Comeback{Mounts: plain}})
+		p.add(Decision{Guest: g, Kind: Mount, Cause: Missing, Startup: Startup{Mounts: plain}})
 	}
 	switch {
 	case len(moves) == 0:
 	case !mayMoveFiles(p):
-		leaveMounts(p, g, block.Info(moveText(moves)+"it stops the folder's users").With(wayout.Apply.To("to do it")))
+		leaveMounts(p, g, blocker.Info(moveText(moves)+"it stops the folder's users").With(remediation.Apply.To("to do it")))
 	default:
 		if v := moveFiles(p, g, moves); v.Blocks() {
 			leaveMounts(p, g, v.After(moveText(moves)))
@@ -69,7 +69,7 @@ func mountNow(p *planner, g *assess.Guest) {
 }
 
 // leaveMounts says why mounts are not changed. A new member does not join without them.
-func leaveMounts(p *planner, g *assess.Guest, v block.Reason) {
+func leaveMounts(p *planner, g *assess.Guest, v blocker.Reason) {
 	if g.Want.IsMember() && !g.Record.Joined {
 		p.block(g, Mount, v)
 	} else {
@@ -80,31 +80,31 @@ func leaveMounts(p *planner, g *assess.Guest, v block.Reason) {
 // afterComeback drops the changes that would stand between a member whose k3s was removed and its cluster: only the guest
 // can see whether a disk can be mounted. The member goes on with the mounts that it had, unless one of those has failed.
 func afterComeback(p *planner, g *assess.Guest, changes []*homelabv1.Change, tell bool) []*homelabv1.Change {
-	lostCluster := !g.Record.Joined && (g.Record.GivenUp || p.Want.Cluster.GetRestoring() != "")
+	lostCluster := !g.Record.Joined && (g.Record.GivenUp || p.Desired.Cluster.GetRestoring() != "")
 	wasMember := g.Want.IsMember() && g.VM != nil && !g.NeverJoined()
-	if comesBack := lostCluster || p.Want.Operation.Is(assess.OpRejoin); !wasMember || !comesBack {
+	if comesBack := lostCluster || p.Desired.Operation.Is(assess.OpRejoin); !wasMember || !comesBack {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool {
 		slot, _ := diskslot.OfMountSetting(c.GetSetting())
 		waits := c.GetTo() != "" && c.GetFrom() != c.GetTo() && !g.Disks().MountFailed(slot)
 		if waits && tell {
-			p.note(g, block.Info(action.ChangeText(c)+" is left until it is back in the cluster").With(thenApply))
+			p.note(g, blocker.Info(action.ChangeText(c)+" is left until it is back in the cluster").With(thenApply))
 		}
 		return waits
 	})
 }
 
 // refuseUnmounted refuses to give up a cluster while k3s could not start again in a server.
-func refuseUnmounted(g *assess.Guest) block.Reason {
+func refuseUnmounted(g *assess.Guest) blocker.Reason {
 	for _, m := range g.Look.GetMounts() {
 		wentWithK3s := m.GetPath() == k3s.StorageDir && !fact.IsYes(g.Look.GetK3S().GetServerData())
 		if !m.GetMounted() && !wentWithK3s && g.Disks().WantedMounts()[m.GetSlot()] != "" {
-			return block.Refused(fmt.Sprintf("data disk %s of server %s is not mounted at %s, and k3s does not start without it", m.GetSlot(), g.Name, m.GetPath())).With(
-				wayout.Apply.To("to mount it"), wayout.Edit("guests."+g.Name+".dataDisks", "", "to go on without it, remove its key mount from the Spec"))
+			return blocker.Refused(fmt.Sprintf("data disk %s of server %s is not mounted at %s, and k3s does not start without it", m.GetSlot(), g.Name, m.GetPath())).With(
+				remediation.Apply.To("to mount it"), remediation.Edit("guests."+g.Name+".dataDisks", "", "to go on without it, remove its key mount from the Spec"))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mountAtBoot completes the decision that boots a guest with the mounts that it lacks by then.
@@ -147,7 +147,7 @@ func leftToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 		return false
 	}
 	if moves := []*homelabv1.Change{c}; len(withDisks(p, g, slices.Clone(moves), false)) == 0 {
-		p.note(g, block.Info(moveText(moves)+"the disk comes with this restart").With(thenApply))
+		p.note(g, blocker.Info(moveText(moves)+"the disk comes with this restart").With(thenApply))
 	}
 	return true
 }

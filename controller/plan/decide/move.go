@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// A guest moves when the Spec gives it another host. Its VM is migrated if Proxmox will do that (assess.Route).
+// A guest moves when the Spec gives it another host. Its VM is migrated if Proxmox will do that (assess.Migration).
 // Otherwise a member of the k3s cluster is recreated on the new host, if that loses nothing.
 
 // move returns what a healthy guest needs to get to its Target, or says why it stays.
@@ -29,11 +29,11 @@ func move(p *planner, g *assess.Guest) need {
 }
 
 // routeOf returns how Proxmox migrates a guest. An apply first removes the devices that have left the Spec.
-func routeOf(p *planner, g *assess.Guest, stopped bool) *assess.Route {
-	if p.Want.Operation == nil {
+func routeOf(p *planner, g *assess.Guest, stopped bool) *assess.Migration {
+	if p.Desired.Operation == nil {
 		g = p.WithoutDroppedDevices(g)
 	}
-	return p.RouteOf(g, stopped)
+	return p.MigrationOf(g, stopped)
 }
 
 // startsOnTarget reports whether a guest that homelab has stopped can move first, and be started on its Target.
@@ -44,18 +44,18 @@ func startsOnTarget(p *planner, g *assess.Guest) bool {
 }
 
 // whyNoMigration returns what is known against a migration of a guest to its Target.
-func whyNoMigration(p *planner, g *assess.Guest) block.Reason {
+func whyNoMigration(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !p.Fleet.SamePVE(g.Host, g.Target):
-		return block.Refused(g.Target.Name + " is not in the same Proxmox cluster as " + g.Host.Name)
+		return blocker.Refused(g.Target.Name + " is not in the same Proxmox cluster as " + g.Host.Name)
 	case g.Target.Obs == nil || !fact.IsYes(g.Target.Obs.GetStoragesKnown()):
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	return routeOf(p, g, false).Obstacles.Reason()
 }
 
 // stay says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
-func stay(p *planner, g *assess.Guest, v block.Reason) need {
+func stay(p *planner, g *assess.Guest, v blocker.Reason) need {
 	if why := whyNoMigration(p, g); why.Blocks() && p.Fleet.SamePVE(g.Host, g.Target) {
 		why.Kind = v.Kind
 		v = why.And(v)
@@ -68,14 +68,14 @@ func stay(p *planner, g *assess.Guest, v block.Reason) need {
 }
 
 // mayMove returns why a guest must not move to its Target now, by a migration or else by a recreation.
-func mayMove(p *planner, g *assess.Guest, migrates bool) block.Reason {
-	var f block.Reasons
+func mayMove(p *planner, g *assess.Guest, migrates bool) blocker.Reason {
+	var f blocker.Reasons
 	f.Add(mayChange(p, g))
 	f.Add(g.Target.Blocked)
 	stops := Decision{Guest: g, Kind: Migrate, Cause: SpecChanged, Disrupts: StopsVM}
 	switch {
 	case g.Target.Obs == nil:
-		f.Add(block.Skipped(g.Target.Silence(p.Now)))
+		f.Add(blocker.Skipped(g.Target.Silence(p.Now)))
 	case migrates:
 		route := routeOf(p, g, false)
 		checkMigration(p, g, route, &f)
@@ -91,7 +91,7 @@ func mayMove(p *planner, g *assess.Guest, migrates bool) block.Reason {
 	return f.Reason()
 }
 
-func checkMigration(p *planner, g *assess.Guest, route *assess.Route, f *block.Reasons) {
+func checkMigration(p *planner, g *assess.Guest, route *assess.Migration, f *blocker.Reasons) {
 	if g.Situation != assess.Stopped { // a failed migration may cost a server
 		f.Add(mayInterrupt(p, g))
 	}
@@ -104,19 +104,19 @@ func checkMigration(p *planner, g *assess.Guest, route *assess.Route, f *block.R
 }
 
 // recheckMigration returns why a migration that was planned must not begin now.
-func recheckMigration(p *planner, g *assess.Guest) block.Reason {
+func recheckMigration(p *planner, g *assess.Guest) blocker.Reason {
 	if v := mayMove(p, g, true); v.Blocks() {
 		return v
 	}
 	if why := routeOf(p, g, false).Stops; why != "" {
-		return block.Refused(why + ", so it must stop for the move").With(later("for a new plan, run the same command again"))
+		return blocker.Refused(why + ", so it must stop for the move").With(later("for a new plan, run the same command again"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
-func checkMoveByRecreation(p *planner, g *assess.Guest, f *block.Reasons) {
+func checkMoveByRecreation(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	apart := !p.Fleet.SamePVE(g.Host, g.Target)
-	empty := destroying(wayout.Apply.To(""), "to recreate it with an empty disk", g.Name)
+	empty := destroying(remediation.Apply.To(""), "to recreate it with an empty disk", g.Name)
 	why := whyKeepDisk(p, g)
 	data := len(g.Disks().Data()) > 0
 	switch {
@@ -124,7 +124,7 @@ func checkMoveByRecreation(p *planner, g *assess.Guest, f *block.Reasons) {
 		f.Refuse("its data disks cannot move with it, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).Offer(toCarry(g))
 	case data:
 		f.Refuse("it is not recreated there, because it has data disks")
-	case why == "" || p.Want.Destroy[g.Name]:
+	case why == "" || p.Desired.Destroy[g.Name]:
 	case apart:
 		f.Refuse("it would be recreated there, without its disk, and %s", why).Offer(toCarry(g), empty)
 	default:
@@ -134,11 +134,11 @@ func checkMoveByRecreation(p *planner, g *assess.Guest, f *block.Reasons) {
 
 // toCarry returns the way to take a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
 // still succeeds, so it keeps the old VM.
-func toCarry(g *assess.Guest) wayout.Way {
-	return wayout.Stop.To("to take its disks along", g.Name).
-		FollowedBy(wayout.OnHost(g.Host.Name, "set backup=1 on each of its disks; then", "vzdump %d", g.VMID)).
-		FollowedBy(wayout.OnHost(g.Target.Name, "copy the file over; then", "qmrestore FILE %d", g.VMID)).
-		FollowedBy(assess.Retire(g.Host.Name, "the old VM", fmt.Sprint(g.VMID), g.Name)).Then(wayout.Apply)
+func toCarry(g *assess.Guest) remediation.Way {
+	return remediation.Stop.To("to take its disks along", g.Name).
+		FollowedBy(remediation.OnHost(g.Host.Name, "set backup=1 on each of its disks; then", "vzdump %d", g.VMID)).
+		FollowedBy(remediation.OnHost(g.Target.Name, "copy the file over; then", "qmrestore FILE %d", g.VMID)).
+		FollowedBy(assess.Retire(g.Host.Name, "the old VM", fmt.Sprint(g.VMID), g.Name)).Then(remediation.Apply)
 }
 
 // migrateGuests migrates the guests that the Spec has on other hosts.
@@ -156,7 +156,7 @@ func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings rest
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
 	d.Route = routeOf(p, g, false)
 	if len(d.Route.Foreign) > 0 {
-		p.note(g, block.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it", strings.Join(d.Route.Foreign, ", "))).With(wayout.Manual("copy the file to "+g.Target.Name)))
+		p.note(g, blocker.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it", strings.Join(d.Route.Foreign, ", "))).With(remediation.Manual("copy the file to "+g.Target.Name)))
 	}
 	restarts := settings.reason != "" && len(routeOf(p, g, true).Obstacles) == 0
 	if mustStop := g.NotStopped() && (d.Route.Stops != "" || restarts); mustStop || settings.start {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 )
@@ -18,7 +18,7 @@ import (
 
 // mayMoveFiles reports whether the request allows to begin, finish or take back a move.
 func mayMoveFiles(p *planner) bool {
-	return p.Want.Operation == nil && !p.policy.heal && !p.policy.noRestart
+	return p.Desired.Operation == nil && !p.policy.heal && !p.policy.noRestart
 }
 
 // resumesMove reports whether a member's k3s is down for a move that was interrupted, and that this plan ends.
@@ -45,7 +45,7 @@ func touchesMove(g *assess.Guest, c *homelabv1.Change) bool {
 }
 
 // moveFiles moves the files of folders onto their disks. A member's pods move away first.
-func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) block.Reason {
+func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.Reason {
 	d := Decision{Guest: g, Kind: MoveFiles, Cause: SpecChanged, Details: Details{Moves: moves}}
 	var texts []string
 	for _, c := range moves {
@@ -76,7 +76,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) block.Rea
 	if d.Starts || d.Disrupts != NoDisruption {
 		added.Rejoin = rejoinReason(p, g)
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // moveText describes the moves that a plan leaves for later.

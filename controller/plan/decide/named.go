@@ -4,13 +4,13 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // guestOperations has the rule of each operation on single guests. A rule returns why it does nothing.
-var guestOperations = map[assess.OperationKind]func(*planner, *assess.Guest) block.Reason{
+var guestOperations = map[assess.OperationKind]func(*planner, *assess.Guest) blocker.Reason{
 	assess.OpAdopt:    adoptGuest,
 	assess.OpDelete:   deleteGuest,
 	assess.OpRecreate: recreateGuest,
@@ -46,7 +46,7 @@ func operateOnGuests(p *planner, op assess.Operation) {
 			awaitReady(p, g)
 		}
 		if !p.acts(g) && !p.leftAlone(g) {
-			v := block.Unchanged("nothing to do")
+			v := blocker.Unchanged("nothing to do")
 			v.Cause = homelabv1.Cause_CAUSE_NOTHING_TO_DO
 			p.block(g, Nothing, v)
 		}
@@ -54,31 +54,31 @@ func operateOnGuests(p *planner, op assess.Operation) {
 }
 
 // mayOperate returns the reasons that all operations on a guest have in common.
-func mayOperate(p *planner, g *assess.Guest, op assess.Operation) block.Reason {
+func mayOperate(p *planner, g *assess.Guest, op assess.Operation) blocker.Reason {
 	switch {
 	case guestOperations[op.Kind] == nil:
-		return block.Refused(fmt.Sprintf("operation %q is not known", op.Kind))
+		return blocker.Refused(fmt.Sprintf("operation %q is not known", op.Kind))
 	case op.Is(assess.OpAdopt):
-		return block.Reason{}
-	case p.Want.OfOthers[g.Name]:
+		return blocker.Reason{}
+	case p.Desired.OfOthers[g.Name]:
 		return assess.OfAnotherSpec("")
 	case g.Lost != nil && g.Stated == nil:
 		if op.Is(assess.OpDelete) {
-			return block.Reason{}
+			return blocker.Reason{}
 		}
-		return block.Refused("its VM was lost with " + g.Lost.Host + ", which was removed").With(wayout.Delete.To("to take it out of the cluster", g.Name))
+		return blocker.Refused("its VM was lost with " + g.Lost.Host + ", which was removed").With(remediation.Delete.To("to take it out of the cluster", g.Name))
 	case g.Host == nil:
 		return refuseUnknownHost(g)
 	case op.Is(assess.OpRemove) && g.Host.Obs == nil:
-		return block.Reason{}
+		return blocker.Reason{}
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case op.Is(assess.OpDelete, assess.OpUndo), op.Is(assess.OpRemove) && g.Situation == assess.Absent:
-		return block.Reason{}
+		return blocker.Reason{}
 	case g.VM == nil:
 		return noVM()
 	case op.Is(assess.OpRecreate):
-		return block.Reason{} // mayDestroy lists all reasons at once
+		return blocker.Reason{} // mayDestroy lists all reasons at once
 	case op.Is(assess.OpStart):
 		return mayStart(p, g)
 	}
@@ -86,21 +86,21 @@ func mayOperate(p *planner, g *assess.Guest, op assess.Operation) block.Reason {
 }
 
 // refuseUnknownHost refuses a guest whose host the Spec lacks.
-func refuseUnknownHost(g *assess.Guest) block.Reason {
+func refuseUnknownHost(g *assess.Guest) blocker.Reason {
 	if g.Host != nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Refused("its host "+g.Want.Host+" is not in the Spec").With(
-		wayout.Edit("hosts."+g.Want.Host, "", "put it back"), wayout.RemoveHost.To("or, if it is gone for good", g.Want.Host, "--no-ssh"))
+	return blocker.Refused("its host "+g.Want.Host+" is not in the Spec").With(
+		remediation.Edit("hosts."+g.Want.Host, "", "put it back"), remediation.RemoveHost.To("or, if it is gone for good", g.Want.Host, "--no-ssh"))
 }
 
 // requested is the reason of a step that a person asked for.
 const requested = "you asked for it"
 
 // noSuchGuest explains that no guest has a name.
-func noSuchGuest(p *planner, name string) block.Reason {
+func noSuchGuest(p *planner, name string) blocker.Reason {
 	if len(p.KeptOf(name)) > 0 {
 		return notInSpecForUndo(name)
 	}
-	return block.Refused("there is no guest " + name).With(wayout.Guests.To("see"))
+	return blocker.Refused("there is no guest " + name).With(remediation.Guests.To("see"))
 }

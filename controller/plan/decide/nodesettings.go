@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // A join gives a new Node what others had set on the old one; see records.NodeSettings.
@@ -19,7 +19,7 @@ func noteNodeSettings(p *planner) {
 		if g.Stated == nil || !getsNewNode(p, g) {
 			continue
 		}
-		old := p.Want.Guests[g.Name].NextNode(p.NodeOf(g.Name), g.Stated.K3s)
+		old := p.Desired.Guests[g.Name].NextNode(p.NodeOf(g.Name), g.Stated.K3s)
 		if old == nil {
 			continue
 		}
@@ -31,7 +31,7 @@ func noteNodeSettings(p *planner) {
 		if old.Cordoned {
 			all = slices.Insert(all, 0, "its cordon")
 		}
-		p.note(g, block.Info("its new Node gets back what others have set: "+block.Few(all, 8)))
+		p.note(g, blocker.Info("its new Node gets back what others have set: "+blocker.JoinFirst(all, 8)))
 	}
 }
 
@@ -47,7 +47,7 @@ func finishJoins(p *planner) {
 			continue
 		}
 		if g.Record.OldNode == nil {
-			p.note(g, block.Warning("the record of what others had set on its old Node is lost, so the new one gets only the Spec's labels and taints"))
+			p.note(g, blocker.Warning("the record of what others had set on its old Node is lost, so the new one gets only the Spec's labels and taints"))
 			if p.policy.heal {
 				continue // a taint may have kept pods away
 			}

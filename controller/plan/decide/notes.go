@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // noteGuests adds the remarks about each guest. Every guest ends up with a decision or a note.
@@ -24,10 +24,10 @@ func noteGuests(p *planner) {
 			if g.Condition.Signal == assess.SignalDiskMissing {
 				text = g.Condition.Reason
 			}
-			p.noteOn(g.Name, g.Want.Host, block.Unchanged(text))
+			p.noteOn(g.Name, g.Want.Host, blocker.Unchanged(text))
 		}
 		if g.Want.Standby() && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
-			p.noteOn(g.Name, g.Want.Host, block.Warning("it runs, but the Spec says state: stopped").With(wayout.Stop.To("to stop it", g.Name)))
+			p.noteOn(g.Name, g.Want.Host, blocker.Warning("it runs, but the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name)))
 		}
 		if g.Condition.Warning.Blocks() {
 			p.noteOn(g.Name, g.Want.Host, g.Condition.Warning)
@@ -45,10 +45,10 @@ func noteDrift(p *planner, g *assess.Guest) {
 	has := int(g.VM.GetVmid())
 	wanted := g.Want.VMID
 	if wanted != 0 && has != wanted {
-		p.note(g, block.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.Set("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
+		p.note(g, blocker.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.Set("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
 	}
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
-		p.note(g, block.Info("differs from the Spec: "+strings.Join(d, ", ")))
+		p.note(g, blocker.Info("differs from the Spec: "+strings.Join(d, ", ")))
 	}
 	for _, v := range p.Drift(g).LeftOut() {
 		p.note(g, v)
@@ -58,13 +58,13 @@ func noteDrift(p *planner, g *assess.Guest) {
 // noteLookalikes warns of other VMs that have the guest's mark or name.
 func noteLookalikes(p *planner, g *assess.Guest) {
 	for _, other := range g.WithoutAbandoned(p.Fleet.Copies[g.Name]) {
-		p.noteOn(g.Name, other.Host, block.Warning(fmt.Sprintf("VM %d%s has its mark, but is another VM: %s", other.VM.GetVmid(), assess.InBrackets(other.VM.GetName()), other.Owner.Why)))
+		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d%s has its mark, but is another VM: %s", other.VM.GetVmid(), assess.InBrackets(other.VM.GetName()), other.Owner.Why)))
 	}
 	if g.VM == nil {
 		return
 	}
 	for _, other := range p.Fleet.Named[g.Name] {
-		p.noteOn(g.Name, other.Host, block.Warning(fmt.Sprintf("VM %d on %s has its name too: %s", other.VM.GetVmid(), other.Host, other.WhyNot())))
+		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d on %s has its name too: %s", other.VM.GetVmid(), other.Host, other.WhyNot())))
 	}
 }
 
@@ -80,14 +80,14 @@ func noteHosts(p *planner) {
 		case !h.Want.Enabled:
 		case h.Removed:
 			if !withGuests[h.Name] {
-				p.noteHost(h.Name, block.Info("it was removed from the fleet, but is still in the Spec ("+p.At("hosts."+h.Name)+")"))
+				p.noteHost(h.Name, blocker.Info("it was removed from the fleet, but is still in the Spec ("+p.At("hosts."+h.Name)+")"))
 			}
 		case h.Obs == nil:
 			if !withGuests[h.Name] {
-				p.noteHost(h.Name, block.Skipped(h.Silence(p.Now)))
+				p.noteHost(h.Name, blocker.Skipped(h.Silence(p.Now)))
 			}
 		case len(h.Obs.GetLeftoverVmids()) > 0:
-			p.noteHost(h.Name, block.Info("volumes that belong to no VM, of VMID "+block.Numbers(h.Obs.GetLeftoverVmids())))
+			p.noteHost(h.Name, blocker.Info("volumes that belong to no VM, of VMID "+blocker.Numbers(h.Obs.GetLeftoverVmids())))
 		}
 	}
 }
@@ -97,20 +97,20 @@ func noteDropped(p *planner) {
 	noteOwnerless(p)
 	for name, there := range p.Fleet.Ours {
 		if guest, holder := assess.HeldGuest(name); holder && p.InNoSpec(guest) && !p.frees(there[0].VM) && !p.renames(there[0].VM) {
-			p.noteOn(guest, there[0].Host, block.Info(fmt.Sprintf("holder VM %d keeps data disks of it%s", there[0].VM.GetVmid(), assess.InBrackets(strings.Join(assess.SlotsOf(assess.HolderState{VM: there[0].VM}.Disks()), ", ")))))
+			p.noteOn(guest, there[0].Host, blocker.Info(fmt.Sprintf("holder VM %d keeps data disks of it%s", there[0].VM.GetVmid(), assess.InBrackets(strings.Join(assess.SlotsOf(assess.HolderState{VM: there[0].VM}.Disks()), ", ")))))
 		}
 	}
 	for name, open := range p.Work.Intents {
-		if p.DroppedHalfBuilt(name) && !p.Want.Operation.KeepsNothing() && len(p.byGuest[name]) == 0 {
+		if p.DroppedHalfBuilt(name) && !p.Desired.Operation.KeepsNothing() && len(p.byGuest[name]) == 0 {
 			id := open[0].Intent.GetIdentity()
-			p.noteOn(name, open[0].Host.Name, block.Info(fmt.Sprintf("no longer in the Spec; its creation as VM %d was interrupted", id.GetVmid())).With(wayout.ClearOrphans.To("to delete the rest")))
+			p.noteOn(name, open[0].Host.Name, blocker.Info(fmt.Sprintf("no longer in the Spec; its creation as VM %d was interrupted", id.GetVmid())).With(remediation.ClearOrphans.To("to delete the rest")))
 		}
 	}
 	for name, host := range p.DroppedHosts() {
 		if !p.Deletes(name) && !slices.ContainsFunc(p.Quorum.Voters, func(g *assess.Guest) bool { return g.Name == name && p.started(g) }) {
 			v := p.WhyDropped(name)
-			if p.Want.Operation.KeepsNothing() { // the teardown is incomplete
-				v = v.As(block.Refused)
+			if p.Desired.Operation.KeepsNothing() { // the teardown is incomplete
+				v = v.As(blocker.Refused)
 			}
 			p.noteOn(name, host, v)
 		}
@@ -120,15 +120,15 @@ func noteDropped(p *planner) {
 // noteOwnerless notes the guests that --prune or destroy leaves out, because they may be another Spec's.
 func noteOwnerless(p *planner) {
 	const why = "no record says which Spec it belongs to, so it stays"
-	for _, name := range p.Want.Ownerless {
-		v := block.Skipped
-		if op := p.Want.Operation; op != nil && !op.All {
-			v = block.Info
+	for _, name := range p.Desired.Ownerless {
+		v := blocker.Skipped
+		if op := p.Desired.Operation; op != nil && !op.All {
+			v = blocker.Info
 		}
 		if there := p.Fleet.Ours[name]; len(there) > 0 {
-			p.noteOn(name, there[0].Host, v(why).With(wayout.Manual("if it is another Spec's, apply that one's file"), wayout.Delete.To("to delete it", name)))
-		} else if hasDisks := len(p.KeptOf(name))+len(p.Fleet.Ours[assess.HolderName(name)]) > 0; hasDisks && p.Want.Operation != nil {
-			p.noteOn(name, "", v(why).With(wayout.Orphans.To("to see its disks, and how to delete them")))
+			p.noteOn(name, there[0].Host, v(why).With(remediation.Manual("if it is another Spec's, apply that one's file"), remediation.Delete.To("to delete it", name)))
+		} else if hasDisks := len(p.KeptOf(name))+len(p.Fleet.Ours[assess.HolderName(name)]) > 0; hasDisks && p.Desired.Operation != nil {
+			p.noteOn(name, "", v(why).With(remediation.Orphans.To("to see its disks, and how to delete them")))
 		}
 	}
 }
@@ -142,6 +142,6 @@ func noteOutdated(p *planner) {
 		}
 	}
 	if len(names) > 0 {
-		p.noteFleet(block.Info("created from an older image: " + block.Few(names, 5)).With(wayout.Renew.To("to recreate them from the present one")))
+		p.noteFleet(blocker.Info("created from an older image: " + blocker.JoinFirst(names, 5)).With(remediation.Renew.To("to recreate them from the present one")))
 	}
 }

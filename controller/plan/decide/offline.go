@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // Most settings that need a restart wait in Proxmox for the VM's next start. Some do not: Proxmox unplugs a mounted
@@ -22,21 +22,21 @@ func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
 }
 
 // mayRelease returns why a data disk that left the Spec cannot go to the guest's holder.
-func mayRelease(p *planner, g *assess.Guest, slot string) block.Reason {
+func mayRelease(p *planner, g *assess.Guest, slot string) blocker.Reason {
 	storage := assess.DiskAt(g.VM.GetDisks(), slot).GetStorage()
 	const stays = "; it stays attached until then, or write it into the Spec again"
 	switch {
 	case len(g.VM.GetSnapshots()) > 0:
-		return block.Refused("Proxmox moves no disk to a holder VM while the VM has snapshots (" + strings.Join(g.VM.GetSnapshots(), ", ") + ")" + stays)
+		return blocker.Refused("Proxmox moves no disk to a holder VM while the VM has snapshots (" + strings.Join(g.VM.GetSnapshots(), ", ") + ")" + stays)
 	case !g.Disks().CanReassign(storage):
-		return block.Refused("storage " + storage + " cannot give a disk to a holder VM; move the disk to another storage in Proxmox" + stays)
+		return blocker.Refused("storage " + storage + " cannot give a disk to a holder VM; move the disk to another storage in Proxmox" + stays)
 	case g.NotStopped() && g.Pending(slot):
-		return block.Skipped("a change of it waits for the next start").With(wayout.Restart.To("to restart it", g.Name).Then(wayout.Apply))
+		return blocker.Skipped("a change of it waits for the next start").With(remediation.Restart.To("to restart it", g.Name).Then(remediation.Apply))
 	}
 	if v := mayUseHolder(p, g); v.Blocks() || p.capacity.VMIDs.ReserveHolder(g) {
 		return v
 	}
-	return block.Refused("it needs a holder VM, and " + p.NoFreeVMID())
+	return blocker.Refused("it needs a holder VM, and " + p.NoFreeVMID())
 }
 
 // offlineChanges sorts the changes for a stopped VM by how they are made. A returning disk grows to its size in the Spec.
@@ -54,7 +54,7 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 		}
 	}
 	if byHand := slices.DeleteFunc(SettingsOf(o.Released), func(slot string) bool { return g.Disks().Mounts()[slot] != "" }); len(byHand) > 0 {
-		p.note(g, block.Info(fmt.Sprintf("if its /etc/fstab mounts %s without nofail, remove that line first, or it will not boot", strings.Join(byHand, ", "))))
+		p.note(g, blocker.Info(fmt.Sprintf("if its /etc/fstab mounts %s without nofail, remove that line first, or it will not boot", strings.Join(byHand, ", "))))
 	}
 	return o
 }

@@ -6,11 +6,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The only server is recreated between an etcd snapshot and its restore. Only a person's command begins that.
@@ -33,7 +33,7 @@ func isOnlyServer(p *planner, g *assess.Guest) bool {
 }
 
 // mayRecreate is mayDestroy for a recreation that a person asks for, which may be that of the only server.
-func mayRecreate(p *planner, g *assess.Guest, named bool) (cluster.Leaving, block.Reason) {
+func mayRecreate(p *planner, g *assess.Guest, named bool) (cluster.Removal, blocker.Reason) {
 	if !isOnlyServer(p, g) {
 		return mayDestroy(p, g, forRecreation, named)
 	}
@@ -47,9 +47,9 @@ func mayRecreate(p *planner, g *assess.Guest, named bool) (cluster.Leaving, bloc
 // startForSnapshot starts the only server, which an interrupted recreation has left stopped with its disk. The next plan
 // recreates it from a new snapshot.
 func startForSnapshot(p *planner, g *assess.Guest) {
-	snap := p.Want.Cluster.GetRestoration().GetSnapshot()
+	snap := p.Desired.Cluster.GetRestoration().GetSnapshot()
 	age := human.Span(p.Now.Sub(snap.GetAt().AsTime()))
-	fromEarlier := wayout.Restore.To("if it does not start, go back to the snapshot of "+age+" ago", snap.GetName(), "--destroy", g.Name)
+	fromEarlier := remediation.Restore.To("if it does not start, go back to the snapshot of "+age+" ago", snap.GetName(), "--destroy", g.Name)
 	v := cmp.Or(g.Blocked, mayStart(p, g))
 	if !v.Blocks() {
 		v = startGuest(p, g)
@@ -67,7 +67,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 	if g.Record.Cordoned && !p.CordonedByOthers(g) {
 		p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Details: Details{Via: g}})
 	}
-	first := block.Info("its recreation was interrupted, and its disk may have later data than its snapshot, so it starts first").With(fromEarlier)
+	first := blocker.Info("its recreation was interrupted, and its disk may have later data than its snapshot, so it starts first").With(fromEarlier)
 	first.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
 	p.note(g, first)
 	p.note(g, warnOfOutage(p, g))
@@ -75,33 +75,33 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 }
 
 // mayGiveSnapshot returns why the only server cannot save the cluster's data now.
-func mayGiveSnapshot(p *planner, g *assess.Guest) block.Reason {
+func mayGiveSnapshot(p *planner, g *assess.Guest) blocker.Reason {
 	v := cmp.Or(p.Cluster.MayJoin(), mayWorkThrough(p, g))
 	if !v.Blocks() || len(v.Ways()) > 0 {
 		return v
 	}
-	fromEarlier := wayout.Snapshots.To("if it is beyond repair, choose an earlier snapshot").Then(wayout.Restore, "SNAPSHOT", "--destroy", g.Name)
+	fromEarlier := remediation.Snapshots.To("if it is beyond repair, choose an earlier snapshot").Then(remediation.Restore, "SNAPSHOT", "--destroy", g.Name)
 	return v.After("it is the only server, and cannot take the etcd snapshot for its new VM: ").With(ToWake("to try it with its disk", g), fromEarlier)
 }
 
 // mayComeBackAlone returns why a restore on the new VM would not bring the same cluster back. The restore installs k3s as
 // the Spec says, without the checks of an update.
-func mayComeBackAlone(p *planner, g *assess.Guest) block.Reason {
+func mayComeBackAlone(p *planner, g *assess.Guest) blocker.Reason {
 	const only = "it is the only server, and "
-	var f block.Reasons
+	var f blocker.Reasons
 	if g.Adopted() {
 		f.Refuse(only + "its k3s may have settings that the Spec lacks, because it was adopted").Offer(addServer)
 	}
 	if changes := p.Drift(g).K3s(); len(changes) > 0 || g.Record.Updating {
-		f.Refuse(only+"its k3s must be as the Spec says first: %s", cmp.Or(ChangeTexts(changes), "an update was interrupted")).Offer(wayout.Apply.To("to change it"))
+		f.Refuse(only+"its k3s must be as the Spec says first: %s", cmp.Or(ChangeTexts(changes), "an update was interrupted")).Offer(remediation.Apply.To("to change it"))
 	}
 	if name := g.Want.NodeName(); name != g.Stated.NodeName() {
 		f.Refuse(only+"its snapshot has the Node %s, not %s", name, g.Stated.NodeName()).Offer(
-			p.Set("to keep the name, ", "guests."+g.Name+".k3s.name", name).Then(wayout.Apply), addServer)
+			p.Set("to keep the name, ", "guests."+g.Name+".k3s.name", name).Then(remediation.Apply), addServer)
 	}
 	if g.Target != nil {
 		f.Refuse(only+"its old system disk would not be kept if it were recreated on %s", g.Target.Name).Offer(
-			p.Set("to recreate it where it is, ", "guests."+g.Name+".host", g.Host.Name).Then(wayout.Apply), addServer)
+			p.Set("to recreate it where it is, ", "guests."+g.Name+".host", g.Host.Name).Then(remediation.Apply), addServer)
 	}
 	if p.VIPTaken != "" {
 		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).Offer(p.OtherVIP())
@@ -113,22 +113,22 @@ func mayComeBackAlone(p *planner, g *assess.Guest) block.Reason {
 		case other.Want.IsServer() && p.has(other, Recreate):
 			f.Unknown(only+"%s becomes one in this plan", other.Name).Offer(later("run it again afterwards"))
 		case other.HoldsCluster():
-			f.Unknown(only+"%s may still have data of the cluster", other.Name).Offer(wayout.Apply.To("to repair that first"))
+			f.Unknown(only+"%s may still have data of the cluster", other.Name).Offer(remediation.Apply.To("to repair that first"))
 		}
 	}
 	return f.Reason()
 }
 
 // addServer is the way to let a server leave its cluster and join again.
-var addServer = wayout.Edit("guests", "", "add another server first").Then(wayout.Plan)
+var addServer = remediation.Edit("guests", "", "add another server first").Then(remediation.Plan)
 
 // pastOnlyServer returns the way out for the only server, which cannot leave its cluster.
-func pastOnlyServer(p *planner, g *assess.Guest) wayout.Way {
-	switch op := p.Want.Operation; {
+func pastOnlyServer(p *planner, g *assess.Guest) remediation.Way {
+	switch op := p.Desired.Operation; {
 	case op.Deletes(), p.Deletes(g.Name):
-		return wayout.Destroy.To("to destroy all guests")
+		return remediation.Destroy.To("to destroy all guests")
 	case op == nil && g.Target == nil && isOnlyServer(p, g):
-		return wayout.Recreate.To("to recreate it from an etcd snapshot, while Kubernetes is down", g.Name)
+		return remediation.Recreate.To("to recreate it from an etcd snapshot, while Kubernetes is down", g.Name)
 	}
 	return addServer
 }
@@ -156,7 +156,7 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	}
 	v := warnOfOutage(p, g)
 	if d.Destruction.Kept != nil {
-		v = v.With(wayout.Undo.To("if the new VM fails before the restore, to bring the old disk back", g.Name))
+		v = v.With(remediation.Undo.To("if the new VM fails before the restore, to bring the old disk back", g.Name))
 	}
 	p.note(g, v)
 }
@@ -172,7 +172,7 @@ func uncordonOnlyServer(p *planner) {
 	drains := p.last(g, (*Decision).drains) != nil
 	cordoned := (drains || before.Record.Cordoned) && !p.CordonedByOthers(before)
 	returns := p.has(g, Restore, Undo) && p.joins(g)
-	restoredAlready := p.Want.Operation.Is(assess.OpRecreateOutdated) && p.OwnCordon(before) && serverInPlace(p) != nil
+	restoredAlready := p.Desired.Operation.Is(assess.OpRecreateOutdated) && p.OwnCordon(before) && serverInPlace(p) != nil
 	if !cordoned || p.has(g, Uncordon, FinishRestart) || (!returns && !restoredAlready) {
 		return
 	}
@@ -183,12 +183,12 @@ func uncordonOnlyServer(p *planner) {
 }
 
 // warnOfOutage says what the recreation of the only server costs.
-func warnOfOutage(p *planner, g *assess.Guest) block.Reason {
+func warnOfOutage(p *planner, g *assess.Guest) blocker.Reason {
 	if snap := p.RecreationSnapshot(g); snap != nil {
-		return block.Warning(fmt.Sprintf("its recreation was interrupted, and continues with etcd snapshot %s, taken %s ago\nKubernetes is down until then, and loses what it has stored since",
+		return blocker.Warning(fmt.Sprintf("its recreation was interrupted, and continues with etcd snapshot %s, taken %s ago\nKubernetes is down until then, and loses what it has stored since",
 			snap.GetName(), human.Span(p.Now.Sub(snap.GetAt().AsTime()))))
 	}
-	return block.Warning("it is the only server, so Kubernetes is down until the new VM has the cluster's data\n" +
+	return blocker.Warning("it is the only server, so Kubernetes is down until the new VM has the cluster's data\n" +
 		"they come from an etcd snapshot, taken right before it stops; later changes in Kubernetes are lost\n" +
 		"pods on other nodes keep running meanwhile, but none starts or moves")
 }
@@ -196,7 +196,7 @@ func warnOfOutage(p *planner, g *assess.Guest) block.Reason {
 // awaitAgents waits until the agents that run have found the restored server.
 func awaitAgents(p *planner, restore *Decision) {
 	for _, g := range p.guests {
-		works := g.HasJoined() && g.Situation == assess.Booted && g.Condition.Health != assess.Unwell
+		works := g.HasJoined() && g.Situation == assess.Booted && g.Condition.Health != assess.Unhealthy
 		if !g.Want.IsAgent() || !g.Want.IsMember() || !works || mayChange(p, g).Blocks() {
 			continue
 		}
@@ -209,13 +209,13 @@ func awaitAgents(p *planner, restore *Decision) {
 }
 
 // recheckOnlyServer returns why the only server must not be stopped or destroyed now, although its plan restores it.
-func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	begun := g.Record.Recreating || g.Situation == assess.Stopped
 	switch {
-	case !assess.KeepsAgents(p.Want.Cluster) && s.GetAction() != homelabv1.Action_ACTION_DRAIN: // the snapshot follows the drain
-		return block.Refused("no etcd snapshot is recorded for its new VM")
+	case !assess.KeepsAgents(p.Desired.Cluster) && s.GetAction() != homelabv1.Action_ACTION_DRAIN: // the snapshot follows the drain
+		return blocker.Refused("no etcd snapshot is recorded for its new VM")
 	case !begun && !isOnlyServer(p, g):
-		return block.Refused("it is no longer the only server")
+		return blocker.Refused("it is no longer the only server")
 	}
 	_, v := mayDestroy(p, g, forRestore, true)
 	return v
@@ -223,14 +223,14 @@ func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) block.Rea
 
 // mayUndoBeforeRestore returns why the only server does not get a kept disk back, while its new VM still awaits the restore.
 // With the disk that it last worked with, its cluster goes on.
-func mayUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
+func mayUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reason {
 	last := g.Generation
 	if p.MissingSystemDisk(g) == nil {
 		last -= int32(1 + g.Record.Failures)
 	}
 	if back.Owner.Generation != last {
-		return block.Refused("it is the only server, and the kept disk is not the one that it last worked with").With(
-			wayout.Recreate.To("to try a new VM again", g.Name), ToRead(back))
+		return blocker.Refused("it is the only server, and the kept disk is not the one that it last worked with").With(
+			remediation.Recreate.To("to try a new VM again", g.Name), ToRead(back))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

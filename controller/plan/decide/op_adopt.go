@@ -7,28 +7,28 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // adoptGuest takes over a VM that somebody else created. It writes the guest's mark into the VM, and gives the agent
 // access to it. A VM that is ours is taken back.
-func adoptGuest(p *planner, g *assess.Guest) block.Reason {
-	op := p.Want.Operation
+func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
+	op := p.Desired.Operation
 	host := cmp.Or(op.Host, g.Want.Host)
 	vmid := cmp.Or(op.VMID, int32(g.Want.VMID))
 	h := p.Fleet.Hosts[host]
 	switch {
 	case g.Stated == nil:
-		return block.Refused("it is not in the Spec").With(wayout.Edit("guests."+g.Name, "", "describe it under guests."+g.Name+" first").Then(wayout.Plan))
+		return blocker.Refused("it is not in the Spec").With(remediation.Edit("guests."+g.Name, "", "describe it under guests."+g.Name+" first").Then(remediation.Plan))
 	case host != g.Want.Host:
-		return block.Refused(fmt.Sprintf("the Spec wants it on %s, and the VM is on %s", g.Want.Host, host)).With(p.Set("", "guests."+g.Name+".host", host))
+		return blocker.Refused(fmt.Sprintf("the Spec wants it on %s, and the VM is on %s", g.Want.Host, host)).With(p.Set("", "guests."+g.Name+".host", host))
 	case h == nil || h.Obs == nil:
-		return block.Skipped("host " + host + " cannot be seen")
+		return blocker.Skipped("host " + host + " cannot be seen")
 	case len(p.Fleet.Ours[g.Name]) > 0 && (g.VM == nil || !slices.Contains([]int32{0, g.VM.GetVmid()}, op.VMID)):
-		return block.Refused("it already exists: " + assess.Places(p.Fleet.Ours[g.Name]))
+		return blocker.Refused("it already exists: " + assess.FormatPlaces(p.Fleet.Ours[g.Name]))
 	case g.OlderCopy():
 		return adoptOlderCopy(p, g)
 	case g.Adopted():
@@ -44,20 +44,20 @@ func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 		}
 		return v
 	case vmid == 0:
-		return block.Refused(fmt.Sprintf("which VM? add --vmid, or guests.%s.vmid (%s)", g.Name, p.At("guests."+g.Name)))
+		return blocker.Refused(fmt.Sprintf("which VM? add --vmid, or guests.%s.vmid (%s)", g.Name, p.At("guests."+g.Name)))
 	case h.VMs[vmid] == nil:
-		return block.Refused(fmt.Sprintf("there is no VM %d on %s", vmid, host))
+		return blocker.Refused(fmt.Sprintf("there is no VM %d on %s", vmid, host))
 	}
 	g = assess.AdoptedFrom(g, h, h.VMs[vmid])
 	if v := mayAdopt(p, g); v.Blocks() {
 		return v
 	}
-	p.note(g, block.Info(describeAdoption(g)))
+	p.note(g, blocker.Info(describeAdoption(g)))
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
-		p.note(g, block.Warning("differs from the Spec: "+strings.Join(d, ", ")))
+		p.note(g, blocker.Warning("differs from the Spec: "+strings.Join(d, ", ")))
 	}
 	p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "a line is written into the VM's notes, and the agent's SSH key into the guest; nothing else is changed"})
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // takeBack reads a guest's identity again through its guest agent, and gives the agent access. The guest's other
@@ -68,8 +68,8 @@ func takeBack(p *planner, g *assess.Guest, cause Cause, reason string) {
 
 // adoptOlderCopy makes the VM of an earlier generation the guest's present one. Generations never decrease, so the VM
 // gets the mark of the recorded generation, and its disk counts as an earlier one, as after an undo.
-func adoptOlderCopy(p *planner, g *assess.Guest) block.Reason {
-	var f block.Reasons
+func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
+	var f blocker.Reasons
 	f.Add(mayChange(p, g))
 	if g.Situation != assess.Foreign {
 		f.Add(g.Blocked)
@@ -78,35 +78,35 @@ func adoptOlderCopy(p *planner, g *assess.Guest) block.Reason {
 		f.Add(assess.OldAgent(g.Host.Name, "to take an older copy back"))
 	}
 	if g.Record.UUID != g.VM.GetUuid() && len(p.Fleet.Unseen) > 0 {
-		f.Unknown("its present VM may be on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("its present VM may be on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
 	if v := f.Reason(); v.Blocks() {
 		return v
 	}
 	if !g.NotStopped() || g.Want.IsMember() {
-		p.note(g, block.Info("this does not bring it into service").With(wayout.Apply.To("afterwards")))
+		p.note(g, blocker.Info("this does not bring it into service").With(remediation.Apply.To("afterwards")))
 	}
 	takeBack(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
 		fmt.Sprintf("VM %d, its copy of generation %d, gets the present mark, and its snippet if that is missing; its disks are not changed", g.VMID, g.Owner.Generation))
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayAdopt returns why the guest's VM cannot be adopted.
-func mayAdopt(p *planner, g *assess.Guest) block.Reason {
-	var f block.Reasons
+func mayAdopt(p *planner, g *assess.Guest) blocker.Reason {
+	var f blocker.Reasons
 	f.Add(mayChange(p, g))
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("it may exist on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("it may exist on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
 	switch vm := g.VM; {
 	case !fact.IsYes(vm.GetReadable()):
-		f.Unknown("the configuration of VM %d cannot be read%s", g.VMID, block.Because(vm.GetReadable()))
+		f.Unknown("the configuration of VM %d cannot be read%s", g.VMID, blocker.Because(vm.GetReadable()))
 	case vm.GetHalfBuilt():
 		f.Refuse("VM %d is half-created", g.VMID)
 	case vm.GetTemplate():
 		f.Refuse("VM %d is a template", g.VMID)
 	case vm.GetUuid() == "":
-		f.Refuse("VM %d has no uuid", g.VMID).Offer(wayout.OnHost(g.Host.Name, "to give it one", "qm set %d --smbios1 uuid=$(uuidgen)", g.VMID))
+		f.Refuse("VM %d has no uuid", g.VMID).Offer(remediation.OnHost(g.Host.Name, "to give it one", "qm set %d --smbios1 uuid=$(uuidgen)", g.VMID))
 	case vm.GetMark() != "":
 		for _, place := range p.Fleet.Used[g.VMID] {
 			if place.VM == vm {

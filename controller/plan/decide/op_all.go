@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // switchAll stops or starts all guests of the Spec. Package rollout puts them in order.
@@ -50,7 +50,7 @@ func stopAll(p *planner) {
 	stop = keepNeeded(p, stop, protected)
 	if len(stop) == 0 {
 		if len(p.result.Notes) == 0 {
-			p.noteFleet(block.Unchanged("no guest runs"))
+			p.noteFleet(blocker.Unchanged("no guest runs"))
 		}
 		return
 	}
@@ -58,13 +58,13 @@ func stopAll(p *planner) {
 	for _, g := range stop {
 		p.add(Decision{Guest: g, Kind: Stop, Cause: AllGuests, Disrupts: StopsVM, Reason: requested, Details: Details{PausesCluster: true}})
 	}
-	p.noteFleet(block.Info("they stay off until an apply, or a boot of their host").With(wayout.Start.To("to start them in order", "--all")))
+	p.noteFleet(blocker.Info("they stay off until an apply, or a boot of their host").With(remediation.Start.To("to start them in order", "--all")))
 }
 
 // keepNeeded leaves those guests running that a protected one needs, or that serve the disks of any VM that keeps running.
 func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 	keep := func(g *assess.Guest, why string) {
-		p.block(g, Stop, block.Refused("it keeps running, because "+why).With(wayout.Stop.To("to stop it all the same", g.Name)))
+		p.block(g, Stop, blocker.Refused("it keeps running, because "+why).With(remediation.Stop.To("to stop it all the same", g.Name)))
 		stop = slices.DeleteFunc(slices.Clone(stop), func(other *assess.Guest) bool { return other == g })
 	}
 	if i := slices.IndexFunc(protected, func(g *assess.Guest) bool { return g.Want.IsMember() }); i >= 0 {
@@ -76,7 +76,7 @@ func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 	}
 	for _, h := range p.Fleet.Order {
 		for _, s := range p.ServicesOf(h) {
-			users := usersOf(s, func(r *assess.Resident) bool { return !slices.Contains(stop, r.Guest) })
+			users := usersOf(s, func(r *assess.Instance) bool { return !slices.Contains(stop, r.Guest) })
 			if users != "" && s.By != nil && slices.Contains(stop, s.By.Guest) {
 				keep(s.By.Guest, "it serves the disks of "+users)
 			}
@@ -94,7 +94,7 @@ func snapshotBeforePause(p *planner) {
 		}
 	}
 	if p.ClusterExists && len(p.servers) > 0 && !p.Quorum.TooFewRun {
-		p.noteFleet(block.Warning("no etcd snapshot is taken first, because no server is healthy"))
+		p.noteFleet(blocker.Warning("no etcd snapshot is taken first, because no server is healthy"))
 	}
 }
 

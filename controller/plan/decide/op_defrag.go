@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // defragment takes a snapshot, shrinks the database of one server after another, and ends the alarm NOSPACE.
@@ -49,17 +49,17 @@ func defragment(p *planner, _ assess.Operation) {
 }
 
 // mayDefragment returns why no member must be defragmented.
-func mayDefragment(p *planner) block.Reason {
+func mayDefragment(p *planner) blocker.Reason {
 	c := p.Cluster
 	switch {
 	case p.Spec.K3s == nil || !p.ClusterExists:
-		return block.Refused("there is no cluster")
+		return blocker.Refused("there is no cluster")
 	case slices.Contains(c.Alarms, k3s.AlarmCorrupt):
-		return block.Refused("etcd has raised the alarm CORRUPT, which a defragmentation does not repair").With(wayout.RestoreSome("to go back"))
+		return blocker.Refused("etcd has raised the alarm CORRUPT, which a defragmentation does not repair").With(remediation.RestoreSome("to go back"))
 	case c.Split != "":
 		return c.WhySplit()
 	case !fact.IsYes(c.Etcd):
-		return cmp.Or(p.Quorum.Missing(nil), block.Skipped("etcd does not answer"+block.Because(c.Etcd)))
+		return cmp.Or(p.Quorum.Missing(nil), blocker.Skipped("etcd does not answer"+blocker.Because(c.Etcd)))
 	}
 	for _, s := range p.servers { // an older agent reports a full member as unhealthy
 		if v := refuseOlderAgent(s); v.Blocks() {
@@ -67,7 +67,7 @@ func mayDefragment(p *planner) block.Reason {
 		}
 	}
 	if ok, why := k3s.CanPause(c.Voters, c.Healthy, c.Full()); !ok {
-		return block.Refused(why).With(wayout.Apply.To("first bring the other servers back"))
+		return blocker.Refused(why).With(remediation.Apply.To("first bring the other servers back"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

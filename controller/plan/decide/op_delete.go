@@ -6,21 +6,21 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // deleteGuest destroys a guest for good. Its data disks stay.
-func deleteGuest(p *planner, g *assess.Guest) block.Reason {
+func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Lost != nil {
 		if g.Stated != nil {
-			return block.Refused("its VM was lost with " + g.Lost.Host).With(wayout.Edit("guests."+g.Name, "", "first take it out of the Spec").Then(wayout.Apply, "--prune"))
+			return blocker.Refused("its VM was lost with " + g.Lost.Host).With(remediation.Edit("guests."+g.Name, "", "first take it out of the Spec").Then(remediation.Apply, "--prune"))
 		}
 		return deleteLost(p, g, Requested, "you asked for its deletion")
 	}
 	p.confirm(g.Name)
 	if g.Stated != nil {
-		p.note(g, block.Warning(fmt.Sprintf("it is still in the Spec that was applied last; unless you remove %s from your file, or from its count, the next apply creates it again", g.Name)))
+		p.note(g, blocker.Warning(fmt.Sprintf("it is still in the Spec that was applied last; unless you remove %s from your file, or from its count, the next apply creates it again", g.Name)))
 	}
 	if g.VM == nil {
 		return forgetGuest(p, g)
@@ -33,7 +33,7 @@ func deleteGuest(p *planner, g *assess.Guest) block.Reason {
 }
 
 // deleteWithVM deletes a guest that has a VM. It returns what the cluster loses, and why it does nothing.
-func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (cluster.Leaving, block.Reason) {
+func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (cluster.Removal, blocker.Reason) {
 	l, v := mayDestroy(p, g, forDeletion, true)
 	v = cmp.Or(refuseLastServer(p, g), v, refuseOnlyCopy(p, g))
 	if !v.Blocks() {
@@ -44,36 +44,36 @@ func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (clus
 
 // expelRemains removes the Node and the etcd member of a dropped guest that has no VM, or returns why not. Once its
 // record is gone, nothing would.
-func expelRemains(p *planner, g *assess.Guest, cause Cause, reason string) block.Reason {
+func expelRemains(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
 	if !p.InCluster(g) || g.Stated != nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if l, v := mayLeave(p, g); !l.Any() && (!v.Blocks() || !g.Record.Joined || cause == Requested) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	l, v := mayRemoveStale(p, g, "its VM is gone, but it has not left the cluster")
 	if !v.Blocks() {
 		via, _ := healthyServer(p, g)
-		p.add(Decision{Guest: assess.AsRecorded(g), Kind: Expel, Cause: cause, Details: Details{Departure: &Departure{Leaving: l, Via: via, Reason: reason + ", and its VM is gone"}}})
+		p.add(Decision{Guest: assess.AsRecorded(g), Kind: Expel, Cause: cause, Details: Details{Departure: &MemberRemoval{Removal: l, Via: via, Reason: reason + ", and its VM is gone"}}})
 	}
 	return v
 }
 
 // mayBeElsewhere returns why a guest without a VM is not known to have none.
-func mayBeElsewhere(p *planner) block.Reason {
+func mayBeElsewhere(p *planner) blocker.Reason {
 	if len(p.Fleet.Unseen) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Skipped("it may exist on a host that cannot be checked: " + block.FewReasons(p.Fleet.Unseen, 3))
+	return blocker.Skipped("it may exist on a host that cannot be checked: " + blocker.FewReasons(p.Fleet.Unseen, 3))
 }
 
 // forgetGuest deletes the record of a guest that is known to have no VM.
-func forgetGuest(p *planner, g *assess.Guest) block.Reason {
+func forgetGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case g.Situation != assess.Absent && g.Stated == nil && len(p.Work.Intents[g.Name]) > 0: // an apply would leave it alone
-		return block.Refused("its creation was interrupted").With(wayout.ClearOrphans.To("first delete what is left of it"))
+		return blocker.Refused("its creation was interrupted").With(remediation.ClearOrphans.To("first delete what is left of it"))
 	case g.Situation != assess.Absent:
-		return block.Refused("its creation was interrupted").With(wayout.Apply.To("first finish it"))
+		return blocker.Refused("its creation was interrupted").With(remediation.Apply.To("first finish it"))
 	}
 	if v := mayBeElsewhere(p); v.Blocks() {
 		return v
@@ -82,5 +82,5 @@ func forgetGuest(p *planner, g *assess.Guest) block.Reason {
 		return v
 	}
 	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Forget, Cause: Requested, Reason: "it has no VM; the controller's record of it is deleted"})
-	return block.Reason{}
+	return blocker.Reason{}
 }

@@ -7,10 +7,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/loss"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // destroyAll destroys all guests of the Spec. Their cluster goes with them, so none of them leaves it first, and
@@ -20,7 +20,7 @@ func destroyAll(p *planner, op assess.Operation) {
 		p.noteFleet(v)
 		return
 	}
-	forgets := p.Want.Cluster != nil
+	forgets := p.Desired.Cluster != nil
 	t := &teardown{planner: p, gone: map[string]bool{}, removes: map[*homelabv1.VirtualMachine]*Decision{}}
 	for _, g := range p.guests {
 		v := destroyOne(p, g, op.DataDisks)
@@ -47,39 +47,39 @@ func destroyAll(p *planner, op assess.Operation) {
 }
 
 // sharesCluster returns why the cluster must not go with the Spec's guests: other machines are in it.
-func sharesCluster(p *planner) block.Reason {
+func sharesCluster(p *planner) blocker.Reason {
 	if p.Spec.K3s != nil && p.Spec.K3s.Existing != nil {
-		return block.Refused("the cluster was created elsewhere (k3s.existing) and would lose its quorum").With(wayout.Delete.To("delete its members one by one", "NAME"))
+		return blocker.Refused("the cluster was created elsewhere (k3s.existing) and would lose its quorum").With(remediation.Delete.To("delete its members one by one", "NAME"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
 		if whyDroppedHoldsData(p, name).Blocks() {
-			return block.Refused(name + " is no longer in the Spec, but may still be in its cluster").With(wayout.Delete.To("first delete it", name))
+			return blocker.Refused(name + " is no longer in the Spec, but may still be in its cluster").With(remediation.Delete.To("first delete it", name))
 		}
 	}
 	for _, g := range p.guests {
 		if g.VM != nil && staysAdopted(p, g) && p.InCluster(g) {
-			return block.Refused(g.Name+" was adopted, so it stays, and would lose its cluster").With(wayout.Remove.To("to keep it", g.Name), destroying(asked(p), "to destroy it too", g.Name))
+			return blocker.Refused(g.Name+" was adopted, so it stays, and would lose its cluster").With(remediation.Remove.To("to keep it", g.Name), destroying(asked(p), "to destroy it too", g.Name))
 		}
 	}
 	for _, e := range p.Cluster.Members {
 		if !p.IsGuest(e) {
-			return block.Refused("etcd member " + cluster.MemberName(e) + " is not a guest of the Spec, and would lose its cluster").With(wayout.K3sMembers.To("remove it first; see"))
+			return blocker.Refused("etcd member " + cluster.MemberName(e) + " is not a guest of the Spec, and would lose its cluster").With(remediation.K3sMembers.To("remove it first; see"))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // refuseUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its holder. hlctl destroy
 // promises to keep data disks.
-func refuseUnknownDisks(p *planner, op assess.Operation) block.Reason {
-	var f block.Reasons
+func refuseUnknownDisks(p *planner, op assess.Operation) blocker.Reason {
+	var f blocker.Reasons
 	for _, g := range p.guests {
 		stays := g.VM == nil || g.Blocked.Blocks() || staysAdopted(p, g)
 		if stays || op.DataDisks || givenUp(p, g) {
 			continue
 		}
 		for _, what := range g.Disks().Unknown() {
-			f.Refuse("%s: %s", g.Name, what).Offer(wayout.Manual("to keep it, move it to another VM in Proxmox"), destroying(asked(p), "to destroy it too", g.Name))
+			f.Refuse("%s: %s", g.Name, what).Offer(remediation.Manual("to keep it, move it to another VM in Proxmox"), destroying(asked(p), "to destroy it too", g.Name))
 		}
 	}
 	return f.Reason()
@@ -89,14 +89,14 @@ func refuseUnknownDisks(p *planner, op assess.Operation) block.Reason {
 func staysAdopted(p *planner, g *assess.Guest) bool { return g.Adopted() && !givenUp(p, g) }
 
 // destroyOne destroys one guest, with its data disks if data is true. It returns why it does nothing.
-func destroyOne(p *planner, g *assess.Guest, data bool) block.Reason {
+func destroyOne(p *planner, g *assess.Guest, data bool) blocker.Reason {
 	switch {
 	case rollBack(p, g).Blocks():
-		return block.Reason{} // already noted
+		return blocker.Reason{} // already noted
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case staysAdopted(p, g):
-		return block.Info("it was adopted, so it is kept").With(destroying(asked(p), "to destroy it too", g.Name))
+		return blocker.Info("it was adopted, so it is kept").With(destroying(asked(p), "to destroy it too", g.Name))
 	case data:
 		g = assess.DroppingDataDisks(g)
 	}
@@ -104,15 +104,15 @@ func destroyOne(p *planner, g *assess.Guest, data bool) block.Reason {
 		if _, v := mayDestroy(p, g, withCluster, true); v.Blocks() {
 			return v
 		}
-		deleteVM(p, g, cluster.Leaving{}, Requested, requested)
+		deleteVM(p, g, cluster.Removal{}, Requested, requested)
 	}
 	if data {
 		freeDataDisks(p, g)
 	}
 	if !p.acts(g) {
-		return block.Unchanged("it has no VM")
+		return blocker.Unchanged("it has no VM")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // freeDataDisks destroys the guest's holder on its host, with the data disks that are or will be in it.
@@ -126,6 +126,6 @@ func freeDataDisks(p *planner, g *assess.Guest) {
 		lost.Incoming = append(lost.Incoming, &homelabv1.Disk{Slot: slot, Storage: d.GetStorage(), SizeBytes: d.GetSizeBytes()})
 	}
 	if len(g.Holders)+len(lost.GetIncoming()) > 0 {
-		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: g.Host, Freeing: &Freeing{Holder: p.capacity.VMIDs.Holder(g), Loss: lost}}})
+		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: g.Host, Freeing: &HolderRemoval{Holder: p.capacity.VMIDs.Holder(g), Loss: lost}}})
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // drainHost stops the guests of a host, or moves them away.
@@ -43,13 +43,13 @@ func drainHost(p *planner, op assess.Operation) {
 	switch {
 	case !pause.Blocks():
 	case op.WithoutQuorum:
-		p.noteHost(h.Name, pause.As(block.Warning))
+		p.noteHost(h.Name, pause.As(blocker.Warning))
 	default:
-		p.noteHost(h.Name, pause.With(wayout.Drain.To("to drain it anyway", h.Name, "--without-quorum")))
+		p.noteHost(h.Name, pause.With(remediation.Drain.To("to drain it anyway", h.Name, "--without-quorum")))
 		return
 	}
 	if v := awaitOtherHosts(p, h); v.Blocks() {
-		p.noteHost(h.Name, v.As(block.Warning))
+		p.noteHost(h.Name, v.As(blocker.Warning))
 	}
 	warnOfOtherVMs(p, h, "keep running until the host shuts down")
 	for _, g := range move {
@@ -57,13 +57,13 @@ func drainHost(p *planner, op assess.Operation) {
 	}
 	stopWithHost(p, h, stop, h.Name+" is drained", pause.Blocks())
 	if p.idle() && len(stop) == 0 {
-		p.noteHost(h.Name, block.Unchanged("no guest runs on it"))
+		p.noteHost(h.Name, blocker.Unchanged("no guest runs on it"))
 	}
 }
 
 // stopWithHost drains and stops guests of a host, and has the host recorded as drained.
 func stopWithHost(p *planner, h *inventory.Host, stop []*assess.Guest, reason string, pauses bool) {
-	stopped := slices.Clone(p.Want.Drained[h.Name].Guests)
+	stopped := slices.Clone(p.Desired.Drained[h.Name].Guests)
 	services := p.ServicesOf(h)
 	for _, g := range stop {
 		if server := drainVia(p, g); server != nil {
@@ -81,14 +81,14 @@ func stopWithHost(p *planner, h *inventory.Host, stop []*assess.Guest, reason st
 }
 
 // mayDrainHost returns why there is nothing to drain, or why the host cannot be drained.
-func mayDrainHost(p *planner, h *inventory.Host) block.Reason {
-	switch _, drained := p.Want.Drained[h.Name]; {
+func mayDrainHost(p *planner, h *inventory.Host) blocker.Reason {
+	switch _, drained := p.Desired.Drained[h.Name]; {
 	case !h.Want.Enabled:
-		return block.Unchanged("the Spec says enabled: false, so nothing is done there anyway")
+		return blocker.Unchanged("the Spec says enabled: false, so nothing is done there anyway")
 	case h.Obs == nil && drained:
-		return block.Unchanged("it was drained before, and does not answer now")
+		return blocker.Unchanged("it was drained before, and does not answer now")
 	case h.Obs == nil:
-		return block.Skipped(h.Silence(p.Now) + "; its guests cannot be seen")
+		return blocker.Skipped(h.Silence(p.Now) + "; its guests cannot be seen")
 	}
 	return h.Blocked
 }
@@ -105,7 +105,7 @@ func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 		switch g.Situation {
 		case assess.Stopped, assess.Absent, assess.HalfBuilt:
 			continue
-		case assess.Booting, assess.Booted, assess.Paused, assess.Unfinished:
+		case assess.StillBooting, assess.Booted, assess.Paused, assess.Unfinished:
 			v = mayGoWithHost(g)
 		default:
 		}
@@ -127,13 +127,13 @@ func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Gu
 			continue
 		}
 		if s := storageFrom(p, g); s != "" {
-			p.note(g, block.Info("it is stopped, because its storage "+s+" goes down with "+g.Host.Name))
+			p.note(g, blocker.Info("it is stopped, because its storage "+s+" goes down with "+g.Host.Name))
 			stay = append(stay, g)
 			continue
 		}
 		route, moving, why := bestRoute(p, g)
 		if route == nil {
-			p.note(g, block.Info("it is stopped, because no other host can take it"+why))
+			p.note(g, blocker.Info("it is stopped, because no other host can take it"+why))
 			stay = append(stay, g)
 			continue
 		}
@@ -145,7 +145,7 @@ func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Gu
 
 // bestRoute chooses the host with the most free memory to which Proxmox can migrate a guest, preferably while it runs.
 // Without such a host, it returns the reasons of the first few hosts.
-func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.Guest, why string) {
+func bestRoute(p *planner, g *assess.Guest) (best *assess.Migration, moved *assess.Guest, why string) {
 	if g.Situation != assess.Booted {
 		return nil, nil, " before it has booted"
 	}
@@ -161,11 +161,11 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.G
 			}
 			continue
 		}
-		route := p.RouteOf(moving, false)
+		route := p.MigrationOf(moving, false)
 		live := route.Stops == ""
 		better := best == nil || (live && best.Stops != "")
 		if asLive := best != nil && live == (best.Stops == ""); asLive {
-			better = p.capacity.UnpromisedMemory(h) > p.capacity.UnpromisedMemory(moved.Target)
+			better = p.capacity.UncommittedMemory(h) > p.capacity.UncommittedMemory(moved.Target)
 		}
 		if better {
 			best = route
@@ -177,9 +177,9 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.G
 
 // mayStopServers returns why the cluster cannot do without the servers that stop with a host. Those that left the Spec go down
 // with it too.
-func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.Reason {
+func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) blocker.Reason {
 	if p.Cluster.Full() && slices.ContainsFunc(stop, p.InCluster) {
-		return block.Refused("no pod can move to another host until etcd takes writes again")
+		return blocker.Refused("no pod can move to another host until etcd takes writes again")
 	}
 	servers := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !p.InCluster(g) || !g.HoldsCluster() })
 	for _, s := range p.Quorum.Dropped() {
@@ -194,10 +194,10 @@ func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.R
 	}
 	mayHavePods := func(g *assess.Guest) bool { return p.InCluster(g) && !isDown(g) }
 	if why := p.ClusterSilence(); why != "" && len(servers) == 0 && slices.ContainsFunc(stop, mayHavePods) {
-		return block.Skipped("no pod can move to another host now: " + why)
+		return blocker.Skipped("no pod can move to another host now: " + why)
 	}
 	if len(servers) == 0 || p.Quorum.SurelyLost() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	names := strings.Join(slices.Sorted(slices.Values(namesOf(servers))), ", ")
 	if v := p.Cluster.MayJoin(); v.Blocks() {
@@ -206,13 +206,13 @@ func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.R
 	until := fmt.Sprintf(" until %s is back", h.Name)
 	switch t := p.Quorum.Without(servers); {
 	case t.Voters == 1 && t.Up == 0:
-		return block.Refused(names + " is the only server of the cluster: Kubernetes does not answer" + until)
+		return blocker.Refused(names + " is the only server of the cluster: Kubernetes does not answer" + until)
 	case !t.Holds():
-		return block.Refused(fmt.Sprintf("without %s the cluster has no quorum (%s): Kubernetes does not answer%s", names, t.Afterwards(), until))
+		return blocker.Refused(fmt.Sprintf("without %s the cluster has no quorum (%s): Kubernetes does not answer%s", names, t.Afterwards(), until))
 	case t.Spare() == 0:
-		p.noteHost(h.Name, block.Warning(fmt.Sprintf("no other server may fail%s (%s)", until, t.Afterwards())))
+		p.noteHost(h.Name, blocker.Warning(fmt.Sprintf("no other server may fail%s (%s)", until, t.Afterwards())))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 func namesOf(guests []*assess.Guest) (names []string) {

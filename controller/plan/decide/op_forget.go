@@ -6,39 +6,39 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // forgetCluster gives up a cluster in which no server answers, so that a new one can be created.
 func forgetCluster(p *planner, _ assess.Operation) {
 	if p.Spec.K3s == nil || !oldClusterInTheWay(p) {
-		p.noteFleet(block.Info("there is no old cluster to give up"))
+		p.noteFleet(blocker.Info("there is no old cluster to give up"))
 		return
 	}
 	v := mayGiveUp(p)
 	if p.Cluster.Answers() {
-		v = block.Info("the cluster answers and is kept: " + p.Cluster.Arithmetic())
+		v = blocker.Info("the cluster answers and is kept: " + p.Cluster.QuorumText())
 	}
 	if v.Blocks() {
 		p.noteFleet(v)
 		return
 	}
-	p.noteFleet(block.Warning("the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims"))
+	p.noteFleet(blocker.Warning("the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims"))
 	warnOfDroppedClaims(p, nil)
 	if _, t := survivors(p); t.Holds() {
-		v := block.Warning(fmt.Sprintf("%d of its %d servers still run, so it may only need a fix", t.Up, t.Voters))
-		p.noteFleet(cmp.Or(p.Quorum.Apart.As(block.Warning).After(v.Text+": "), v.With(wayout.K3sStatus.To("see"))))
+		v := blocker.Warning(fmt.Sprintf("%d of its %d servers still run, so it may only need a fix", t.Up, t.Voters))
+		p.noteFleet(cmp.Or(p.Quorum.Apart.As(blocker.Warning).After(v.Text+": "), v.With(remediation.K3sStatus.To("see"))))
 	}
 	giveUpCluster(p)
 }
 
 // oldClusterInTheWay reports whether a cluster, or the data of one, keeps a new cluster from starting.
 func oldClusterInTheWay(p *planner) bool {
-	first := p.Want.Cluster.GetFirstGuest()
+	first := p.Desired.Cluster.GetFirstGuest()
 	firstIsServer := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Name == first && g.Want.IsServer() })
-	begunElsewhere := p.Want.Cluster != nil && !firstIsServer
+	begunElsewhere := p.Desired.Cluster != nil && !firstIsServer
 	hasData := func(g *assess.Guest) bool { return g.Name != first && fact.IsYes(g.Look.GetK3S().GetServerData()) }
 	return p.ClusterExists || p.InRecreation != nil || begunElsewhere || slices.ContainsFunc(p.guests, hasData)
 }

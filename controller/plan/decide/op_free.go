@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // freeNamed destroys the one VM with kept disks that a person names by its VMID.
@@ -22,23 +22,23 @@ func freeNamed(p *planner, op assess.Operation) {
 	holders := slices.DeleteFunc(p.Holders(), func(h assess.HolderState) bool { return !named(h.Host, h.VM) })
 	switch {
 	case len(kept)+len(holders) == 0:
-		p.noteFleet(block.Refused(fmt.Sprintf("VM %d keeps no disk of homelab on a host that answers", op.VMID)).With(wayout.Orphans.To("to see those that do")))
+		p.noteFleet(blocker.Refused(fmt.Sprintf("VM %d keeps no disk of homelab on a host that answers", op.VMID)).With(remediation.Orphans.To("to see those that do")))
 	case len(kept)+len(holders) > 1:
-		p.noteFleet(block.Refused(fmt.Sprintf("several hosts have a VM %d that keeps disks; name one with --host", op.VMID)))
-	case len(kept) == 1 && p.Want.OfOthers[kept[0].Kept.Guest], len(holders) == 1 && p.Want.OfOthers[holders[0].Guest]:
+		p.noteFleet(blocker.Refused(fmt.Sprintf("several hosts have a VM %d that keeps disks; name one with --host", op.VMID)))
+	case len(kept) == 1 && p.Desired.OfOthers[kept[0].Kept.Guest], len(holders) == 1 && p.Desired.OfOthers[holders[0].Guest]:
 		p.noteFleet(assess.OfAnotherSpec(fmt.Sprintf("VM %d keeps disks of ", op.VMID)))
 	case len(kept) == 1:
 		k := kept[0]
 		if p.NeedsKept(k) {
-			p.noteOn(k.Kept.Guest, k.Host, block.Refused("its VM has no system disk, because a command was interrupted").With(toUndo(k.Kept.Guest)))
+			p.noteOn(k.Kept.Guest, k.Host, blocker.Refused("its VM has no system disk, because a command was interrupted").With(toUndo(k.Kept.Guest)))
 		} else if freeKeptNow(p, k) != nil {
 			p.confirm(k.Kept.Guest)
 		}
 	default:
 		h := holders[0]
 		if p.NeedsHolder(h) && !p.Stranded(h.Host, h.VM) {
-			p.noteOn(h.Guest, h.Host, block.Refused(fmt.Sprintf("VM %d keeps a data disk that the Spec gives it", op.VMID)).With(
-				p.Edit("guests."+h.Guest+".dataDisks", "to destroy the disk, first remove it from guests.%s.dataDisks", h.Guest).Then(wayout.Apply)))
+			p.noteOn(h.Guest, h.Host, blocker.Refused(fmt.Sprintf("VM %d keeps a data disk that the Spec gives it", op.VMID)).With(
+				p.Edit("guests."+h.Guest+".dataDisks", "to destroy the disk, first remove it from guests.%s.dataDisks", h.Guest).Then(remediation.Apply)))
 		} else if freeHolder(p, h) != nil {
 			p.confirm(h.Guest)
 		}
@@ -46,14 +46,14 @@ func freeNamed(p *planner, op assess.Operation) {
 }
 
 // mayFree returns why a VM that keeps disks must not be destroyed now.
-func mayFree(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) block.Reason {
+func mayFree(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case !fact.IsYes(vm.GetReadable()):
-		return block.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable())))
+		return blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable())))
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
-		return block.Refused(fmt.Sprintf("somebody has started VM %d", vm.GetVmid())).With(wayout.OnHost(h.Name, "to stop it", "qm stop %d", vm.GetVmid()))
+		return blocker.Refused(fmt.Sprintf("somebody has started VM %d", vm.GetVmid())).With(remediation.OnHost(h.Name, "to stop it", "qm stop %d", vm.GetVmid()))
 	case p.Stranded(h.Name, vm):
-		return block.Refused(strandedText(vm)).With(wayout.Orphans.To("to see it"), wayout.Plan.To("to see how it comes back"))
+		return blocker.Refused(strandedText(vm)).With(remediation.Orphans.To("to see it"), remediation.Plan.To("to see how it comes back"))
 	}
 	return cmp.Or(h.Blocked, p.Guard(h.Name, vm))
 }
@@ -64,7 +64,7 @@ func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
 	v := mayFree(p, h, k.VM)
 	switch more := besideSystemDisk(k.VM); {
 	case more != "":
-		v = cmp.Or(v, block.Refused(fmt.Sprintf("VM %d also holds %s", k.VM.GetVmid(), more)).With(wayout.Manual("move that to another VM in Proxmox")))
+		v = cmp.Or(v, blocker.Refused(fmt.Sprintf("VM %d also holds %s", k.VM.GetVmid(), more)).With(remediation.Manual("move that to another VM in Proxmox")))
 	case !h.Obs.GetSweeps() && k.Until.After(p.Now):
 		v = cmp.Or(v, assess.OldAgent(h.Name, "to free it early"))
 	}

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // takeHostTurn installs a host's updates. If the host reboots, it also installs those of its guests, so that they boot only
@@ -18,8 +18,8 @@ import (
 func takeHostTurn(p *planner, op assess.Operation) {
 	h := p.Fleet.Hosts[op.Host]
 	reboot := op.Reboot()
-	installs := slices.Contains(op.Upkeep.Hosts, h.Name)
-	pk := p.Want.Inspection.Hosts[h.Name].GetPackages()
+	installs := slices.Contains(op.Maintenance.Hosts, h.Name)
+	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
 	if reboot != nil && hasRebooted(p, h, reboot) && !resumeTurn(p, h, op) {
 		return
 	}
@@ -64,26 +64,26 @@ func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
 	if r.BootID == "" || boot == "" {
 		return false
 	}
-	return boot != r.BootID && boot != p.Want.Maintenance[records.HostMachine(h.Name)].BootID
+	return boot != r.BootID && boot != p.Desired.Maintenance[records.HostMachine(h.Name)].BootID
 }
 
 // resumeTurn decides what is left of the turn of a host that has booted, which a power cut may have caused. It reports whether the whole
 // turn must be repeated. A turn that has sent its reboot never is.
 func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
-	pk := p.Want.Inspection.Hosts[h.Name].GetPackages()
-	hostLacks := slices.Contains(op.Upkeep.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
+	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
+	hostLacks := slices.Contains(op.Maintenance.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
 	guests := slices.DeleteFunc(inUpdateOrder(p, op), func(g *assess.Guest) bool { return assess.HasAllUpdates(p.Packages(g)) })
-	sent := p.Want.Maintenance[records.HostMachine(h.Name)].Turn == op.Reboot().BootID
+	sent := p.Desired.Maintenance[records.HostMachine(h.Name)].Turn == op.Reboot().BootID
 	starting := slices.IndexFunc(p.guests, isStarting)
 	switch {
 	case sent, !hostLacks && len(guests) == 0:
-		p.noteHost(h.Name, block.Unchanged("it has rebooted"))
+		p.noteHost(h.Name, blocker.Unchanged("it has rebooted"))
 	case starting >= 0:
-		p.noteHost(h.Name, block.Skipped("it has booted before its turn was done, and "+p.guests[starting].Name+" is still starting").With(later("run it again afterwards")))
+		p.noteHost(h.Name, blocker.Skipped("it has booted before its turn was done, and "+p.guests[starting].Name+" is still starting").With(later("run it again afterwards")))
 	case hostLacks:
 		return true
 	default:
-		p.noteHost(h.Name, block.Unchanged("it has rebooted"))
+		p.noteHost(h.Name, blocker.Unchanged("it has rebooted"))
 		installIn(p, guests, op, true)
 	}
 	return false
@@ -91,7 +91,7 @@ func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats boo
 
 // isStarting reports whether a guest boots, or its host is about to start it.
 func isStarting(g *assess.Guest) bool {
-	return hostWillStart(g) || (!g.Off() && g.Condition.Health == assess.OnItsWay)
+	return hostWillStart(g) || (!g.Off() && g.Condition.Health == assess.Booting)
 }
 
 func hostWillStart(g *assess.Guest) bool {
@@ -99,7 +99,7 @@ func hostWillStart(g *assess.Guest) bool {
 }
 
 // mayHostGet is mayGet for all that a host's turn installs and boots.
-func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) block.Reason {
+func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) blocker.Reason {
 	machine := records.HostMachine(h.Name)
 	pk := p.HostPackages(h)
 	var gets records.PackageSet
@@ -113,39 +113,39 @@ func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) block.Rea
 }
 
 // mayMaintain returns why a host may be neither updated nor rebooted.
-func mayMaintain(p *planner, h *inventory.Host) block.Reason {
-	found := p.Want.Inspection.Hosts[h.Name]
-	reboot := p.Want.Operation.Reboot()
+func mayMaintain(p *planner, h *inventory.Host) blocker.Reason {
+	found := p.Desired.Inspection.Hosts[h.Name]
+	reboot := p.Desired.Operation.Reboot()
 	switch {
 	case h.Obs == nil:
-		return block.Skipped(h.Silence(p.Now)).With(wayout.Manual("switch it on, or name only the other hosts"))
+		return blocker.Skipped(h.Silence(p.Now)).With(remediation.Manual("switch it on, or name only the other hosts"))
 	case h.Blocked.Blocks():
 		return h.Blocked
 	case h.Obs.GetBootId() == "":
-		return block.Refused("its agent is too old for that").With(wayout.UpgradeHosts.To("to upgrade it"))
+		return blocker.Refused("its agent is too old for that").With(remediation.UpgradeHosts.To("to upgrade it"))
 	case found == nil, reboot != nil && reboot.BootID == "":
-		return block.Skipped("its agent has not said what depends on it").With(later("run it again in a minute"))
+		return blocker.Skipped("its agent has not said what depends on it").With(later("run it again in a minute"))
 	case len(found.GetCephServices()) > 0:
-		return block.Refused("it runs Ceph (" + strings.Join(found.GetCephServices(), ", ") + "), which has its own order for updates and reboots").With(
-			wayout.Drain.To("do that by hand; to stop its guests first", h.Name))
+		return blocker.Refused("it runs Ceph (" + strings.Join(found.GetCephServices(), ", ") + "), which has its own order for updates and reboots").With(
+			remediation.Drain.To("do that by hand; to stop its guests first", h.Name))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // mayRebootHost returns why a host must not reboot, and whether Kubernetes pauses meanwhile.
 // The inspection has the host's packages only if this part, or an earlier one, installs them.
-func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses bool, v block.Reason) {
-	found := p.Want.Inspection.Hosts[h.Name]
+func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses bool, v blocker.Reason) {
+	found := p.Desired.Inspection.Hosts[h.Name]
 	if v := mayBootWithGuests(p, h, stop); v.Blocks() {
 		return false, v
 	}
 	for _, g := range p.guests {
 		if v := p.blockedAt(g, Stop); v.Blocks() {
-			return false, block.Skipped("it does not reboot, because " + g.Name + " cannot be stopped now")
+			return false, blocker.Skipped("it does not reboot, because " + g.Name + " cannot be stopped now")
 		}
 	}
 	if finishes := found.GetPackages().GetUnfinished(); found.GetBusy() != "" && !finishes {
-		return false, block.Skipped("it does not reboot now: " + found.GetBusy()).With(later("then run it again"))
+		return false, blocker.Skipped("it does not reboot now: " + found.GetBusy()).With(later("then run it again"))
 	}
 	if v := awaitUndrain(p, h); v.Blocks() {
 		return false, v
@@ -160,22 +160,22 @@ func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses 
 	case !v.Blocks():
 		return false, v
 	case !alwaysPauses(p, h):
-		return false, v.With(wayout.Status.To("first repair the cluster; to see how"))
+		return false, v.With(remediation.Status.To("first repair the cluster; to see how"))
 	default:
-		p.noteHost(h.Name, v.As(block.Warning))
-		return true, block.Reason{}
+		p.noteHost(h.Name, v.As(blocker.Warning))
+		return true, blocker.Reason{}
 	}
 }
 
 // awaitUndrain returns why no host reboots while another is back, and its guests may still be off or cordoned.
-func awaitUndrain(p *planner, h *inventory.Host) block.Reason {
+func awaitUndrain(p *planner, h *inventory.Host) blocker.Reason {
 	for _, other := range p.Fleet.Order {
-		if _, drained := p.Want.Drained[other.Name]; drained && other != h && other.Obs != nil && !other.Drained {
-			return block.Skipped("it does not reboot until the drain of " + other.Name + " has ended").With(
-				wayout.Undrain.To("to start the guests there, and uncordon their Nodes", other.Name))
+		if _, drained := p.Desired.Drained[other.Name]; drained && other != h && other.Obs != nil && !other.Drained {
+			return blocker.Skipped("it does not reboot until the drain of " + other.Name + " has ended").With(
+				remediation.Undrain.To("to start the guests there, and uncordon their Nodes", other.Name))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // alwaysPauses reports whether all voters outside a host are healthy. The cluster then is as well as it can be, and the host could
@@ -191,7 +191,7 @@ func alwaysPauses(p *planner, h *inventory.Host) bool {
 }
 
 // awaitHost returns why the guests of a host that reboots are not started yet, or no longer awaited.
-func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) block.Reason {
+func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
 	var why string
 	back := hasRebooted(p, h, r) && !h.Blocked.Blocks()
 	switch {
@@ -206,12 +206,12 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) block.Reason {
 	}
 	switch overdue := p.Now.After(r.BackBy); {
 	case why == "", overdue && back:
-		return block.Reason{}
+		return blocker.Reason{}
 	case overdue:
-		return block.Refused("it is not back from its reboot, so no other host is changed: "+why).With(
-			wayout.Manual("look at its console; a new kernel can rename its network card"), wayout.Undrain.To("when it is back, to start its guests", h.Name))
+		return blocker.Refused("it is not back from its reboot, so no other host is changed: "+why).With(
+			remediation.Manual("look at its console; a new kernel can rename its network card"), remediation.Undrain.To("when it is back, to start its guests", h.Name))
 	}
-	v := block.Waiting("reboots: " + why)
+	v := blocker.Waiting("reboots: " + why)
 	v.Until = r.BackBy
 	return v
 }
@@ -224,7 +224,7 @@ func checkReturned(p *planner, op assess.Operation) {
 		return
 	}
 	if len(guests) == 0 {
-		p.noteHost(op.Host, block.Unchanged("all that starts with it is back"))
+		p.noteHost(op.Host, blocker.Unchanged("all that starts with it is back"))
 	}
 	var member *assess.Guest
 	for _, g := range guests {
@@ -232,10 +232,10 @@ func checkReturned(p *planner, op assess.Operation) {
 			continue // the part before has said so
 		}
 		if g.VM == nil || g.Off() {
-			p.noteHost(op.Host, block.Refused(g.Name+" is not back from the reboot, so no other host is changed").With(toSeeWhy(g)))
+			p.noteHost(op.Host, blocker.Refused(g.Name+" is not back from the reboot, so no other host is changed").With(toSeeWhy(g)))
 			continue
 		}
-		if v := cmp.Or(g.Blocked, g.Host.Blocked, assess.Occupied(g.VM, assess.TasksBesidesStart(g.VM))); v.Blocks() {
+		if v := cmp.Or(g.Blocked, g.Host.Blocked, assess.LockOrTask(g.VM, assess.TasksBesidesStart(g.VM))); v.Blocks() {
 			p.noteHost(op.Host, v.After(g.Name+" cannot be checked after the reboot, so no other host is changed: "))
 			continue
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -15,7 +15,7 @@ func clearOrphans(p *planner, _ assess.Operation) {
 	rollBackLeftovers(p, func(name string) bool { return !p.OfOthers(name) })
 	for _, h := range p.Holders() {
 		empty := fact.IsYes(h.VM.GetReadable()) && len(h.VM.GetVolumes())+len(h.Disks()) == 0
-		if empty && !p.Want.OfOthers[h.Guest] && len(p.Work.Intents[assess.HolderName(h.Guest)]) == 0 {
+		if empty && !p.Desired.OfOthers[h.Guest] && len(p.Work.Intents[assess.HolderName(h.Guest)]) == 0 {
 			freeHolder(p, h)
 		}
 	}
@@ -33,9 +33,9 @@ func rollBackLeftovers(p *planner, covers func(name string) bool) {
 			v := mayRollBack(p, &open)
 			switch there := open.Host.VMs[vmid]; {
 			case !fact.IsNo(open.Intent.GetWorker()), !fact.IsYes(open.Host.Obs.GetVmsKnown()):
-				v = block.Skipped(fmt.Sprintf("a task may still be running on VM %d", vmid))
+				v = blocker.Skipped(fmt.Sprintf("a task may still be running on VM %d", vmid))
 			case there != nil && !there.GetHalfBuilt():
-				v = block.Info(fmt.Sprintf("VM %d exists and is complete, so its volumes are not orphans", vmid))
+				v = blocker.Info(fmt.Sprintf("VM %d exists and is complete, so its volumes are not orphans", vmid))
 			}
 			if v.Blocks() {
 				p.noteOn(name, open.Host.Name, v)

@@ -8,11 +8,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // recreateOutdated recreates the guests that wait for a new system disk. Each must pass its verify commands before the next one
@@ -27,7 +27,7 @@ func recreateOutdated(p *planner, op assess.Operation) {
 			finishRecreation(p, first.Name)
 			return
 		}
-		if p.StoppedForRecreation(first) && p.Want.Destroy[first.Name] {
+		if p.StoppedForRecreation(first) && p.Desired.Destroy[first.Name] {
 			startForSnapshot(p, first)
 			return
 		}
@@ -66,10 +66,10 @@ func halfRecreated(g *assess.Guest) bool {
 func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 	for _, g := range guests {
 		if o := p.Outdated(g); g != first && o.Any() {
-			v := block.Info(outdatedWords(o) + "; it is recreated after " + first.Name + ", whose recreation was interrupted")
+			v := blocker.Info(outdatedWords(o) + "; it is recreated after " + first.Name + ", whose recreation was interrupted")
 			v.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
 			p.note(g, v)
-			if isOnlyServer(p, g) && p.Want.Destroy[g.Name] {
+			if isOnlyServer(p, g) && p.Desired.Destroy[g.Name] {
 				p.note(g, warnOfOutage(p, g))
 			}
 		}
@@ -99,17 +99,17 @@ func outdatedText(p *planner, g *assess.Guest, o assess.Outdated) string {
 		return joinNonEmpty(fmt.Sprintf("created before template %d was rebuilt", image.Template), changesText(o))
 	}
 	now := p.Images.Current(image).SHA256
-	return joinNonEmpty(fmt.Sprintf("created from an older image: sha256 %s…, %s is %s… now", assess.Short(g.Record.ImageSHA256), g.Want.Image, assess.Short(now)), changesText(o))
+	return joinNonEmpty(fmt.Sprintf("created from an older image: sha256 %s…, %s is %s… now", assess.ShortDigest(g.Record.ImageSHA256), g.Want.Image, assess.ShortDigest(now)), changesText(o))
 }
 
 // whyNotOutdated explains why a guest is not recreated: it is not known to be outdated, or cannot be changed now.
-func whyNotOutdated(p *planner, g *assess.Guest) block.Reason {
+func whyNotOutdated(p *planner, g *assess.Guest) blocker.Reason {
 	text := "its image and its settings are up to date"
 	switch image := p.Spec.Images[g.Want.Image]; {
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case g.VM == nil:
-		return noVM().As(block.Skipped)
+		return noVM().As(blocker.Skipped)
 	case image == nil:
 		text = "it was created without an image"
 	case g.Record.ImageSHA256 == "":
@@ -119,20 +119,20 @@ func whyNotOutdated(p *planner, g *assess.Guest) block.Reason {
 	case !g.SettingsKnown():
 		text = "its image is up to date, and no record proves with which settings it was created"
 	}
-	return block.Unchanged(text)
+	return blocker.Unchanged(text)
 }
 
 // notFetched explains that the guest's image was not fetched from the source in the Spec. If the name stands for a file
 // that the guest was not created from, hlctl images fetch -f may have brought it. A fetch would undo that.
-func notFetched(p *planner, g *assess.Guest) block.Reason {
+func notFetched(p *planner, g *assess.Guest) blocker.Reason {
 	name := g.Want.Image
-	thenAgain := func(w wayout.Way) wayout.Way { return w.Then(wayout.Renew, p.Want.Operation.On()...) }
-	if known, ok := p.Want.Images[name]; ok && known.SHA256 != g.Record.ImageSHA256 {
-		return block.Skipped("image "+name+" was last fetched from another source than the applied Spec names").With(
-			thenAgain(wayout.Apply.To("if your file has that source, apply it", "-f", "FILE")),
-			thenAgain(wayout.FetchImages.To("otherwise fetch the image again", name)))
+	thenAgain := func(w remediation.Way) remediation.Way { return w.Then(remediation.Renew, p.Desired.Operation.On()...) }
+	if known, ok := p.Desired.Images[name]; ok && known.SHA256 != g.Record.ImageSHA256 {
+		return blocker.Skipped("image "+name+" was last fetched from another source than the applied Spec names").With(
+			thenAgain(remediation.Apply.To("if your file has that source, apply it", "-f", "FILE")),
+			thenAgain(remediation.FetchImages.To("otherwise fetch the image again", name)))
 	}
-	return block.Skipped("image " + name + " has a new source in the Spec, and was not fetched from it yet").With(thenAgain(wayout.FetchImages.To("fetch it first", name)))
+	return blocker.Skipped("image " + name + " has a new source in the Spec, and was not fetched from it yet").With(thenAgain(remediation.FetchImages.To("fetch it first", name)))
 }
 
 // hasNewSource reports whether the image that a guest was created from is still to be fetched from the source in the Spec.
@@ -144,20 +144,20 @@ func hasNewSource(p *planner, g *assess.Guest) bool {
 
 // mayRenew returns why an outdated guest must not be recreated. A system disk that may hold the only copy of something
 // stays until a person confirms the guest by name. So does that of a guest whose role changes, and with it the quorum.
-func mayRenew(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Leaving, block.Reason) {
-	named := p.Want.Destroy[g.Name]
+func mayRenew(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Removal, blocker.Reason) {
+	named := p.Desired.Destroy[g.Name]
 	keeps := whyKeepDisk(p, g)
-	kind := block.Refused
+	kind := blocker.Refused
 	switch {
 	case hasNewSource(p, g):
-		return cluster.Leaving{}, notFetched(p, g)
+		return cluster.Removal{}, notFetched(p, g)
 	case named:
 		if v := refuseOnlyCopy(p, g); v.Blocks() {
-			return cluster.Leaving{}, v
+			return cluster.Removal{}, v
 		}
 	case g.Want.Standby():
 		keeps = "the Spec says state: stopped"
-		kind = block.Info
+		kind = blocker.Info
 	case g.Policy() == spec.PolicyReport:
 		keeps = "its policy is report"
 	case isOnlyServer(p, g):
@@ -170,7 +170,7 @@ func mayRenew(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Leaving, 
 		keeps = "" // its own entry in the Spec allows the recreation
 	}
 	if keeps != "" && !named {
-		return cluster.Leaving{}, kind(keeps + ", so it keeps its system disk").With(destroying(wayout.Renew.To("", g.Name), "to recreate it with a new one", g.Name))
+		return cluster.Removal{}, kind(keeps + ", so it keeps its system disk").With(destroying(remediation.Renew.To("", g.Name), "to recreate it with a new one", g.Name))
 	}
 	l, v := mayRecreate(p, g, named)
 	if !v.Blocks() && !named {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -42,11 +42,11 @@ func prunableHosts(p *planner) (hosts []*inventory.Host) {
 		switch {
 		case !h.Want.Enabled:
 		case h.Obs == nil:
-			p.noteHost(h.Name, block.Skipped(h.Silence(p.Now)))
+			p.noteHost(h.Name, blocker.Skipped(h.Silence(p.Now)))
 		case h.Blocked.Blocks():
 			p.noteHost(h.Name, h.Blocked)
 		case !fact.IsYes(h.Obs.GetVmsKnown()):
-			p.noteHost(h.Name, block.Skipped("the VMs on "+h.Name+" could not be listed"+block.Because(h.Obs.GetVmsKnown())))
+			p.noteHost(h.Name, blocker.Skipped("the VMs on "+h.Name+" could not be listed"+blocker.Because(h.Obs.GetVmsKnown())))
 		default:
 			hosts = append(hosts, h)
 		}
@@ -104,7 +104,7 @@ func pruneTemplates(p *planner, h *inventory.Host, names []string, needed *neede
 			why := whyKeepTemplate(p, place.VM, clones)
 			switch {
 			case why != "":
-				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
+				p.noteHost(h.Name, blocker.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 			default:
 				prune(p, h, Pruning{Name: imageOfTemplate(h, vm, digits), SHA256: digits, Template: &place}, needed.why, first)
 			}
@@ -144,7 +144,7 @@ func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine, clones []string) 
 	case len(clones) > 0:
 		return "VMs are linked clones of it: " + strings.Join(clones, ", ")
 	case !fact.IsYes(vm.GetReadable()):
-		return "its configuration cannot be read" + block.Because(vm.GetReadable())
+		return "its configuration cannot be read" + blocker.Because(vm.GetReadable())
 	case besideSystemDisk(vm) != "":
 		return "it also holds " + besideSystemDisk(vm)
 	case guard.Blocks():
@@ -171,13 +171,13 @@ type neededImages struct {
 }
 
 func (n *neededImages) has(sha256, name string) bool {
-	digits := assess.Short(sha256)
+	digits := assess.ShortDigest(sha256)
 	return n.digits[digits] || n.names[name] || (n.only != nil && !n.only[digits])
 }
 
 func (n *neededImages) add(sha256 string) {
 	if sha256 != "" {
-		n.digits[assess.Short(sha256)] = true
+		n.digits[assess.ShortDigest(sha256)] = true
 	}
 }
 
@@ -185,15 +185,15 @@ func (n *neededImages) add(sha256 string) {
 // Guests in gone do not count.
 func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 	n := &neededImages{digits: map[string]bool{}, names: map[string]bool{}}
-	for _, r := range p.Want.Guests {
+	for _, r := range p.Desired.Guests {
 		if !gone[r.Name] && !onlyRecorded(p, r) {
 			n.add(r.ImageSHA256)
 			n.add(r.CDROMSHA256)
 		}
 	}
-	for _, other := range p.Want.Others {
+	for _, other := range p.Desired.Others {
 		for name, image := range other.Spec.Images {
-			present := assess.Want{Images: other.Images}.Present(image)
+			present := assess.Desired{Images: other.Images}.Present(image)
 			n.add(present.SHA256)
 			if present.SHA256 == "" {
 				n.names[name] = true
@@ -246,7 +246,7 @@ func onlyRecorded(p *planner, r records.Guest) bool {
 // imageOfTemplate returns the name of a template's image. The VM's own name has hyphens for dots.
 func imageOfTemplate(h *inventory.Host, template *homelabv1.VirtualMachine, digits string) string {
 	for _, file := range h.Obs.GetImages() {
-		if assess.Short(file.GetSha256()) == digits {
+		if assess.ShortDigest(file.GetSha256()) == digits {
 			return file.GetName()
 		}
 	}

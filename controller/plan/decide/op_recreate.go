@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // recreateNamed recreates the guest that an operation names, or finishes its recreation.
@@ -31,9 +31,9 @@ func finishRecreation(p *planner, guest string) {
 }
 
 // recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
-func recreateGuest(p *planner, g *assess.Guest) block.Reason {
+func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Stated == nil {
-		return block.Refused("it is not in the Spec, so it cannot be created again").With(wayout.Delete.To("to delete it", g.Name))
+		return blocker.Refused("it is not in the Spec, so it cannot be created again").With(remediation.Delete.To("to delete it", g.Name))
 	}
 	soaking := stillSoaking(p, nil)
 	l, v := mayRecreate(p, g, true)
@@ -45,7 +45,7 @@ func recreateGuest(p *planner, g *assess.Guest) block.Reason {
 		p.confirm(g.Name)
 	}
 	completeRecreation(p, recreate(p, g, l, soaking, Requested, requested))
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // completeRecreation adds what follows a recreation that a person asks for.

@@ -5,24 +5,24 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // removeGuest takes a guest out of the cluster, and keeps its VM.
-func removeGuest(p *planner, g *assess.Guest) block.Reason {
+func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case g.Want.K3s == nil || p.Spec.K3s == nil:
-		return block.Refused("the Spec does not have it in the cluster")
+		return blocker.Refused("the Spec does not have it in the cluster")
 	case g.Host.Obs == nil:
 		return removeUnreachable(p, g, g.Host.Silence(p.Now))
 	case g.Situation == assess.Absent:
 		return removeUnreachable(p, g, "it has no VM")
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	l := checkDeparture(p, g, false, &f)
 	if g.Situation != assess.Booted && g.Situation != assess.Stopped {
-		f.Refuse("it is unknown whether its k3s is stopped%s, and a running server would join again", block.Because(g.Look.GetBooted())).Offer(wayout.Stop.To("stop it first", g.Name))
+		f.Refuse("it is unknown whether its k3s is stopped%s, and a running server would join again", blocker.Because(g.Look.GetBooted())).Offer(remediation.Stop.To("stop it first", g.Name))
 	}
 	if l.Votes() {
 		f.Add(refuseOldToken(p, g))
@@ -32,31 +32,31 @@ func removeGuest(p *planner, g *assess.Guest) block.Reason {
 	}
 	warnOfRemoval(p, g, l)
 	if g.Situation == assess.Stopped {
-		p.note(g, block.Warning("it is stopped and still has its k3s, which would try to join when it starts").With(wayout.Recreate.To("to recreate it", g.Name)))
+		p.note(g, blocker.Warning("it is stopped and still has its k3s, which would try to join when it starts").With(remediation.Recreate.To("to recreate it", g.Name)))
 		if !l.Any() {
-			return block.Reason{}
+			return blocker.Reason{}
 		}
 	}
 	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: departure(p, g, l, requested)}})
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
-func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Leaving) {
+func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Removal) {
 	warnOfTolerance(p, g, l)
 	if g.Want.IsMember() && g.Stated != nil {
-		p.note(g, block.Warning("the next apply joins it again, because it is still in the Spec").With(
-			wayout.Edit("guests."+g.Name+".k3s", "", "remove guests."+g.Name+".k3s, or set state: stopped")))
+		p.note(g, blocker.Warning("the next apply joins it again, because it is still in the Spec").With(
+			remediation.Edit("guests."+g.Name+".k3s", "", "remove guests."+g.Name+".k3s, or set state: stopped")))
 	}
 }
 
 // removeUnreachable removes a member whose host is silent or whose VM is gone. Its Node and etcd member must be silent too.
-func removeUnreachable(p *planner, g *assess.Guest, why string) block.Reason {
+func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	l, v := mayLeave(p, g)
 	switch {
 	case v.Blocks() || !l.Any():
 		return v
 	case !l.Dead():
-		return block.Refused(why + "; it is not removed from the cluster, because its Node or etcd member is still healthy there").With(later("if it has only just stopped, run this again in a minute"))
+		return blocker.Refused(why + "; it is not removed from the cluster, because its Node or etcd member is still healthy there").With(later("if it has only just stopped, run this again in a minute"))
 	}
 	server, v := healthyServer(p, g)
 	v = cmp.Or(v, p.Cluster.OtherLearner(g.Member()))
@@ -65,8 +65,8 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) block.Reason {
 	}
 	warnOfRemoval(p, g, l)
 	if g.Host.Obs == nil {
-		p.note(g, block.Warning(why+"; its k3s may still run, and may try to join again as a new member when its host is back"))
+		p.note(g, blocker.Warning(why+"; its k3s may still run, and may try to join again as a new member when its host is back"))
 	}
-	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Details: Details{Departure: &Departure{Leaving: l, Via: server, Reason: requested}}})
-	return block.Reason{}
+	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Details: Details{Departure: &MemberRemoval{Removal: l, Via: server, Reason: requested}}})
+	return blocker.Reason{}
 }

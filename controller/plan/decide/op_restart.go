@@ -4,12 +4,12 @@ import (
 	"cmp"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // restartGuest stops a guest and starts it again. It does not stop a guest that it could not start. A guest that runs
 // takes its turn, and its Node is drained. Those that are down restart together, because together they may make a quorum.
-func restartGuest(p *planner, g *assess.Guest) block.Reason {
+func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if v := cmp.Or(mayPause(p, g), removedFromCluster(p, g), mayPassGate(p, g)); v.Blocks() {
 		return v
 	}
@@ -19,12 +19,12 @@ func restartGuest(p *planner, g *assess.Guest) block.Reason {
 	}
 	if clusterDown := p.InCluster(g) && p.Quorum.TooFewRun; back == nil && !isDown(g) && !clusterDown {
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if g.Situation != assess.Stopped {
 		p.add(Decision{Guest: g, Kind: Stop, Cause: Requested, Disrupts: StopsVM, Reason: requested})
 	}
 	attachHeld(p, g)
 	wake(p, g, Start, Requested, requested)
-	return block.Reason{}
+	return blocker.Reason{}
 }

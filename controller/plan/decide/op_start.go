@@ -2,11 +2,11 @@ package decide
 
 import (
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // startGuest starts or resumes a guest.
-func startGuest(p *planner, g *assess.Guest) block.Reason {
+func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch v := mayUseDisks(g); {
 	case v.Blocks() && g.Situation != assess.Booted && !followsNAS(p, g):
 		return v
@@ -19,9 +19,9 @@ func startGuest(p *planner, g *assess.Guest) block.Reason {
 		return removedFromCluster(p, g)
 	case attachHeld(p, g):
 		if g.Want.Standby() {
-			p.note(g, block.Warning("the Spec says state: stopped; it is started, and does not join the cluster"))
+			p.note(g, blocker.Warning("the Spec says state: stopped; it is started, and does not join the cluster"))
 		}
 		wake(p, g, Start, Requested, requested)
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

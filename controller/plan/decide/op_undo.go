@@ -5,15 +5,15 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/diskslot"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is
 // kept instead, so an undo can be undone. A member leaves the cluster and joins again, because the cluster knows the
 // present disk's etcd member and node password.
-func undoRecreation(p *planner, g *assess.Guest) block.Reason {
+func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	swap := &DiskSwap{Back: p.DiskForUndo(g)}
 	if v := mayUndo(p, g, swap.Back); v.Blocks() {
 		return v
@@ -33,10 +33,10 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	if p.MissingSystemDisk(g) == nil {
 		why := whyImmovable(g)
 		if why == "" {
-			swap.Away, why = chooseKeeper(p, g)
+			swap.Away, why = chooseRollbackDiskVM(p, g)
 		}
 		if why != "" {
-			return block.Refused("its present system disk cannot be kept: " + why)
+			return blocker.Refused("its present system disk cannot be kept: " + why)
 		}
 	}
 	if g.Want.IsMember() && p.InCluster(g) && g.Situation == assess.Booted {
@@ -49,7 +49,7 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 		p.note(g, otherMounts)
 	}
 	if g.Want.Standby() {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	d.Starts = true
 	d.Boots = decideBoot(p, g)
@@ -57,7 +57,7 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	case p.AwaitsRestore(g):
 		d.Rejoin = readyAgain
 		swap.HasCluster = true
-		p.note(g, block.Info("its old disk has the cluster as it was when the server stopped, and k3s starts with that"))
+		p.note(g, blocker.Info("its old disk has the cluster as it was when the server stopped, and k3s starts with that"))
 	case !p.InCluster(g):
 	case g.Want.IsServer():
 		d.Rejoin = "as server, until it is a voter"
@@ -65,40 +65,40 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	default:
 		d.Rejoin = "as agent, with the k3s on its old disk"
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // heldForUndo returns the data disks that an interrupted command has left in the holder, or why they cannot come back.
-func heldForUndo(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
+func heldForUndo(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 	if v := heldElsewhere(g, g.Disks().Expected()); v.Blocks() {
 		return nil, v
 	}
 	slots := g.Disks().Waiting()
 	if len(slots) == 0 {
-		return nil, block.Reason{}
+		return nil, blocker.Reason{}
 	}
 	if v := mayUseHolder(p, g); v.Blocks() {
 		return nil, v
 	}
-	return diskReturn(p, g, slots), block.Reason{}
+	return diskReturn(p, g, slots), blocker.Reason{}
 }
 
 // notInSpecForUndo refuses to give an old system disk to a guest that the Spec lacks.
-func notInSpecForUndo(guest string) block.Reason {
-	return block.Refused("it is not in the Spec").With(wayout.Edit("guests."+guest, "", "put guests."+guest+" back").Then(wayout.Apply).Then(wayout.Undo, guest))
+func notInSpecForUndo(guest string) blocker.Reason {
+	return blocker.Refused("it is not in the Spec").With(remediation.Edit("guests."+guest, "", "put guests."+guest+" back").Then(remediation.Apply).Then(remediation.Undo, guest))
 }
 
 // mayUndo returns why a guest cannot get its earlier system disk back.
-func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
+func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reason {
 	switch {
 	case back == nil:
-		return block.Refused("there is no old system disk of it").With(wayout.Status.To("to see all old disks"))
+		return blocker.Refused("there is no old system disk of it").With(remediation.Status.To("to see all old disks"))
 	case g.Stated == nil:
 		return notInSpecForUndo(g.Name)
 	case g.VM == nil:
-		return block.Refused("it has no VM").With(wayout.Apply.To("to create it").Then(wayout.Undo, g.Name))
+		return blocker.Refused("it has no VM").With(remediation.Apply.To("to create it").Then(remediation.Undo, g.Name))
 	case back.Host != g.Host.Name:
-		return block.Refused(fmt.Sprintf("its old system disk is on %s, and it is on %s", back.Host, g.Host.Name)).With(p.Set("move it back first: ", "guests."+g.Name+".host", back.Host).Then(wayout.Apply))
+		return blocker.Refused(fmt.Sprintf("its old system disk is on %s, and it is on %s", back.Host, g.Host.Name)).With(p.Set("move it back first: ", "guests."+g.Name+".host", back.Host).Then(remediation.Apply))
 	}
 	if v := mayChange(p, g); v.Blocks() {
 		return v
@@ -107,21 +107,21 @@ func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
 }
 
 // mayUndoMember returns why the guest may not leave the cluster and join again with its old disk.
-func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Leaving, block.Reason) {
+func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Removal, blocker.Reason) {
 	if p.AwaitsRestore(g) {
-		return cluster.Leaving{}, mayUndoBeforeRestore(p, g, back)
+		return cluster.Removal{}, mayUndoBeforeRestore(p, g, back)
 	}
 	if !p.InCluster(g) {
 		if back.Member {
-			return cluster.Leaving{}, block.Refused("k3s on its old system disk would join a cluster, but the Spec has it in none").With(ToRead(back))
+			return cluster.Removal{}, blocker.Refused("k3s on its old system disk would join a cluster, but the Spec has it in none").With(ToRead(back))
 		}
-		return cluster.Leaving{}, block.Reason{}
+		return cluster.Removal{}, blocker.Reason{}
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	if l.Member != nil && p.Cluster.Voters == 1 {
-		return l, block.Refused("it is the only server, and its old system disk lacks everything that the cluster has stored since").With(
-			wayout.Edit("guests", "", "with three servers it can join again with its old disk: add two").Then(wayout.Apply), ToRead(back))
+		return l, blocker.Refused("it is the only server, and its old system disk lacks everything that the cluster has stored since").With(
+			remediation.Edit("guests", "", "with three servers it can join again with its old disk: add two").Then(remediation.Apply), ToRead(back))
 	}
 	if g.Want.IsServer() {
 		f.Add(g.Host.ClockOff())
@@ -131,7 +131,7 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 }
 
 // ToRead returns the way to the files on a disk that its guest does not get back.
-func ToRead(k *assess.KeptDisk) wayout.Way {
-	return wayout.OnHost(k.Host, fmt.Sprintf("the disk is in VM %d; to read its files, give it to another VM", k.VM.GetVmid()),
+func ToRead(k *assess.KeptDisk) remediation.Way {
+	return remediation.OnHost(k.Host, fmt.Sprintf("the disk is in VM %d; to read its files, give it to another VM", k.VM.GetVmid()),
 		"qm disk move %d %s --target-vmid VMID --target-disk scsi9", k.VM.GetVmid(), diskslot.System)
 }

@@ -6,17 +6,17 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // updateGuests installs the updates of guests, and restarts those that need it.
 func updateGuests(p *planner, op assess.Operation) {
-	for _, host := range op.Upkeep.Hosts {
-		p.noteHost(host, upToDate(host, p.Want.Inspection.Hosts[host].GetPackages(), wayout.RebootHost.To("to reboot it", host)))
+	for _, host := range op.Maintenance.Hosts {
+		p.noteHost(host, upToDate(host, p.Desired.Inspection.Hosts[host].GetPackages(), remediation.RebootHost.To("to reboot it", host)))
 	}
 	if v := CordonedByOthers(p.State); v.Blocks() && op.InWindow() {
 		p.noteFleet(v)
@@ -24,11 +24,11 @@ func updateGuests(p *planner, op assess.Operation) {
 	}
 	guests := inUpdateOrder(p, op)
 	if finishTurn(p, guests) {
-		p.noteFleet(block.Skipped("no update is installed until the guests that are starting are back").With(later("run it again afterwards")))
+		p.noteFleet(blocker.Skipped("no update is installed until the guests that are starting are back").With(later("run it again afterwards")))
 		return
 	}
 	soaking := finishRestarts(p, needs{}, nil)
-	if installIn(p, guests, op, !p.Want.NoRestart) {
+	if installIn(p, guests, op, !p.Desired.NoRestart) {
 		for _, g := range soaking {
 			awaitSoak(p, g, Install)
 		}
@@ -43,9 +43,9 @@ func downloadUpdates(p *planner, op assess.Operation) {
 			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: countText(pk), Details: Details{Packages: pk}})
 		}
 	}
-	for _, host := range op.Upkeep.Hosts {
+	for _, host := range op.Maintenance.Hosts {
 		h := p.Fleet.Hosts[host]
-		pk := p.Want.Inspection.Hosts[host].GetPackages()
+		pk := p.Desired.Inspection.Hosts[host].GetPackages()
 		ready := h != nil && h.Obs != nil && !h.Blocked.Blocks()
 		if ready && assess.HasUpdates(pk) && !mayInstallPackages(pk).Blocks() {
 			p.add(Decision{Kind: HostDownload, Cause: Requested, Reason: countText(pk), Details: Details{Host: h, Packages: pk}})
@@ -59,7 +59,7 @@ func inUpdateOrder(p *planner, op assess.Operation) []*assess.Guest {
 	for _, name := range op.On() {
 		switch g := p.Guest(name); {
 		case g == nil || g.Stated == nil:
-			p.noteOn(name, "", block.Refused("it is not in the Spec"))
+			p.noteOn(name, "", blocker.Refused("it is not in the Spec"))
 		case g.Want.IsServer():
 			servers = append(servers, g)
 		default:
@@ -73,7 +73,7 @@ func inUpdateOrder(p *planner, op assess.Operation) []*assess.Guest {
 func finishTurn(p *planner, guests []*assess.Guest) bool {
 	var returning []*assess.Guest
 	for _, g := range guests {
-		switch starts := g.Condition.Health == assess.OnItsWay; {
+		switch starts := g.Condition.Health == assess.Booting; {
 		case g.Blocked.Blocks(), g.VM == nil, g.Want.Standby(), g.Record.ReadyAt.IsZero():
 			continue
 		case g.Situation == assess.Stopped && g.Record.Resting && g.Record.Restarting:
@@ -84,7 +84,7 @@ func finishTurn(p *planner, guests []*assess.Guest) bool {
 			if !p.started(g) {
 				continue
 			}
-		case g.Situation == assess.Booting && starts:
+		case g.Situation == assess.StillBooting && starts:
 			if d := awaitBoot(p, g); d != nil {
 				d.Starts = true // it counts for the quorum even before it answers
 			}
@@ -115,7 +115,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 			p.note(g, v)
 		}
 		installs = true
-		if assess.HasUpdates(pk) && !op.Upkeep.Downloaded {
+		if assess.HasUpdates(pk) && !op.Maintenance.Downloaded {
 			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: "before anything is installed", Details: Details{Packages: pk}})
 		}
 		d := Decision{Guest: g, Kind: Install, Cause: Requested, Reason: packagesText(pk), Details: Details{Packages: pk}}
@@ -126,7 +126,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 		d.PausesCluster = pausesCluster(p, g)
 		why := cmp.Or(assess.WhyReboot(pk), "only if the updates need it")
 		restart(p, d, restartNeed{reason: why}, k3sUpdate{})
-		if onlyPart := !op.Upkeep.Downloaded; onlyPart && len(pk.GetUnneededKernels()) > 0 {
+		if onlyPart := !op.Maintenance.Downloaded; onlyPart && len(pk.GetUnneededKernels()) > 0 {
 			removeKernelsOf(p, g, pk.GetUnneededKernels())
 		}
 	}
@@ -134,11 +134,11 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 }
 
 // mayUpdateGuest returns why a guest gets no turn. What cannot have updates is only a remark, unless a person has named it.
-func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts bool) block.Reason {
-	unfit := block.Refused
+func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts bool) blocker.Reason {
+	unfit := blocker.Refused
 	pk := p.Packages(g)
 	if op.Everyone {
-		unfit = block.Info
+		unfit = blocker.Info
 	}
 	hasNoManager := fact.IsNo(pk.GetKnown()) && pk.GetManager() == ""
 	needsRestart := restarts && pk.GetRebootNeeded() != ""
@@ -148,10 +148,10 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 		gets = afterBoot(p, machine, pk).And(gets)
 	}
 	held := mayGet(p, machine, gets)
-	unconfirmed := p.Want.Inspection.Unconfirmed[g.Name]
-	switch leftOut := p.Want.Maintenance[machine].LeftOut; {
+	unconfirmed := p.Desired.Inspection.Unconfirmed[g.Name]
+	switch leftOut := p.Desired.Maintenance[machine].LeftOut; {
 	case unconfirmed && leftOut != "":
-		return block.Refused(leftOut).With(wayout.Update.To("for a new plan", g.Name))
+		return blocker.Refused(leftOut).With(remediation.Update.To("for a new plan", g.Name))
 	case !g.HostInService(), g.Host.Drained && g.Host.Obs != nil:
 		return g.Blocked.As(unfit).After("it is not updated: ")
 	case g.Blocked.Blocks():
@@ -163,23 +163,23 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 	case neverEntered(g):
 		return unfit("homelab cannot run commands in it, so it is not updated")
 	case hasNoManager:
-		return unfit("it is not updated" + block.Because(pk.GetKnown()))
+		return unfit("it is not updated" + blocker.Because(pk.GetKnown()))
 	case mayInstallPackages(pk).Blocks():
 		return mayInstallPackages(pk)
 	case !assess.HasUpdates(pk) && needsRestart && mayBoot(g.Name, pk).Blocks():
 		return mayBoot(g.Name, pk)
 	case !assess.HasUpdates(pk) && pk.GetRebootNeeded() != "" && op.Reboot() != nil:
-		return block.Info("it has no updates, and gets the reboot that it needs with its host")
+		return blocker.Info("it has no updates, and gets the reboot that it needs with its host")
 	case !assess.HasUpdates(pk) && !needsRestart:
-		return upToDate(g.Name, pk, wayout.Update.To("to restart it", g.Name))
+		return upToDate(g.Name, pk, remediation.Update.To("to restart it", g.Name))
 	case unconfirmed:
-		return block.Info("its updates were not in the confirmed plan").With(wayout.Update.To("to install them", g.Name))
+		return blocker.Info("its updates were not in the confirmed plan").With(remediation.Update.To("to install them", g.Name))
 	case g.Condition.Health != assess.Healthy:
-		return block.Skipped("it is not updated until it is healthy: " + g.Condition.Text(p.Now)).With(toSeeWhy(g))
+		return blocker.Skipped("it is not updated until it is healthy: " + g.Condition.Text(p.Now)).With(toSeeWhy(g))
 	case held.Blocks():
 		return held
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
-		return block.Refused("its update " + removalsText(pk) + ", which a person must confirm").With(wayout.Update.To("to see the plan", g.Name))
+		return blocker.Refused("its update " + removalsText(pk) + ", which a person must confirm").With(remediation.Update.To("to see the plan", g.Name))
 	case restarts:
 		return mayRestart(p, g).After("it is not updated: ")
 	}
@@ -198,7 +198,7 @@ func pausesCluster(p *planner, g *assess.Guest) bool {
 }
 
 // recheckUpdate returns why a step of an update must not be carried out now.
-func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
 		return mayChange(p, g)
 	}
@@ -206,7 +206,7 @@ func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason 
 }
 
 // CordonedByOthers returns why the controller does not update by itself now: a person, or a program such as kured, works on a Node.
-func CordonedByOthers(st *assess.State) block.Reason {
+func CordonedByOthers(st *assess.State) blocker.Reason {
 	var names []string
 	for _, n := range st.Cluster.Nodes {
 		if g := st.GuestOfNode(n.GetName()); n.GetCordoned() && (g == nil || !st.OwnCordon(g)) {
@@ -214,8 +214,8 @@ func CordonedByOthers(st *assess.State) block.Reason {
 		}
 	}
 	if len(names) == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	slices.Sort(names)
-	return block.Skipped("somebody else has cordoned Node " + strings.Join(names, ", ") + ", and may be working on it")
+	return blocker.Skipped("somebody else has cordoned Node " + strings.Join(names, ", ") + ", and may be working on it")
 }

@@ -3,9 +3,9 @@ package decide
 import (
 	"cmp"
 
-	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/capacity"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -13,7 +13,7 @@ import (
 // warnOfMemory warns of the hosts whose memory is short. An apply does so for the hosts of all guests, and anything else
 // only where it starts one.
 func warnOfMemory(p *planner) {
-	all := p.Want.Operation == nil && !p.policy.heal
+	all := p.Desired.Operation == nil && !p.policy.heal
 	seen := map[*inventory.Host]bool{nil: true}
 	for _, g := range p.guests {
 		if seen[g.Host] || (!all && !p.started(g)) {
@@ -21,14 +21,14 @@ func warnOfMemory(p *planner) {
 		}
 		seen[g.Host] = true
 		if text := p.capacity.MemoryWarning(g.Host); text != "" {
-			p.noteHost(g.Host.Name, block.Warning(text))
+			p.noteHost(g.Host.Name, blocker.Warning(text))
 		}
 	}
 }
 
 // warnOfThinStorages warns of the overcommitted storages on which the plan creates or enlarges disks.
 func warnOfThinStorages(p *planner) {
-	promises := account.Promises{}
+	promises := capacity.ThinCommitments{}
 	for _, d := range p.result.Decisions {
 		switch {
 		case d.Blocked.Blocks():
@@ -40,11 +40,11 @@ func warnOfThinStorages(p *planner) {
 			promiseDisks(promises, d, d.Guest.VM.GetLinkedClone())
 		}
 	}
-	promises.Warn(p.Fleet.Order, func(h *inventory.Host, text string) { p.noteHost(h.Name, block.Warning(text)) })
+	promises.Warn(p.Fleet.Order, func(h *inventory.Host, text string) { p.noteHost(h.Name, blocker.Warning(text)) })
 }
 
 // promiseDisks adds the disks that a guest has after a decision, less those that are on the same storage before it.
-func promiseDisks(promises account.Promises, d *Decision, linked bool) {
+func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
 	before := d.Guest
 	g := d.Outcome()
 	add := func(kind string, linked bool, size int64, has *homelabv1.Disk) {

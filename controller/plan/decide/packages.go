@@ -5,55 +5,55 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/packages"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // The rules and the words for packages that are the same for guests and hosts.
 
 // mayInstallPackages returns why the updates of a machine must not be installed. pk may be nil.
-func mayInstallPackages(pk *homelabv1.Packages) block.Reason {
+func mayInstallPackages(pk *homelabv1.Packages) blocker.Reason {
 	switch known := pk.GetKnown(); {
 	case fact.IsNo(known):
-		return block.Refused("it is not updated" + block.Because(known)).With(wayout.Manual("correct that, then run the same command again"))
+		return blocker.Refused("it is not updated" + blocker.Because(known)).With(remediation.Manual("correct that, then run the same command again"))
 	case !fact.IsYes(known):
-		return block.Skipped("its updates are unknown" + block.Because(known))
+		return blocker.Skipped("its updates are unknown" + blocker.Because(known))
 	case pk.GetNewRelease() != "":
-		return block.Refused("its update is a new major release (" + pk.GetNewRelease() + ")").With(
-			wayout.Manual("back it up and upgrade it by hand, or take the new release out of its repositories"))
+		return blocker.Refused("its update is a new major release (" + pk.GetNewRelease() + ")").With(
+			remediation.Manual("back it up and upgrade it by hand, or take the new release out of its repositories"))
 	case packages.RemovesProxmox(pk) != "":
-		return block.Refused(packages.RemovesProxmox(pk)).With(wayout.Manual("check that it has the repositories of Debian and Proxmox, for the same release (in Proxmox: Updates, Repositories)"))
+		return blocker.Refused(packages.RemovesProxmox(pk)).With(remediation.Manual("check that it has the repositories of Debian and Proxmox, for the same release (in Proxmox: Updates, Repositories)"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // lacksRepository warns of a machine that cannot know its updates. apt reports no error for that.
-func lacksRepository(name string, pk *homelabv1.Packages) block.Reason {
+func lacksRepository(name string, pk *homelabv1.Packages) blocker.Reason {
 	switch names := pk.GetNotOffered(); {
 	case slices.Contains(names, "pve-manager"):
-		return block.Warning(name + " gets no updates of Proxmox, because no repository offers pve-manager").With(
-			wayout.Manual("add one, such as No-Subscription (in Proxmox: Updates, Repositories)"))
+		return blocker.Warning(name + " gets no updates of Proxmox, because no repository offers pve-manager").With(
+			remediation.Manual("add one, such as No-Subscription (in Proxmox: Updates, Repositories)"))
 	case len(names) > 0:
-		return block.Warning(name + " gets no updates of its system, because no repository offers " + names[0]).With(
-			wayout.Manual("add those of its distribution in /etc/apt/sources.list.d"))
+		return blocker.Warning(name + " gets no updates of its system, because no repository offers " + names[0]).With(
+			remediation.Manual("add those of its distribution in /etc/apt/sources.list.d"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // upToDate describes a machine that has no updates. toReboot is the way out if it needs a reboot.
-func upToDate(name string, pk *homelabv1.Packages, toReboot wayout.Way) block.Reason {
+func upToDate(name string, pk *homelabv1.Packages, toReboot remediation.Way) blocker.Reason {
 	switch {
 	case lacksRepository(name, pk).Blocks():
 		return lacksRepository(name, pk)
 	case pk.GetRebootNeeded() != "":
-		return block.Info("it has no updates, but needs a reboot: " + pk.GetRebootNeeded()).With(toReboot)
+		return blocker.Info("it has no updates, but needs a reboot: " + pk.GetRebootNeeded()).With(toReboot)
 	case pk.GetOldKernel() != "":
-		return block.Warning("it has no updates, but " + pk.GetOldKernel()).With(wayout.Manual("a further reboot would not help; check its boot loader"))
+		return blocker.Warning("it has no updates, but " + pk.GetOldKernel()).With(remediation.Manual("a further reboot would not help; check its boot loader"))
 	}
-	return block.Unchanged("up to date")
+	return blocker.Unchanged("up to date")
 }
 
 // mostPackages is how many names of packages a plan shows. Its JSON has all.
@@ -61,7 +61,7 @@ const mostPackages = 8
 
 // packagesText says what an update does, with its kernel and all removals.
 func packagesText(pk *homelabv1.Packages) string {
-	parts := []string{strings.TrimSuffix(countText(pk)+": "+block.Few(pk.GetNames(), mostPackages), ": ")}
+	parts := []string{strings.TrimSuffix(countText(pk)+": "+blocker.JoinFirst(pk.GetNames(), mostPackages), ": ")}
 	if pk.GetUnfinished() {
 		parts = append(parts, "an installation that was interrupted is finished")
 	}

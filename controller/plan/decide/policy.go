@@ -2,7 +2,7 @@ package decide
 
 import (
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // policy holds decisions back. The ledger applies it to every decision, and a rule may ask it beforehand.
@@ -16,7 +16,9 @@ type policy struct {
 	only string
 }
 
-func policyOf(want assess.Want) policy { return policy{heal: want.HealOnly, noRestart: want.NoRestart} }
+func policyOf(want assess.Desired) policy {
+	return policy{heal: want.HealOnly, noRestart: want.NoRestart}
+}
 
 // omits reports whether decisions with that cause are dropped without a note.
 func (pol policy) omits(c Cause) bool {
@@ -27,15 +29,15 @@ func (pol policy) omits(c Cause) bool {
 }
 
 // postpones returns why a decision is left for a later apply. A repair is never postponed: its guest is down already.
-func (pol policy) postpones(d Decision) block.Reason {
+func (pol policy) postpones(d Decision) blocker.Reason {
 	switch {
 	case !pol.noRestart, d.Cause != SpecChanged && d.Cause != AddressChanged:
 	case d.Disrupts == RestartsK3s:
-		return block.Info("k3s would restart, and --no-restart leaves that for later")
+		return blocker.Info("k3s would restart, and --no-restart leaves that for later")
 	case d.Disrupts == StopsVM && d.Guest.NotStopped():
-		return block.Info(d.Reason + ", which --no-restart leaves for later")
+		return blocker.Info(d.Reason + ", which --no-restart leaves for later")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // shows reports whether the plan includes notes about a guest. The empty name stands for hosts and the cluster.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -22,8 +22,8 @@ func protectGuests(p *planner) {
 		protect := Decision{Guest: g, Kind: Protect, Cause: SpecChanged, Details: Details{Changes: []*homelabv1.Change{change.Protect()}}}
 		switch created := p.has(g, Create, Recreate); {
 		case !created && !slices.ContainsFunc(p.Drift(g).Hardware(), change.SetsProtection):
-		case g.Condition.Health == assess.Unwell && !p.acts(g), p.leftAlone(g) && !p.blockedAt(g, Boot).Blocks(): // some adopted VMs are never seen to boot
-			p.note(g, block.Info("its protection flag is left for later, because it would stop the work that waits"))
+		case g.Condition.Health == assess.Unhealthy && !p.acts(g), p.leftAlone(g) && !p.blockedAt(g, Boot).Blocks(): // some adopted VMs are never seen to boot
+			p.note(g, blocker.Info("its protection flag is left for later, because it would stop the work that waits"))
 		case !created && mayChange(p, g).Blocks():
 			p.note(g, mayChange(p, g).After("its protection flag is left for later: "))
 		default:

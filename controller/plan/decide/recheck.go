@@ -8,13 +8,13 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/loss"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // A plan is as old as the steps that ran before. So the controller observes again just before it sends a step that
@@ -22,11 +22,11 @@ import (
 // asks again. Any other ends the step at once.
 
 // Recheck returns why a step must not be carried out now.
-func Recheck(st *assess.State, s *homelabv1.Step) block.Reason {
+func Recheck(st *assess.State, s *homelabv1.Step) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(s.GetGuest())
 	if g == nil {
-		return block.Refused("guest " + s.GetGuest() + " no longer exists")
+		return blocker.Refused("guest " + s.GetGuest() + " no longer exists")
 	}
 	if p.policy.omits(SpecChanged) {
 		g = assess.MovingTo(g, nil)
@@ -40,7 +40,7 @@ func Recheck(st *assess.State, s *homelabv1.Step) block.Reason {
 
 // doubtWhileSilent turns a refusal into "unknown" while a running server does not answer, because the others count it as
 // a lost vote. What speaks against any change of the VM does not depend on that.
-func doubtWhileSilent(p *planner, g *assess.Guest, v block.Reason) block.Reason {
+func doubtWhileSilent(p *planner, g *assess.Guest, v blocker.Reason) blocker.Reason {
 	if v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED || !p.InCluster(g) {
 		return v
 	}
@@ -48,34 +48,34 @@ func doubtWhileSilent(p *planner, g *assess.Guest, v block.Reason) block.Reason 
 	if silence == "" || (g.VM != nil && mayChange(p, g).Blocks()) {
 		return v
 	}
-	return block.Skipped(silence).And(v)
+	return blocker.Skipped(silence).And(v)
 }
 
 // RecheckQuorum returns why the cluster cannot do without a guest for a moment. The only server may always be interrupted.
-func RecheckQuorum(st *assess.State, guest string) block.Reason {
+func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(guest)
 	if g == nil || !p.InCluster(g) || !g.HoldsCluster() || isDown(g) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	member := p.EtcdMember(g)
 	switch {
 	case fact.IsNo(p.Cluster.Etcd):
-		return doubtWhileSilent(p, g, block.Refused(p.Cluster.Etcd.GetReason()))
+		return doubtWhileSilent(p, g, blocker.Refused(p.Cluster.Etcd.GetReason()))
 	case !fact.IsYes(p.Cluster.Etcd):
-		return block.Skipped("etcd does not answer" + block.Because(p.Cluster.Etcd))
+		return blocker.Skipped("etcd does not answer" + blocker.Because(p.Cluster.Etcd))
 	case member == nil, member.GetLearner(), p.Cluster.Voters == 1:
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	if t := p.Cluster.Tally().Down(member); !t.Holds() {
-		return doubtWhileSilent(p, g, block.Refused(t.Afterwards()))
+		return doubtWhileSilent(p, g, blocker.Refused(t.Afterwards()))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // recheckWithHost returns why a guest must not go down with its host now. The servers of a host stop together, so they are
 // counted together.
-func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	v := mayChange(p, g)
 	isLast := s.GetAction() == homelabv1.Action_ACTION_STOP
 	if s.GetAction() == homelabv1.Action_ACTION_DRAIN && protectionOf(p, g).Blocks() {
@@ -83,7 +83,7 @@ func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reaso
 		isLast = true
 	}
 	stopsVoter := isLast && !s.GetRestarts() && g.HoldsCluster()
-	lossAccepted := s.GetPausesCluster() || p.Want.Operation.WithoutQuorum
+	lossAccepted := s.GetPausesCluster() || p.Desired.Operation.WithoutQuorum
 	if v.Blocks() || !stopsVoter || lossAccepted {
 		return v
 	}
@@ -91,10 +91,10 @@ func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reaso
 	return mayStopServers(p, g.Host, together)
 }
 
-func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	op := assess.OperationKind("")
-	if p.Want.Operation != nil {
-		op = p.Want.Operation.Kind
+	if p.Desired.Operation != nil {
+		op = p.Desired.Operation.Kind
 	}
 	check := action.Of(s.GetAction()).Check
 	keepsVM := op == assess.OpRemove || op == assess.OpRejoin
@@ -104,21 +104,21 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	case check == action.MayLeave && (keepsVM || g.VM == nil || g.Situation != assess.Stopped):
 		return recheckLeave(p, g, s)
 	case check == action.MayDestroy && g.VM == nil && g.Situation == assess.Absent:
-		return block.Reason{} // the VM is gone already
+		return blocker.Reason{} // the VM is gone already
 	case g.VM == nil && g.Blocked.Blocks():
 		return g.Blocked
 	case g.VM == nil:
-		return block.Refused("its VM no longer exists")
+		return blocker.Refused("its VM no longer exists")
 	case s.GetUuid() != "" && g.VM.GetUuid() != s.GetUuid(), g.Owner.Generation != s.GetGeneration():
-		return block.Refused("its VM is not the one in the plan")
+		return blocker.Refused("its VM is not the one in the plan")
 	case s.GetRestores():
 		return recheckOnlyServer(p, g, s)
 	case s.GetRestarts() && s.GetPausesCluster() && g.Responds() && p.Quorum.SurelyLost():
-		return block.Refused("the other server is down, so Kubernetes would not come back after the pause").With(wayout.Status.To("to see why"))
+		return blocker.Refused("the other server is down, so Kubernetes would not come back after the pause").With(remediation.Status.To("to see why"))
 	}
 	switch op {
 	case assess.OpDestroy:
-		if p.Want.Operation.DataDisks {
+		if p.Desired.Operation.DataDisks {
 			g = assess.DroppingDataDisks(g)
 		}
 		_, v := mayDestroy(p, g, withCluster, true)
@@ -126,7 +126,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	case assess.OpForgetCluster, assess.OpRestore:
 		switch {
 		case op == assess.OpForgetCluster && p.Cluster.Answers():
-			return block.Refused("a server of the old cluster answers again").With(wayout.K3sStatus.To("see"))
+			return blocker.Refused("a server of the old cluster answers again").With(remediation.K3sStatus.To("see"))
 		case !givenUp(p, g):
 			return mayChange(p, g)
 		}
@@ -168,12 +168,12 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	if p.Deletes(g.Name) {
 		what = forDeletion
 	}
-	_, v := mayDestroy(p, g, what, p.Want.Destroy[g.Name] || op == assess.OpRecreate || what == forDeletion)
+	_, v := mayDestroy(p, g, what, p.Desired.Destroy[g.Name] || op == assess.OpRecreate || what == forDeletion)
 	renewedMeanwhile := op == assess.OpRecreateOutdated && !p.Outdated(g).Any()
 	asked := what == forDeletion || (op != "" && !renewedMeanwhile)
 	begun := g.Situation == assess.Stopped && g.Record.Recreating
 	if mayBeNeedless := !asked && !begun && check == action.MayStop; mayBeNeedless && !v.Blocks() && !stillNeedsRecreation(p, g) {
-		v = block.Refused("it is healthy again: " + g.Condition.Text(p.Now))
+		v = blocker.Refused("it is healthy again: " + g.Condition.Text(p.Now))
 	}
 	return v
 }
@@ -184,24 +184,24 @@ func stillNeedsRecreation(p *planner, g *assess.Guest) bool {
 }
 
 // recheckLeave returns why a guest must not leave the cluster now. The guest has no VM, or its VM or k3s is stopped.
-func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	l, v := mayLeave(p, g)
 	switch {
 	case v.Blocks():
 		return v
 	case !l.Any():
-		return block.Reason{}
+		return blocker.Reason{}
 	case s.GetMemberId() != "" && l.Member != nil && l.Member.GetId() != s.GetMemberId():
-		return block.Refused("its etcd member is not the one in the plan")
-	case p.Want.Operation.Is(assess.OpRemove, assess.OpRejoin):
+		return blocker.Refused("its etcd member is not the one in the plan")
+	case p.Desired.Operation.Is(assess.OpRemove, assess.OpRejoin):
 		return p.Cluster.OtherLearner(g.Member()) // its k3s was stopped for that
 	}
 	// The Node and member belong to an earlier VM, or the VM was stopped and runs again.
 	if state, why := p.Membership(g); g.VM != nil && state != cluster.Stale {
-		return block.Refused("its VM runs, so its Node and etcd member may belong to it" + block.Because(&homelabv1.Fact{Reason: why}))
+		return blocker.Refused("its VM runs, so its Node and etcd member may belong to it" + blocker.Because(&homelabv1.Fact{Reason: why}))
 	}
 	if !l.Dead() {
-		return block.Refused("its Node or etcd member is still running: an old VM or another machine may have its name")
+		return blocker.Refused("its Node or etcd member is still running: an old VM or another machine may have its name")
 	}
 	return p.Cluster.OtherLearner(g.Member())
 }
@@ -217,7 +217,7 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 	case st.ClusterExists && len(st.Cluster.Found) > 0:
 		return "there already is a cluster: k3s was seen on " + strings.Join(st.Cluster.Found, ", ")
 	case st.ClusterExists:
-		return "there already is a cluster: created before, with the first server " + st.Want.Cluster.GetFirstGuest()
+		return "there already is a cluster: created before, with the first server " + st.Desired.Cluster.GetFirstGuest()
 	}
 	_, v := mayInit(newPlanner(st), created)
 	v.Text = st.Advise(v.Worded()).Words
@@ -226,23 +226,23 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 
 // RecheckLoss returns what the guest's VM now holds beyond the list in its destroy step. moved are the
 // slots of the disks that go to the holder.
-func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) block.Reason {
+func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(destroy.GetGuest())
 	if g == nil || g.VM == nil {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	l := loss.Of(g.VM, append(slices.Clone(moved), destroy.GetKept().GetSlot())...)
-	if destroy.GetKept() == nil && !st.Want.Operation.Deletes() && !st.Want.Destroy[g.Name] {
+	if destroy.GetKept() == nil && !st.Desired.Operation.Deletes() && !st.Desired.Destroy[g.Name] {
 		claims, known := claimsOnDisk(p, g, diskslot.System)
-		if clusterEnds := st.Want.Operation.Is(assess.OpRestore, assess.OpForgetCluster); !known && !clusterEnds {
-			return block.Skipped("it is unknown whether pods have volumes on its system disk")
+		if clusterEnds := st.Desired.Operation.Is(assess.OpRestore, assess.OpForgetCluster); !known && !clusterEnds {
+			return blocker.Skipped("it is unknown whether pods have volumes on its system disk")
 		}
 		l.Claims = claims
 	}
-	if more := loss.Beyond(destroy.GetLoss(), l); more != "" {
-		return block.Refused(fmt.Sprintf("VM %d now holds what the plan did not name: %s", g.VMID, more)).With(
+	if more := loss.Unlisted(destroy.GetLoss(), l); more != "" {
+		return blocker.Refused(fmt.Sprintf("VM %d now holds what the plan did not name: %s", g.VMID, more)).With(
 			later("nothing of it was destroyed; run the same command again for a new plan"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

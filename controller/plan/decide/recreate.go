@@ -8,10 +8,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // recreateGuests recreates the guests that need it, as far as that is safe.
@@ -24,7 +24,7 @@ func recreateGuests(p *planner, needs needs) {
 		}
 	}
 	for _, g := range doubtfulFirst(p, guests) {
-		named := p.Want.Destroy[g.Name]
+		named := p.Desired.Destroy[g.Name]
 		l, v := mayDestroy(p, g, forRecreation, named)
 		if v.Blocks() && startInstead(p, g, v) {
 			continue
@@ -52,7 +52,7 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 	switch {
 	case p.MissingSystemDisk(g) != nil:
 		return Interrupted, "its recreation was interrupted, and continues"
-	case g.Target != nil && g.Condition.Health != assess.Unwell:
+	case g.Target != nil && g.Condition.Health != assess.Unhealthy:
 		why := cmp.Or(whyNoMigration(p, g).Headline(), requested)
 		return SpecChanged, fmt.Sprintf("the Spec has it on %s; it is recreated there, because %s", g.Target.Name, why)
 	}
@@ -60,14 +60,14 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 }
 
 // recreate adds the recreation of a guest that mayDestroy has allowed. soaking is the result of stillSoaking.
-func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Guest, cause Cause, reason string) *Decision {
+func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Guest, cause Cause, reason string) *Decision {
 	awaitSoak(p, soaking, Recreate)
 	next := p.Recreated(g)
 	same := "VMID, MACs and uuid"
 	if g.Target != nil {
 		same = "VMID and MACs"
 	}
-	memory := p.capacity.CheckRecreation(p.AtTarget(g), new(block.Reasons))
+	memory := p.capacity.CheckRecreation(p.AtTarget(g), new(blocker.Reasons))
 	c, needs := provideImages(p, p.AtTarget(g), "again, with the same "+same+": "+describeVM(next, memory))
 	p.capacity.ReserveRecreation(g, memory)
 	c.Slots = next.Disks().Returning()
@@ -94,7 +94,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 		}
 	}
 	if l.First && next.Want.IsServer() {
-		p.note(g, block.Warning("until it is back, the other server alone has the cluster's data"))
+		p.note(g, blocker.Warning("until it is back, the other server alone has the cluster's data"))
 	}
 	if l.Votes() && !next.Want.IsServer() {
 		p.demoted = g.Name
@@ -103,26 +103,26 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 }
 
 // gentlerWay returns the command that may make a recreation needless, or the zero Way.
-func gentlerWay(p *planner, g *assess.Guest) wayout.Way {
-	broken := g.Off() || g.Condition.Health == assess.Unwell
+func gentlerWay(p *planner, g *assess.Guest) remediation.Way {
+	broken := g.Off() || g.Condition.Health == assess.Unhealthy
 	if !broken || p.LeftWithData(g) || p.MissingSystemDisk(g) != nil {
-		return wayout.Way{}
+		return remediation.Way{}
 	}
-	if way := ToWake("to keep its disk and only start it", g); way.Command == wayout.Start {
+	if way := ToWake("to keep its disk and only start it", g); way.Command == remediation.Start {
 		return way
 	}
 	if mayInterrupt(p, g).Blocks() {
-		return wayout.Way{}
+		return remediation.Way{}
 	}
 	return ToWake("to keep its disk and only restart it", g)
 }
 
 // refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
-func refuseRecreation(p *planner, g *assess.Guest, v block.Reason) {
+func refuseRecreation(p *planner, g *assess.Guest, v blocker.Reason) {
 	v = v.After(g.Condition.Text(p.Now) + "\n")
 	switch until := electionEnds(p, g, v); {
 	case !until.IsZero():
-		v = waitUntil(p, v.As(block.Waiting).And(block.Info(fmt.Sprintf("it may have been the etcd leader: the others get %s to elect a new one", electionTime))), until)
+		v = waitUntil(p, v.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("it may have been the etcd leader: the others get %s to elect a new one", electionTime))), until)
 	case mayChange(p, g).Blocks(), mayUseDisks(g).Blocks(), p.LeftWithData(g):
 	case g.Off(), g.Hangs():
 		v = v.With(ToWake("to start it as it is", g))
@@ -132,12 +132,12 @@ func refuseRecreation(p *planner, g *assess.Guest, v block.Reason) {
 
 // startInstead starts or resumes a guest whose recreation is refused, because that loses nothing. It does not while a
 // host is silent, or while the cluster does not answer for an unknown reason. It reports whether it handled the guest.
-func startInstead(p *planner, g *assess.Guest, v block.Reason) bool {
+func startInstead(p *planner, g *assess.Guest, v blocker.Reason) bool {
 	c := p.Cluster
 	answers := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == ""
 	silent := g.Want.IsMember() && p.Spec.K3s != nil && !answers
 	switch {
-	case !g.Off(), v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, silent, p.Want.Destroy[g.Name]:
+	case !g.Off(), v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, silent, p.Desired.Destroy[g.Name]:
 		return false
 	case mayChange(p, g).Blocks(), mayUseDisks(g).Blocks(), g.Want.IsServer() && g.Host.ClockOff().Blocks():
 		return false
@@ -163,7 +163,7 @@ const electionTime = 20 * time.Second
 
 // electionEnds returns until when the cluster may be electing a new leader after the loss of this server. It returns
 // zero if that cannot be the cause of v.
-func electionEnds(p *planner, g *assess.Guest, v block.Reason) time.Time {
+func electionEnds(p *planner, g *assess.Guest, v blocker.Reason) time.Time {
 	c := g.Condition
 	answers := fact.IsYes(p.Cluster.API) && fact.IsYes(p.Cluster.Etcd)
 	mayElect := g.Want.IsServer() && p.Cluster.Split == "" && !answers
@@ -180,18 +180,18 @@ func electionEnds(p *planner, g *assess.Guest, v block.Reason) time.Time {
 const firstBackOff = 5 * time.Minute
 
 // backOff returns why a guest is not recreated yet, or no longer.
-func backOff(p *planner, g *assess.Guest) block.Reason {
+func backOff(p *planner, g *assess.Guest) blocker.Reason {
 	if v := assess.Parked(g); v.Blocks() {
 		return v
 	}
 	n := assess.FailedRecreations(g)
 	if n == 0 {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	until := g.Record.Began.Add(firstBackOff << (n - 1))
 	if !until.After(p.Now) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	return block.Skipped(fmt.Sprintf("it was recreated at %s and did not become healthy", g.Record.Began.Format(time.TimeOnly))).With(
-		wayout.Wait(until, "the next attempt is at "+until.Format(time.TimeOnly)))
+	return blocker.Skipped(fmt.Sprintf("it was recreated at %s and did not become healthy", g.Record.Began.Format(time.TimeOnly))).With(
+		remediation.Wait(until, "the next attempt is at "+until.Format(time.TimeOnly)))
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // rename gives the guest's VM, and the VMs that keep its disks, the new name that the Spec has for it. It reports
@@ -19,7 +19,7 @@ func rename(p *planner, g *assess.Guest) bool {
 	}
 	r := &Renaming{From: g.Want.Was, To: g.Name, VM: p.AwaitsRename(g)}
 	subject := g
-	v := block.Reason{}
+	v := blocker.Reason{}
 	if r.VM {
 		subject = p.Guest(r.From)
 		v = subject.Blocked
@@ -27,7 +27,7 @@ func rename(p *planner, g *assess.Guest) bool {
 			v = mayChange(p, subject)
 		}
 	}
-	if p.Want.Operation == nil && !p.policy.omits(SpecChanged) {
+	if p.Desired.Operation == nil && !p.policy.omits(SpecChanged) {
 		v = cmp.Or(v, carryDisks(p, g, r))
 	}
 	switch {
@@ -44,18 +44,18 @@ func rename(p *planner, g *assess.Guest) bool {
 
 // carryDisks adds the VMs to r that keep disks of the guest under its old name, and notes those that must wait. It
 // returns why a guest without a VM must wait too: it would be created with empty disks.
-func carryDisks(p *planner, g *assess.Guest, r *Renaming) (held block.Reason) {
+func carryDisks(p *planner, g *assess.Guest, r *Renaming) (held blocker.Reason) {
 	waits := func(at inventory.Place) bool {
-		v := mayRenameKeeper(p, at)
+		v := mayRenameRollbackDiskVM(p, at)
 		if !v.Blocks() {
 			return false
 		}
 		v = v.After(fmt.Sprintf("VM %d on %s keeps disks of it under the name %s, because ", at.VM.GetVmid(), at.Host, r.From)).With(
-			wayout.Edit("guests."+g.Name+".was", r.From, `keep "was: `+r.From+`" in the Spec until an apply has renamed that VM`))
+			remediation.Edit("guests."+g.Name+".was", r.From, `keep "was: `+r.From+`" in the Spec until an apply has renamed that VM`))
 		if _, holder := assess.HeldGuest(at.Guest); holder && !r.VM && g.VM == nil {
-			held = v.As(block.Skipped)
+			held = v.As(blocker.Skipped)
 		} else {
-			p.noteOn(g.Name, at.Host, v.As(block.Warning))
+			p.noteOn(g.Name, at.Host, v.As(blocker.Warning))
 		}
 		return true
 	}
@@ -68,13 +68,13 @@ func carryDisks(p *planner, g *assess.Guest, r *Renaming) (held block.Reason) {
 	return held
 }
 
-// mayRenameKeeper returns why a VM that keeps disks cannot be renamed now.
-func mayRenameKeeper(p *planner, at inventory.Place) block.Reason {
+// mayRenameRollbackDiskVM returns why a VM that keeps disks cannot be renamed now.
+func mayRenameRollbackDiskVM(p *planner, at inventory.Place) blocker.Reason {
 	switch h := p.Fleet.Hosts[at.Host]; {
 	case h == nil:
-		return block.Refused("the Spec does not list that host")
+		return blocker.Refused("the Spec does not list that host")
 	case h.Blocked.Blocks():
-		return block.Skipped("that host cannot be changed now")
+		return blocker.Skipped("that host cannot be changed now")
 	case !h.Obs.GetTakesBack():
 		return assess.OldAgent(h.Name, "for that")
 	}

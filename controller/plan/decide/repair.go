@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A guest that a person stopped, that went down with its host, or that never was healthy is started. Otherwise its
@@ -23,9 +23,9 @@ import (
 
 // repair is the answer to an unhealthy guest.
 type repair struct {
-	kind    Kind         // Start, Resume, Reset, RestartK3s, Recreate or Nothing
-	instead string       // why the guest is not recreated, if that needs saying
-	blocked block.Reason // why nothing is done, or not yet
+	kind    Kind           // Start, Resume, Reset, RestartK3s, Recreate or Nothing
+	instead string         // why the guest is not recreated, if that needs saying
+	blocked blocker.Reason // why nothing is done, or not yet
 }
 
 // chooseRepair chooses what to do about an unhealthy guest. It never starts a server that was removed from the cluster.
@@ -46,15 +46,15 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 
 func repairByPolicy(p *planner, g *assess.Guest) repair {
 	c := g.Condition
-	named := p.Want.Destroy[g.Name]
+	named := p.Desired.Destroy[g.Name]
 	switch {
 	case onlyNeedsStart(p, g):
 		return repair{kind: Start}
 	case (waitsForMount(g) || resumesMove(p, g)) && !named:
 		return repair{}
-	case c.Health != assess.Unwell, g.Situation == assess.Booted && !repairable(c.Signal):
+	case c.Health != assess.Unhealthy, g.Situation == assess.Booted && !repairable(c.Signal):
 		return repair{} // joinMembers reports problems of membership
-	case c.Signal == "", g.Situation == assess.Booting && g.Want.IsMember() && p.Spec.K3s != nil && !p.ClusterExists:
+	case c.Signal == "", g.Situation == assess.StillBooting && g.Want.IsMember() && p.Spec.K3s != nil && !p.ClusterExists:
 		return repair{} // its boot is awaited
 	}
 	if v := mayRepair(p, g); v.Blocks() {
@@ -94,11 +94,11 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	case awaitsCluster(p, g) && (recreates || nextAttempt(p, g, "", "").kind == Recreate):
 		// With a cluster it would not be repaired in place, so a cluster that is only out of sight must not cause that.
 		if other := uncheckedMember(p, g); other != nil {
-			return repair{blocked: block.Skipped(fmt.Sprintf("%s\nit is unknown whether a cluster exists, because %s could not be checked%s",
-				g.Condition.Text(p.Now), other.Name, block.Because(other.Look.GetK3S().GetLooked()))).With(ToWake("to start it as it is", g))}
+			return repair{blocked: blocker.Skipped(fmt.Sprintf("%s\nit is unknown whether a cluster exists, because %s could not be checked%s",
+				g.Condition.Text(p.Now), other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).With(ToWake("to start it as it is", g))}
 		}
 	}
-	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; %s", keeps, wayout.Recreate.To("to recreate it instead", g.Name)))
+	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; %s", keeps, remediation.Recreate.To("to recreate it instead", g.Name)))
 }
 
 // uncheckedMember returns another member that may be running k3s unseen, or nil. Members that are off or silent do not
@@ -117,16 +117,16 @@ func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
 }
 
 // awaitRoom blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
-func awaitRoom(p *planner, g *assess.Guest) block.Reason {
+func awaitRoom(p *planner, g *assess.Guest) blocker.Reason {
 	for _, name := range volumeStorages(g.VM) {
 		s := g.Host.Storages[name]
 		writesNeedRoom := s.GetType() != "lvm"
-		if full := writesNeedRoom && space.Exhausted(s); full || space.LackOf(s.GetThinPool()).StopsWrites {
-			return block.Refused(fmt.Sprintf("%s; storage %s of %s is full", g.Condition.Text(p.Now), name, g.Host.Name)).With(
-				wayout.Manual("make room there").FollowedBy(wayout.Apply.To("then, to resume it")))
+		if full := writesNeedRoom && space.Exhausted(s); full || space.ShortageOf(s.GetThinPool()).StopsWrites {
+			return blocker.Refused(fmt.Sprintf("%s; storage %s of %s is full", g.Condition.Text(p.Now), name, g.Host.Name)).With(
+				remediation.Manual("make room there").FollowedBy(remediation.Apply.To("then, to resume it")))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // onlyNeedsStart reports whether a guest is stopped for a reason that is no fault of its own.
@@ -141,31 +141,31 @@ func onlyNeedsStart(p *planner, g *assess.Guest) bool {
 }
 
 // mayRepair returns why an unhealthy guest is not repaired, or not yet.
-func mayRepair(p *planner, g *assess.Guest) block.Reason {
+func mayRepair(p *planner, g *assess.Guest) blocker.Reason {
 	c := g.Condition
 	text := c.Text(p.Now)
 	switch {
 	case !repairable(c.Signal):
 		return withoutRepair(p, g)
 	case k3sStarting(p, g):
-		return block.Waiting("has just booted, and its k3s is still starting")
-	case g.Policy() == spec.PolicyReport && !p.Want.Destroy[g.Name]:
-		return block.Refused(text + "; its policy is report, so you decide").With(waysByHand(g)...)
+		return blocker.Waiting("has just booted, and its k3s is still starting")
+	case g.Policy() == spec.PolicyReport && !p.Desired.Destroy[g.Name]:
+		return blocker.Refused(text + "; its policy is report, so you decide").With(waysByHand(g)...)
 	case c.Due:
-		return block.Reason{}
+		return blocker.Reason{}
 	case g.Host.JustBooted() && !c.OfK3s():
-		return block.Skipped(fmt.Sprintf("%s; its host has just booted, so nothing is done before %s", text, c.DueAt.Format(time.TimeOnly))).With(ToWake("to act now", g))
+		return blocker.Skipped(fmt.Sprintf("%s; its host has just booted, so nothing is done before %s", text, c.DueAt.Format(time.TimeOnly))).With(ToWake("to act now", g))
 	case c.OfK3s() && escalating(p, g):
-		return block.Waiting(text + "; it may still start by itself (timeouts.join)")
+		return blocker.Waiting(text + "; it may still start by itself (timeouts.join)")
 	case c.OfK3s() && !g.K3sDeadAndUntried():
-		return block.Skipped(text).With(
-			wayout.Wait(c.DueAt, "it may still start by itself until "+c.DueAt.Format(time.TimeOnly)+" (timeouts.join)").FollowedBy(wayout.Apply.To("after that")))
+		return blocker.Skipped(text).With(
+			remediation.Wait(c.DueAt, "it may still start by itself until "+c.DueAt.Format(time.TimeOnly)+" (timeouts.join)").FollowedBy(remediation.Apply.To("after that")))
 	case c.DueAt.IsZero():
-		return block.Skipped(text + ", so it is not restarted").With(wayout.Why.To("check its address, its firewall and the bridge of "+g.Host.Name, g.Name))
+		return blocker.Skipped(text + ", so it is not restarted").With(remediation.Why.To("check its address, its firewall and the bridge of "+g.Host.Name, g.Name))
 	case p.CordonedByOthers(g):
-		return block.Waiting(text + "; its Node is cordoned, so it may be rebooting (timeouts.boot)")
+		return blocker.Waiting(text + "; its Node is cordoned, so it may be rebooting (timeouts.boot)")
 	}
-	return block.Waiting(fmt.Sprintf("%s; nothing is done before this has lasted for %s (timeouts.unwellAfter)", text, g.Want.Timeouts.UnwellAfter))
+	return blocker.Waiting(fmt.Sprintf("%s; nothing is done before this has lasted for %s (timeouts.unwellAfter)", text, g.Want.Timeouts.UnwellAfter))
 }
 
 // nextAttempt returns the mildest repair that has not been tried since the guest was last healthy. If keeps gives a
@@ -185,7 +185,7 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 			do = homelabv1.Action_ACTION_START
 		}
 		if n := g.Attempts(do); n >= assess.MaxAttempts {
-			return repair{blocked: block.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy", c.Text(p.Now), n)).With(waysByHand(g)...)}
+			return repair{blocked: blocker.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy", c.Text(p.Now), n)).With(waysByHand(g)...)}
 		}
 		return repair{kind: kind, instead: instead}
 	case c.Signal != assess.SignalStopped && g.Attempts(homelabv1.Action_ACTION_RESET) == 0 && !qemuSilent:
@@ -197,13 +197,13 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 	if qemuSilent {
 		tried = "its QEMU does not answer, so it cannot be reset"
 	}
-	return repair{blocked: block.Refused(fmt.Sprintf("%s\n%s, and it is not recreated automatically: %s", c.Text(p.Now), tried, keeps)).With(
-		wayout.Restart.To("to stop and start it", g.Name), wayout.Recreate.To("to recreate it, without its system disk", g.Name))}
+	return repair{blocked: blocker.Refused(fmt.Sprintf("%s\n%s, and it is not recreated automatically: %s", c.Text(p.Now), tried, keeps)).With(
+		remediation.Restart.To("to stop and start it", g.Name), remediation.Recreate.To("to recreate it, without its system disk", g.Name))}
 }
 
 // waysByHand are the ways out of an unhealthy guest that a person must decide about.
-func waysByHand(g *assess.Guest) []wayout.Way {
-	return []wayout.Way{toSeeWhy(g), ToWake("to try it with its disk", g), wayout.Recreate.To("to recreate it", g.Name)}
+func waysByHand(g *assess.Guest) []remediation.Way {
+	return []remediation.Way{toSeeWhy(g), ToWake("to try it with its disk", g), remediation.Recreate.To("to recreate it", g.Name)}
 }
 
 // repairable reports whether a signal may lead to a repair.
@@ -216,28 +216,28 @@ func repairable(s assess.Signal) bool {
 }
 
 // withoutRepair refuses a signal that has no repair, and says what a person can do about it.
-func withoutRepair(p *planner, g *assess.Guest) block.Reason {
-	v := block.Refused(g.Condition.Text(p.Now))
-	notRecreated := block.Refused(v.Text + "; it is not recreated for that alone")
-	startAgent := wayout.OnHost(g.Host.Name, "start qemu-guest-agent in it; its console", "qm terminal %d", g.VMID).Then(wayout.Apply)
+func withoutRepair(p *planner, g *assess.Guest) blocker.Reason {
+	v := blocker.Refused(g.Condition.Text(p.Now))
+	notRecreated := blocker.Refused(v.Text + "; it is not recreated for that alone")
+	startAgent := remediation.OnHost(g.Host.Name, "start qemu-guest-agent in it; its console", "qm terminal %d", g.VMID).Then(remediation.Apply)
 	switch signal := g.Condition.Signal; {
 	case signal == assess.SignalWrongMachine:
-		return v.And(block.Info("no command is run there")).With(wayout.Manual("find the machine with its address").Then(wayout.Plan))
+		return v.And(blocker.Info("no command is run there")).With(remediation.Manual("find the machine with its address").Then(remediation.Plan))
 	case signal == assess.SignalCloudInit:
-		return notRecreated.With(wayout.Why.To("to see its log", g.Name), wayout.Manual("correct the cause").Then(wayout.Recreate, g.Name))
+		return notRecreated.With(remediation.Why.To("to see its log", g.Name), remediation.Manual("correct the cause").Then(remediation.Recreate, g.Name))
 	case signal == assess.SignalWrongAddress:
 		return notRecreated.With(p.Edit("guests."+g.Name, "check its bridge and guests.%s.networks", g.Name))
 	case signal != assess.SignalSSHRefused:
 		return v.With(toSeeWhy(g))
 	case g.Record.MovedFrom != "":
-		return v.And(block.Info("Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it")).With(startAgent)
+		return v.And(blocker.Info("Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it")).With(startAgent)
 	case g.Look.GetSshWhy() == assess.SSHAuth && !g.NeverBooted():
-		return v.And(block.Info("it does not accept the SSH key of this host's agent")).With(startAgent)
+		return v.And(blocker.Info("it does not accept the SSH key of this host's agent")).With(startAgent)
 	case fact.IsNo(g.VM.GetGuestAgent()):
-		return notRecreated.And(block.Info("its guest agent does not answer either, so it may be stuck in its boot")).With(
-			wayout.Restart.To("to stop and start it", g.Name), wayout.OnHost(g.Host.Name, "to see its console", "qm terminal %d", g.VMID), wayout.Recreate.To("to recreate it", g.Name))
+		return notRecreated.And(blocker.Info("its guest agent does not answer either, so it may be stuck in its boot")).With(
+			remediation.Restart.To("to stop and start it", g.Name), remediation.OnHost(g.Host.Name, "to see its console", "qm terminal %d", g.VMID), remediation.Recreate.To("to recreate it", g.Name))
 	}
-	return notRecreated.With(wayout.InGuest(g.Name, "to start SSH through its guest agent", "systemctl restart ssh"), wayout.GuestLogs.To("if that does not help", g.Name))
+	return notRecreated.With(remediation.InGuest(g.Name, "to start SSH through its guest agent", "systemctl restart ssh"), remediation.GuestLogs.To("if that does not help", g.Name))
 }
 
 // k3sStarting reports whether a member booted so recently that its k3s may still come up by itself. An escalation
@@ -251,13 +251,13 @@ func k3sStarting(p *planner, g *assess.Guest) bool {
 }
 
 // removedFromCluster refuses to start a stopped server that was removed from the cluster.
-func removedFromCluster(p *planner, g *assess.Guest) block.Reason {
+func removedFromCluster(p *planner, g *assess.Guest) blocker.Reason {
 	if !p.LeftWithData(g) {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	v := block.Refused("it was removed from the cluster and still has its data, so it is not started: it might create a second cluster").With(wayout.Recreate.To("to recreate it", g.Name))
+	v := blocker.Refused("it was removed from the cluster and still has its data, so it is not started: it might create a second cluster").With(remediation.Recreate.To("to recreate it", g.Name))
 	if p.DiskForUndo(g) != nil { // an undo may have been interrupted
-		v = v.With(wayout.Undo.To("to give it its old system disk back", g.Name))
+		v = v.With(remediation.Undo.To("to give it its old system disk back", g.Name))
 	}
 	return v
 }
@@ -299,7 +299,7 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 	case !known:
 		return "it is unknown whether pods have volumes on it"
 	case len(claims) > 0:
-		return "pods have volumes on it (" + block.Few(claims, 3) + ")"
+		return "pods have volumes on it (" + blocker.JoinFirst(claims, 3) + ")"
 	}
 	return ""
 }
@@ -311,7 +311,7 @@ func repairInPlace(p *planner, g *assess.Guest, r repair) {
 		startIfPossible(p, g, Unhealthy, reason)
 		return
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	f.Add(mayChange(p, g))
 	f.Add(mayUseDisks(g))
 	if r.kind == RestartK3s && !g.K3sDead() {

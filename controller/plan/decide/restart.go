@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/action"
 )
 
@@ -63,7 +63,7 @@ func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	}
 	for _, g := range p.guests {
 		if u := updates[g.Name]; g.Want.IsAgent() && action.Upgrades(u.changes) {
-			p.note(g, block.Skipped(u.reason+" is left for later: servers come first, and "+p.Servers[behind].Name+" is not upgraded now"))
+			p.note(g, blocker.Skipped(u.reason+" is left for later: servers come first, and "+p.Servers[behind].Name+" is not upgraded now"))
 			delete(updates, g.Name)
 		}
 	}
@@ -96,7 +96,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	switch {
 	case r.DrainVia == nil:
 	case p.Node(g).GetCordoned() && !p.OwnCordon(g):
-		p.note(d.Outcome(), block.Info("its Node stays cordoned, because homelab did not cordon it"))
+		p.note(d.Outcome(), blocker.Info("its Node stays cordoned, because homelab did not cordon it"))
 	default:
 		r.Uncordons = true
 	}
@@ -108,7 +108,7 @@ func announcePause(p *planner, d *Decision) {
 		d.PausesCluster = true
 	}
 	if d.PausesCluster {
-		p.note(d.Guest, block.Warning("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
+		p.note(d.Guest, blocker.Warning("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
 	}
 }
 
@@ -127,7 +127,7 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 			continue
 		}
 		n := needs[g.Name]
-		_, drained := p.Want.Drained[g.Want.Host]
+		_, drained := p.Desired.Drained[g.Want.Host]
 		restarts := n.restart.reason != "" || updates[g.Name].reason != "" || n.follow != ""
 		interrupted := restarts || n.recreate || g.Target != nil || p.started(g)
 		if staysCordoned := interrupted || drained || g.Condition.Health != assess.Healthy; staysCordoned || p.leftAlone(g) || mayChange(p, g).Blocks() {

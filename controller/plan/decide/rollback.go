@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/mark"
 )
 
 // rollBack removes the half-built VM of a guest, if it has one. It returns why that is blocked.
-func rollBack(p *planner, g *assess.Guest) block.Reason {
+func rollBack(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Situation != assess.HalfBuilt {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	v := mayRollBack(p, g.Abandoned)
 	if v.Blocks() {
@@ -26,7 +26,7 @@ func rollBack(p *planner, g *assess.Guest) block.Reason {
 }
 
 // mayRollBack returns why an interrupted creation or destruction must not be rolled back now.
-func mayRollBack(p *planner, open *assess.Intent) block.Reason {
+func mayRollBack(p *planner, open *assess.Intent) blocker.Reason {
 	return cmp.Or(open.Host.Blocked, p.GuardRollBack(open))
 }
 
@@ -50,7 +50,7 @@ func rollBackTemplate(p *planner, open *assess.Intent, cause Cause) *Decision {
 	case p.shared[key] != nil:
 	case there != nil && !there.GetHalfBuilt():
 	case !p.Images.CanRollBack(open):
-		p.noteHost(open.Host.Name, block.Busy(fmt.Sprintf("a task may still be running on template %d", id.GetVmid())))
+		p.noteHost(open.Host.Name, blocker.Busy(fmt.Sprintf("a task may still be running on template %d", id.GetVmid())))
 	case !p.policy.omits(cause):
 		p.shared[key] = p.add(Decision{Kind: RollBack, Cause: cause, Details: Details{Intent: open}})
 	}

@@ -5,32 +5,32 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // needsSettingAside reports whether a guest has data that the cluster cannot use, and no other fault that comes first.
 func needsSettingAside(p *planner, g *assess.Guest) bool {
-	booting := g.Situation == assess.Booting && g.Condition.Health == assess.OnItsWay
+	booting := g.Situation == assess.StillBooting && g.Condition.Health == assess.Booting
 	inReach := g.Situation == assess.Booted || g.Situation == assess.Stopped || booting
-	return p.ClusterExists && inReach && p.Stray(g).Why != ""
+	return p.ClusterExists && inReach && p.UnusableData(g).Why != ""
 }
 
 // setAside stops the k3s of a stray, and removes it. A server keeps its data in another folder. The guest's join is a
 // decision of its own. setAside returns why it does nothing.
-func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
-	stray := p.Stray(g)
+func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
+	stray := p.UnusableData(g)
 	if needsPerson := !stray.Proven && cause != Requested; needsPerson || stray.Overwritten {
-		return block.Refused(stray.Text()).With(stray.Ways(g.Name)...)
+		return blocker.Refused(stray.Text()).With(stray.Ways(g.Name)...)
 	}
 	d := Decision{Guest: g, Kind: SetAside, Cause: cause, Reason: stray.Why}
 	l, v := maySetAside(p, g)
 	if v.Blocks() {
 		return v.After(stray.Why + "\n")
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	if g.Want.IsServer() {
 		f.Add(g.Host.ClockOff())
 	}
@@ -52,32 +52,32 @@ func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	if !d.Boots {
 		checkReinstall(p, g)
 	}
-	d.Departure = &Departure{Leaving: l, Reason: stray.Why}
+	d.Departure = &MemberRemoval{Removal: l, Reason: stray.Why}
 	if l.Any() {
 		d.Departure.Via, _ = healthyServer(p, g)
 	}
 	p.add(d)
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // maySetAside returns what the cluster still has under a stray's name, and why that must stay.
-func maySetAside(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
+func maySetAside(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason) {
 	if v := mayStart(p, g); v.Blocks() {
-		return cluster.Leaving{}, v
+		return cluster.Removal{}, v
 	}
 	if v := p.Cluster.MayJoin(); v.Blocks() {
-		return cluster.Leaving{}, v
+		return cluster.Removal{}, v
 	}
-	var f block.Reasons
+	var f blocker.Reasons
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	if fact.IsYes(l.Member.GetHealthy()) {
-		f.Refuse("the cluster has a healthy etcd member with its name, %s", cluster.MemberName(l.Member)).Offer(wayout.K3sMembers.To("see"))
+		f.Refuse("the cluster has a healthy etcd member with its name, %s", cluster.MemberName(l.Member)).Offer(remediation.K3sMembers.To("see"))
 	}
 	return l, f.Reason()
 }
 
 // rejoinStray sets aside a stray that a person named, with the other servers of its cluster, and joins them.
-func rejoinStray(p *planner, g *assess.Guest) block.Reason {
+func rejoinStray(p *planner, g *assess.Guest) blocker.Reason {
 	if v := setAside(p, g, Requested); v.Blocks() {
 		return v
 	}
@@ -93,28 +93,28 @@ func rejoinStray(p *planner, g *assess.Guest) block.Reason {
 		}
 	}
 	if len(p.Cluster.Rejected) > 0 {
-		p.noteFleet(block.Warning("the cluster of " + g.Name + " is given up: what only it has stored is no longer in Kubernetes"))
+		p.noteFleet(blocker.Warning("the cluster of " + g.Name + " is given up: what only it has stored is no longer in Kubernetes"))
 	}
 	joinAll(p, guests)
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // refuseStrayVIP refuses joins while a stray keeps the shared address. A guest would join the wrong cluster through
 // it, because a restore keeps the CA and the token.
-func refuseStrayVIP(p *planner) block.Reason {
+func refuseStrayVIP(p *planner) blocker.Reason {
 	for _, s := range p.servers {
-		if s.Look.GetK3S().GetHoldsVip() && p.Stray(s).Why != "" && !p.has(s, SetAside) {
-			return block.Skipped(s.Name + " has the shared address, and is not in the cluster").With(toSeeWhy(s))
+		if s.Look.GetK3S().GetHoldsVip() && p.UnusableData(s).Why != "" && !p.has(s, SetAside) {
+			return blocker.Skipped(s.Name + " has the shared address, and is not in the cluster").With(toSeeWhy(s))
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // recheckSetAside returns why a stray's k3s must not be stopped now, or why its remains must not leave the cluster.
-func recheckSetAside(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+func recheckSetAside(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	l, v := maySetAside(p, g)
 	if !v.Blocks() && l.Member != nil && s.GetAction() == homelabv1.Action_ACTION_LEAVE && l.Member.GetId() != s.GetMemberId() {
-		return block.Refused("its etcd member is not the one in the plan")
+		return blocker.Refused("its etcd member is not the one in the plan")
 	}
 	return v
 }

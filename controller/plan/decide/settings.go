@@ -6,14 +6,14 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // restartNeed is the restart that a running guest needs for its settings.
@@ -92,7 +92,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 	for _, c := range append(slices.DeleteFunc(p.Drift(g).Hardware(), change.SetsProtection), p.Drift(g).Inside()...) {
 		text := action.ChangeText(c)
 		if change.InGuest(c.GetSetting()) && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
-			p.note(g, block.Info(text+" is left for later: it has not booted"))
+			p.note(g, blocker.Info(text+" is left for later: it has not booted"))
 			continue
 		}
 		if slices.Contains(lostSlots(g), c.GetSetting()) {
@@ -105,12 +105,12 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
 		if key := c.GetSetting(); g.Target != nil && c.GetTo() != "" && (key == "pci" || key == "usb") {
-			p.note(g, block.Info(text+" is left until it is on "+g.Target.Name).With(thenApply))
+			p.note(g, blocker.Info(text+" is left until it is on "+g.Target.Name).With(thenApply))
 			continue
 		}
 		lacks := hostLacks(p, g, c)
 		if lacks.Blocks() && g.Target != nil {
-			p.note(g, block.Skipped(fmt.Sprintf("%s is left until it is on %s: %s", text, g.Target.Name, strings.TrimPrefix(lacks.Headline(), c.GetSetting()+": "))).With(thenApply))
+			p.note(g, blocker.Skipped(fmt.Sprintf("%s is left until it is on %s: %s", text, g.Target.Name, strings.TrimPrefix(lacks.Headline(), c.GetSetting()+": "))).With(thenApply))
 			continue
 		}
 		if v := mayApplyChange(p, g, c, lacks); v.Blocks() {
@@ -121,13 +121,13 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 		switch c.GetCost() {
 		case homelabv1.ChangeCost_CHANGE_COST_RECREATE:
 			if c.GetSetting() == "k3s.role" && c.GetTo() == "" {
-				p.note(g, block.Info("the Spec no longer has it in the cluster").With(wayout.Remove.To("to take it out", g.Name)))
+				p.note(g, blocker.Info("the Spec no longer has it in the cluster").With(remediation.Remove.To("to take it out", g.Name)))
 			} else {
 				atRecreation = append(atRecreation, c)
 			}
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_REFUSED:
-			p.note(g, assess.WhyNot(g, c).After(text+" is not possible: "))
+			p.note(g, assess.ExplainRefusal(g, c).After(text+" is not possible: "))
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_RESTART:
 			if postponeRestart(p, g, text+" needs a restart") {
@@ -153,10 +153,10 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 
 // noteAtRecreation notes the changes that wait for a new system disk.
 func noteAtRecreation(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
-	v := block.Info(strings.Join(change.RecreateTexts(changes), "\n")).With(
-		wayout.Recreate.To("this is optional, because it replaces the system disk; with this Spec applied", g.Name))
+	v := blocker.Info(strings.Join(change.RecreateTexts(changes), "\n")).With(
+		remediation.Recreate.To("this is optional, because it replaces the system disk; with this Spec applied", g.Name))
 	if g.SettingsKnown() {
-		v = v.With(wayout.Renew.To("or for all guests that wait"))
+		v = v.With(remediation.Renew.To("or for all guests that wait"))
 	}
 	p.note(g, v)
 }
@@ -166,7 +166,7 @@ func pendingRestart(p *planner, g *assess.Guest) string {
 	const waits = " in Proxmox waits for its next start"
 	ofSpec, others := p.Drift(g).Pending()
 	if others != "" {
-		p.note(g, block.Info(others+waits).With(wayout.Restart.To("to restart it", g.Name)))
+		p.note(g, blocker.Info(others+waits).With(remediation.Restart.To("to restart it", g.Name)))
 	}
 	if ofSpec == "" || postponeRestart(p, g, ofSpec+waits) {
 		return ""
@@ -178,7 +178,7 @@ func pendingRestart(p *planner, g *assess.Guest) string {
 func postponeRestart(p *planner, g *assess.Guest, reason string) bool {
 	v := p.policy.postpones(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
 	if !v.Blocks() && g.NotStopped() && g.Want.Standby() {
-		v = block.Info(reason + ", and the Spec says state: stopped").With(wayout.Stop.To("to stop it", g.Name))
+		v = blocker.Info(reason + ", and the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name))
 	}
 	if v.Blocks() {
 		p.note(g, v)
@@ -196,11 +196,11 @@ func ChangeTexts(changes []*homelabv1.Change) string {
 }
 
 // hostLacks returns what the guest's present host lacks for a change. Without it, the guest would not start again.
-func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
+func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason {
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
-	var all block.Reasons
+	var all blocker.Reasons
 	if c.GetSetting() == "options.cpu" && g.Record.Image == g.Want.Image {
 		assess.CheckProcessor(p.State, g, &all)
 	}
@@ -230,19 +230,19 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
 }
 
 // mayApplyChange returns the reasons against a change. lacks is what hostLacks has found.
-func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks block.Reason) block.Reason {
-	var all block.Reasons
+func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks blocker.Reason) blocker.Reason {
+	var all blocker.Reasons
 	slot, _, _ := strings.Cut(c.GetSetting(), ".")
 	switch v := g.Disks().ForeignAt(slot); {
 	case v != nil && slot == diskslot.System:
-		return block.Refused(foreignText(v) + ", so it is not changed")
+		return blocker.Refused(foreignText(v) + ", so it is not changed")
 	case v != nil:
-		return block.Refused(foreignText(v) + ", so it is not changed").With(p.Edit("guests."+g.Name+".dataDisks", "choose another slot in guests.%s.dataDisks", g.Name))
+		return blocker.Refused(foreignText(v) + ", so it is not changed").With(p.Edit("guests."+g.Name+".dataDisks", "choose another slot in guests.%s.dataDisks", g.Name))
 	case change.Releases(c):
 		return mayRelease(p, g, slot)
 	}
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
-		return block.Reason{}
+		return blocker.Reason{}
 	}
 	key := change.Key(c.GetSetting())
 	if key == "networks" && change.IsAddress(c.GetSetting()) { // not the gateway, which may be a guest
@@ -255,8 +255,8 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks bloc
 			all.Add(mayUseHolder(p, g))
 		} else if v := detachedDisk(g, c); v != nil {
 			all.Refuse("disk %s was detached from VM %d and is still there, so it gets no empty one", v.GetVolid(), g.VMID).Offer(
-				wayout.OnHost(g.Host.Name, "to attach the old one", "qm set %d --%s %s", g.VMID, c.GetSetting(), v.GetVolid()),
-				wayout.OnHost(g.Host.Name, "for a new one, first give the old one to another VM", "qm disk move %d %s --target-vmid VMID", g.VMID, v.GetSlot()))
+				remediation.OnHost(g.Host.Name, "to attach the old one", "qm set %d --%s %s", g.VMID, c.GetSetting(), v.GetVolid()),
+				remediation.OnHost(g.Host.Name, "for a new one, first give the old one to another VM", "qm disk move %d %s --target-vmid VMID", g.VMID, v.GetSlot()))
 		}
 	}
 	return all.Reason()

@@ -7,10 +7,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // An apply deletes the dropped guests that its request names, by the rules of hlctl guests delete. They go one at a time
@@ -50,7 +50,7 @@ func deleteDropped(p *planner, guests []*assess.Guest) {
 	t = deleteInTurn(p, withoutNeeded(p, guests), t)
 	if n := len(p.deletedVoters); n > 0 {
 		last := p.deletedVoters[n-1]
-		warnOfTolerance(p, last.Guest, cluster.Leaving{Member: last.Departure.Member, Left: t})
+		warnOfTolerance(p, last.Guest, cluster.Removal{Member: last.Departure.Member, Left: t})
 	}
 }
 
@@ -65,8 +65,8 @@ func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
 		if len(missing) == 0 || !g.Want.IsMember() || !fact.IsYes(p.Node(g).GetReady()) || onlyShrinks(p, g) {
 			return false
 		}
-		p.block(g, Delete, block.Skipped(fmt.Sprintf("not deleted yet (%s), because %s cannot join the cluster", whyDeleted(p, g), block.Few(missing, 3))).With(
-			later("once that has joined, run the same command again"), wayout.Delete.To("to delete it now", g.Name)))
+		p.block(g, Delete, blocker.Skipped(fmt.Sprintf("not deleted yet (%s), because %s cannot join the cluster", whyDeleted(p, g), blocker.JoinFirst(missing, 3))).With(
+			later("once that has joined, run the same command again"), remediation.Delete.To("to delete it now", g.Name)))
 		return true
 	})
 }
@@ -96,20 +96,20 @@ func missingMembers(p *planner) (names []string) {
 
 // onlyShrinks reports whether a lower count deletes a member while others of its role stay. That may be meant to make room.
 func onlyShrinks(p *planner, g *assess.Guest) bool {
-	_, surplus := p.Want.Delete[g.Name]
+	_, surplus := p.Desired.Delete[g.Name]
 	return surplus && slices.ContainsFunc(p.guests, func(other *assess.Guest) bool {
 		return other.Want.IsMember() && other.Want.IsServer() == g.Want.IsServer() && fact.IsYes(p.Node(other).GetReady())
 	})
 }
 
 func whyDeleted(p *planner, g *assess.Guest) string {
-	return cmp.Or(p.Want.Delete[g.Name], "it is no longer in the Spec")
+	return cmp.Or(p.Desired.Delete[g.Name], "it is no longer in the Spec")
 }
 
 // deleteInTurn deletes the guests one after the other. t counts etcd's voters before that, and the result afterwards.
 func deleteInTurn(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.Tally {
 	for _, g := range guests {
-		then := &planner{State: p.Expecting(t), ledger: p.ledger, capacity: p.capacity}
+		then := &planner{State: p.WithVoters(t), ledger: p.ledger, capacity: p.capacity}
 		if v := deleteOne(then, g); v.Blocks() {
 			p.block(g, Delete, v)
 			if l, _ := p.Leaving(g); l.Votes() && l.Dead() {
@@ -125,7 +125,7 @@ func deleteInTurn(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.T
 }
 
 // deleteOne deletes a dropped guest in an apply, or returns why not.
-func deleteOne(p *planner, g *assess.Guest) block.Reason {
+func deleteOne(p *planner, g *assess.Guest) blocker.Reason {
 	reason := whyDeleted(p, g)
 	v := cmp.Or(refuseUnknownHost(g), g.Blocked, p.policy.postpones(Decision{Guest: g, Cause: SpecChanged, Disrupts: stopsIfAny(g), Reason: "it must be stopped"}))
 	switch {
@@ -133,7 +133,7 @@ func deleteOne(p *planner, g *assess.Guest) block.Reason {
 		v = deleteLost(p, g, SpecChanged, reason)
 	case v.Blocks():
 	case p.stuckVoter != "" && p.HealthyVoter(g):
-		v = block.Skipped(p.stuckVoter + " is down and must leave first, or the cluster would survive fewer failures")
+		v = blocker.Skipped(p.stuckVoter + " is down and must leave first, or the cluster would survive fewer failures")
 	case rollBack(p, g).Blocks(): // already noted
 	case g.VM == nil:
 		v = mayBeElsewhere(p)
@@ -158,14 +158,14 @@ func stopsIfAny(g *assess.Guest) Disruption {
 
 // refuseLastServer refuses to delete a member while the Spec has no server for its cluster. No agent looks into a dropped
 // guest, so the cluster could not even be asked.
-func refuseLastServer(p *planner, g *assess.Guest) block.Reason {
+func refuseLastServer(p *planner, g *assess.Guest) blocker.Reason {
 	joined := func(g *assess.Guest) bool { return g.Record.Joined }
 	switch {
 	case !g.HoldsCluster() || g.Stated != nil || p.JoinsExisting():
 	case slices.ContainsFunc(p.Guests, (*assess.Guest).HoldsCluster):
 	case p.Spec.K3s != nil && p.ClusterExists && !p.Cluster.Answers(), p.Spec.K3s == nil && slices.ContainsFunc(p.Guests, joined):
-		return block.Refused("no other server of the cluster is left in the Spec").With(
-			wayout.Edit("guests", "", "put one back").Then(wayout.Apply), wayout.Edit("guests", "", "to destroy the whole cluster, put all back").Then(wayout.Destroy))
+		return blocker.Refused("no other server of the cluster is left in the Spec").With(
+			remediation.Edit("guests", "", "put one back").Then(remediation.Apply), remediation.Edit("guests", "", "to destroy the whole cluster, put all back").Then(remediation.Destroy))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }

@@ -5,13 +5,13 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pveparse"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // placeSnippets follows a migration by an administrator or by Proxmox HA, whatever host the Spec names. Proxmox leaves
@@ -28,7 +28,7 @@ func placeSnippets(p *planner, _ assess.Operation) {
 		}
 		vm := places[0].VM
 		h := p.Fleet.Hosts[places[0].Host]
-		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation).Volume; volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
+		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Desired.Fleet, g.Record.Generation).Volume; volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
 			placeSnippet(p, assess.AsFound(g, places[0]), vm, SnippetWork{Volume: volid, VMHost: h}, holders[volid])
 		}
 	}
@@ -67,13 +67,13 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 	case !fact.IsYes(work.VMHost.Obs.GetStoragesKnown()):
 		return
 	case s == nil || fact.IsNo(s.GetActive()):
-		p.noteOn(g.Name, work.VMHost.Name, block.Warning(fmt.Sprintf("it cannot start on %s, because storage %s with its cloud-init snippet is not active there", work.VMHost.Name, name)).With(
-			wayout.Manual("enable the storage there in Proxmox")))
+		p.noteOn(g.Name, work.VMHost.Name, blocker.Warning(fmt.Sprintf("it cannot start on %s, because storage %s with its cloud-init snippet is not active there", work.VMHost.Name, name)).With(
+			remediation.Manual("enable the storage there in Proxmox")))
 		return
 	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Obs.GetPlacesSnippets() || slices.Contains(s.GetHookScripts(), file):
 		return
 	case !writesEach && lacks(mark.NetworkDataOf):
-		p.noteOn(g.Name, work.VMHost.Name, assess.OldAgent(work.VMHost.Name, "to write its network data").As(block.Warning).After("it cannot start there: "))
+		p.noteOn(g.Name, work.VMHost.Name, assess.OldAgent(work.VMHost.Name, "to write its network data").As(blocker.Warning).After("it cannot start there: "))
 		return
 	case !has:
 		add(work.VMHost, "it is missing on "+work.VMHost.Name+", and the VM cannot start without it")
@@ -90,7 +90,7 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 // hasLeft reports whether a host's own agent wrote the snippet there, and no VM there uses it. A copy that a person
 // has made stays.
 func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool {
-	keys := mark.OwnSnippet([]string{volid}, p.Want.Fleet, g.Generation).HostKeyNames(p.Want.Fleet, g.Name, g.Generation)
+	keys := mark.OwnSnippet([]string{volid}, p.Desired.Fleet, g.Generation).HostKeyNames(p.Desired.Fleet, g.Name, g.Generation)
 	wrote := func(key string) bool { return slices.Contains(h.Obs.GetHostKeys(), key) }
 	uses := func(vm *homelabv1.VirtualMachine) bool {
 		return !fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid)
@@ -99,17 +99,17 @@ func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool 
 }
 
 // checkNetworkData refuses to migrate a VM with our network data to a host whose agent would not write that snippet.
-func checkNetworkData(p *planner, g *assess.Guest, f *block.Reasons) {
-	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Want.Fleet, g.Generation) != "" && !g.Target.Obs.GetWritesNetworkData() {
+func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
+	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Generation) != "" && !g.Target.Obs.GetWritesNetworkData() {
 		f.Add(assess.OldAgent(g.Target.Name, "to write its network data"))
 	}
 }
 
 // warnOfInterfaceNames warns if a recreation replaces Proxmox's network data with ours. g is the next generation.
 func warnOfInterfaceNames(p *planner, g *assess.Guest) {
-	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Want.Fleet, g.Owner.Generation) != ""
-	getsOurs := p.Want.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
+	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Owner.Generation) != ""
+	getsOurs := p.Desired.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
 	if g.VM != nil && g.Want.IsMember() && getsOurs && !hasOurs {
-		p.note(g, block.Warning("its interface eth0 gets the image's own name, such as ens18\nif something in the cluster needs eth0, first write flannel-iface: eth0 into k3s.config"))
+		p.note(g, blocker.Warning("its interface eth0 gets the image's own name, such as ens18\nif something in the cluster needs eth0, first write flannel-iface: eth0 into k3s.config"))
 	}
 }

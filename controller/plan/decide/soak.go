@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 )
 
 // A guest must stay healthy for timeouts.soak before the next one is interrupted. Package rollout sees to that
@@ -23,12 +23,12 @@ func stillSoaking(p *planner, needs needs) *assess.Guest {
 }
 
 // mayObserveSoak returns why the soak of a guest cannot be observed. Then no other guest is recreated. g may be nil.
-func mayObserveSoak(g *assess.Guest) block.Reason {
+func mayObserveSoak(g *assess.Guest) blocker.Reason {
 	switch {
 	case g == nil:
-		return block.Reason{}
+		return blocker.Reason{}
 	case g.VM == nil:
-		return block.Skipped(fmt.Sprintf("%s was just recreated and cannot be seen now; it must stay healthy for %s first", g.Name, g.Want.Timeouts.Soak))
+		return blocker.Skipped(fmt.Sprintf("%s was just recreated and cannot be seen now; it must stay healthy for %s first", g.Name, g.Want.Timeouts.Soak))
 	}
 	return g.Host.Blocked.After(fmt.Sprintf("%s was just recreated and must stay healthy for %s first: ", g.Name, g.Want.Timeouts.Soak))
 }

@@ -4,14 +4,14 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // startIfPossible starts a stopped VM, or says why not.
 func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
-	var f block.Reasons
+	var f blocker.Reasons
 	f.Add(mayStart(p, g))
 	if !followsNAS(p, g) {
 		f.Add(mayUseDisks(g))
@@ -26,7 +26,7 @@ func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 
 // wake adds a decision of the kind Start, Resume, Reset or RestartK3s.
 func wake(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
-	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Comeback: Comeback{Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)}})
+	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Startup: Startup{Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)}})
 }
 
 // decideBoot reports whether the plan waits for the guest's boot. The agent cannot see the boot of an adopted guest
@@ -36,8 +36,8 @@ func decideBoot(p *planner, g *assess.Guest) bool {
 	if !neverEntered || !g.Adopted() || g.Want.IsMember() {
 		return true
 	}
-	p.block(g, Boot, block.Info("homelab cannot run commands in it, so it only starts and stops it").With(
-		wayout.Manual("to change that, install and start qemu-guest-agent in it").Then(wayout.Adopt, g.Name)))
+	p.block(g, Boot, blocker.Info("homelab cannot run commands in it, so it only starts and stops it").With(
+		remediation.Manual("to change that, install and start qemu-guest-agent in it").Then(remediation.Adopt, g.Name)))
 	return false
 }
 
@@ -59,7 +59,7 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 	case g.Host.JustBooted():
 		reason = "its host has just booted" + waits
 	}
-	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Comeback: Comeback{Boots: true}})
+	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Startup: Startup{Boots: true}})
 }
 
 // startDroppedVoters starts servers that left the Spec and went down with their hosts, as far as the quorum needs them.
@@ -88,7 +88,7 @@ func rejoinReason(p *planner, g *assess.Guest) string {
 		return readyAgain
 	}
 	if !p.Quorum.Apart.Blocks() { // otherwise the guest is started to get its old address back
-		p.note(g, missing.As(block.Warning))
+		p.note(g, missing.As(blocker.Warning))
 	}
 	return ""
 }

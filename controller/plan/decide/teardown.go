@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -20,7 +20,7 @@ type teardown struct {
 }
 
 // noteOutcome records what destroyOne has decided for a guest. v is its result.
-func (t *teardown) noteOutcome(g *assess.Guest, v block.Reason) {
+func (t *teardown) noteOutcome(g *assess.Guest, v blocker.Reason) {
 	t.gone[g.Name] = v.Kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || !t.leftAlone(g)
 	for _, d := range t.byGuest[g.Name] {
 		switch {
@@ -44,7 +44,7 @@ func (t *teardown) mayClear(name string) (first []*Decision, may bool) {
 		}
 		return first, t.gone[g.Name] && !t.AwaitsRename(g)
 	}
-	return nil, !t.Want.OfOthers[name]
+	return nil, !t.Desired.OfOthers[name]
 }
 
 // freeHolders destroys the holders that remain: on other hosts, under earlier names, and of guests that left the Spec.
@@ -75,7 +75,7 @@ func (t *teardown) removeTheRest() {
 	needed := imagesOfGuests(t.planner, t.gone)
 	needed.why = "no guest is left that uses it"
 	needed.goesWith = t.removes
-	if len(t.Want.Others) > 0 {
+	if len(t.Desired.Others) > 0 {
 		needed.only = t.ownImages()
 	}
 	templates := templateNames(t.planner)
@@ -89,17 +89,17 @@ func (t *teardown) removeTheRest() {
 // ownImages returns the digits of the images that this Spec uses or used. An old image of another Spec is not among them.
 func (t *teardown) ownImages() map[string]bool {
 	own := map[string]bool{}
-	for _, image := range t.Want.Images {
-		own[assess.Short(image.SHA256)] = true
+	for _, image := range t.Desired.Images {
+		own[assess.ShortDigest(image.SHA256)] = true
 	}
 	for _, g := range t.guests {
-		own[assess.Short(g.Record.ImageSHA256)] = true
-		own[assess.Short(g.Record.CDROMSHA256)] = true
+		own[assess.ShortDigest(g.Record.ImageSHA256)] = true
+		own[assess.ShortDigest(g.Record.CDROMSHA256)] = true
 	}
 	add := func(name, sha256 string) {
-		shared := slices.ContainsFunc(t.Want.Others, func(o assess.OtherSpec) bool { return o.Spec.Images[name] != nil })
+		shared := slices.ContainsFunc(t.Desired.Others, func(o assess.OtherSpec) bool { return o.Spec.Images[name] != nil })
 		if t.Spec.Images[name] != nil && !shared {
-			own[assess.Short(sha256)] = true
+			own[assess.ShortDigest(sha256)] = true
 		}
 	}
 	for _, h := range t.Fleet.Order {
@@ -125,14 +125,14 @@ func onHost(h *inventory.Host, removes map[*homelabv1.VirtualMachine]*Decision) 
 
 // sweep removes the host keys that a host's agent generated for guests that are gone, and the snippets with those keys.
 func (t *teardown) sweep(h *inventory.Host) {
-	var files Sweeping
+	var files FileCleanup
 	for _, key := range h.Obs.GetHostKeys() {
-		guest, generation, ours := mark.HostKeyOf(key, t.Want.Fleet)
+		guest, generation, ours := mark.HostKeyOf(key, t.Desired.Fleet)
 		stays := t.Spec.Guests[guest] == nil && len(t.Fleet.Ours[guest]) > 0
 		if _, may := t.mayClear(guest); !ours || !may || stays {
 			continue
 		}
-		if snippets, used := t.snippetsNamed(h, mark.SnippetName(t.Want.Fleet, guest, generation)); !used {
+		if snippets, used := t.snippetsNamed(h, mark.SnippetName(t.Desired.Fleet, guest, generation)); !used {
 			files.Snippets = append(files.Snippets, snippets...)
 			files.Keys = append(files.Keys, key)
 		}

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // An old system disk boots with its own /etc/fstab, and its services start before any step can change a mount. So its
@@ -17,20 +17,20 @@ import (
 
 // mayUndoMounts refuses an old system disk whose applications could start on outdated files. If the undo goes on with other
 // mounts all the same, it returns a warning.
-func mayUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warning, refusal block.Reason) {
+func mayUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warning, refusal blocker.Reason) {
 	differences := strings.Join(mountDifferences(g, back), "\n")
 	if differences == "" {
 		return warning, refusal
 	}
-	if p.Want.Destroy[g.Name] || p.LastWorkedWith(g, back) {
-		return block.Warning(differences).With(wayout.Apply.To("afterwards, to give it the mounts of the Spec")), refusal
+	if p.Desired.Destroy[g.Name] || p.LastWorkedWith(g, back) {
+		return blocker.Warning(differences).With(remediation.Apply.To("afterwards, to give it the mounts of the Spec")), refusal
 	}
 	purpose := "if it had the same mounts, or to accept that"
 	if _, known := g.MountsOn(back); known {
 		purpose = "to accept that"
 	}
-	anyway := destroying(wayout.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
-	return warning, block.Refused(differences+"\nits applications could start on outdated files, and write to them").With(ToRead(back), anyway)
+	anyway := destroying(remediation.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
+	return warning, blocker.Refused(differences+"\nits applications could start on outdated files, and write to them").With(ToRead(back), anyway)
 }
 
 // mountDifferences describes each mount in which an old system disk is not known to be as the Spec says.

@@ -21,10 +21,10 @@ func guardWorkloads(p *planner) {
 		if d.Blocked.Blocks() || (!d.drains() && !stopsUndrained(p, d)) {
 			continue
 		}
-		repair := p.policy.heal || d.Cause == Unhealthy || d.Guest.Condition.Health == assess.Unwell
+		repair := p.policy.heal || d.Cause == Unhealthy || d.Guest.Condition.Health == assess.Unhealthy
 		d.Pods = &PodEnd{
 			Guarded:      !repair,
-			KeepsBudgets: p.Spec.K3s.KeepsBudgets(p.Want.Operation.InWindow()) && !p.Want.IgnoreBudgets[d.Guest.Name],
+			KeepsBudgets: p.Spec.K3s.KeepsBudgets(p.Desired.Operation.InWindow()) && !p.Desired.IgnoreBudgets[d.Guest.Name],
 		}
 		comesBack := d.TakesTurn() || p.joins(d.Guest)
 		if !repair && comesBack {

@@ -13,13 +13,13 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // BootGrace is how long after a host's boot its guests may still be booting.
@@ -46,7 +46,7 @@ type Host struct {
 	Want     *spec.Host
 	Seen     Observed
 	Obs      *homelabv1.Observation // nil unless the host answers now
-	Blocked  block.Reason           // why no step may run on it: a fault or a pause
+	Blocked  blocker.Reason         // why no step may run on it: a fault or a pause
 	Drained  bool                   // in maintenance, so its guests stay off
 	Removed  bool                   // a person removed it for good; only New sets this
 	Bridges  map[string]*homelabv1.Bridge
@@ -78,43 +78,43 @@ func newHost(want *spec.Host, seen Observed, paused string) *Host {
 }
 
 // block returns the reason why no step may run on a host that answers, if there is one.
-func (h *Host) block(paused string) block.Reason {
+func (h *Host) block(paused string) blocker.Reason {
 	o := h.Obs
 	switch {
 	case paused != "":
-		return block.Refused("all changes are paused: " + paused).With(wayout.Resume.To("to end that"))
+		return blocker.Refused("all changes are paused: " + paused).With(remediation.Resume.To("to end that"))
 	case o.GetPaused():
-		return block.Refused("changes on " + h.Name + " are paused by a file on it")
+		return blocker.Refused("changes on " + h.Name + " are paused by a file on it")
 	case fact.IsYes(o.GetShuttingDown()):
-		return block.Skipped(h.Name + " is shutting down")
+		return blocker.Skipped(h.Name + " is shutting down")
 	case fact.IsNo(o.GetPveCluster()):
-		return block.Refused("/etc/pve of " + h.Name + " is missing" + block.Because(o.GetPveCluster()))
+		return blocker.Refused("/etc/pve of " + h.Name + " is missing" + blocker.Because(o.GetPveCluster()))
 	case !fact.IsYes(o.GetPveCluster()):
-		return block.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + block.Because(o.GetPveCluster()))
+		return blocker.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + blocker.Because(o.GetPveCluster()))
 	case fact.IsNo(o.GetQuorate()):
-		return block.Refused("the PVE cluster of " + h.Name + " has no quorum" + block.Because(o.GetQuorate())).With(wayout.Hosts.To("Proxmox starts no VM until more of its hosts run"))
+		return blocker.Refused("the PVE cluster of " + h.Name + " has no quorum" + blocker.Because(o.GetQuorate())).With(remediation.Hosts.To("Proxmox starts no VM until more of its hosts run"))
 	case !fact.IsYes(o.GetQuorate()):
-		return block.Skipped("it is unknown whether " + h.Name + " is quorate" + block.Because(o.GetQuorate()))
+		return blocker.Skipped("it is unknown whether " + h.Name + " is quorate" + blocker.Because(o.GetQuorate()))
 	case fact.IsNo(o.GetDriver()):
-		return block.Refused("the driver on " + h.Name + " does not work" + block.Because(o.GetDriver()))
+		return blocker.Refused("the driver on " + h.Name + " does not work" + blocker.Because(o.GetDriver()))
 	case !fact.IsYes(o.GetDriver()):
-		return block.Skipped("it is unknown whether the driver on " + h.Name + " works" + block.Because(o.GetDriver()))
+		return blocker.Skipped("it is unknown whether the driver on " + h.Name + " works" + blocker.Because(o.GetDriver()))
 	case o.GetRootUsedPercent() > space.MaxRootPercent:
-		return block.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), space.MaxRootPercent))
+		return blocker.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), space.MaxRootPercent))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // InService reports whether the host is expected to answer: it is neither disabled nor removed.
 func (h *Host) InService() bool { return h.Want.Enabled && !h.Removed }
 
 // ClockOff returns a refusal if the host's clock is too far off for etcd work.
-func (h *Host) ClockOff() block.Reason {
+func (h *Host) ClockOff() blocker.Reason {
 	if off := h.Seen.ClockOffset.Abs(); off > k3s.MaxClockOffset {
-		return block.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, more than %.0f s is too much for etcd", h.Name, off.Seconds(), k3s.MaxClockOffset.Seconds())).With(
-			wayout.OnHost(h.Name, "to correct it", "systemctl restart chrony"))
+		return blocker.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, more than %.0f s is too much for etcd", h.Name, off.Seconds(), k3s.MaxClockOffset.Seconds())).With(
+			remediation.OnHost(h.Name, "to correct it", "systemctl restart chrony"))
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // Time converts a time of the host's clock to our clock. The zero time stays zero.
@@ -130,9 +130,9 @@ func (h *Host) Silence(now time.Time) string {
 	text := "host not seen"
 	switch h.Seen.State {
 	case homelabv1.HostState_HOST_STATE_SILENT:
-		text = "host silent" + block.Since(h.Seen.Since, now)
+		text = "host silent" + blocker.Since(h.Seen.Since, now)
 	case homelabv1.HostState_HOST_STATE_AGENT_GONE:
-		text = "agent gone" + block.Since(h.Seen.Since, now) + ", its host answers"
+		text = "agent gone" + blocker.Since(h.Seen.Since, now) + ", its host answers"
 	case homelabv1.HostState_HOST_STATE_UNKNOWN, homelabv1.HostState_HOST_STATE_UNSPECIFIED:
 		text = "host never seen"
 	case homelabv1.HostState_HOST_STATE_ONLINE, homelabv1.HostState_HOST_STATE_DEGRADED:

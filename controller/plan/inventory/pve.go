@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
@@ -177,19 +177,19 @@ func (f *Fleet) unseenOn(h *Host) string {
 	if h.Obs != nil && fact.IsYes(h.Obs.GetVmsKnown()) {
 		for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
 			if vm := h.VMs[vmid]; !fact.IsYes(vm.GetReadable()) {
-				return fmt.Sprintf("VM %d on %s cannot be read%s", vmid, h.Name, block.Because(vm.GetReadable()))
+				return fmt.Sprintf("VM %d on %s cannot be read%s", vmid, h.Name, blocker.Because(vm.GetReadable()))
 			}
 		}
 		if fact.IsYes(h.Obs.GetClusterVmidsKnown()) || f.throughPVE(h) {
 			return ""
 		}
-		return "the VMIDs on " + h.Name + " are unknown" + block.Because(h.Obs.GetClusterVmidsKnown())
+		return "the VMIDs on " + h.Name + " are unknown" + blocker.Because(h.Obs.GetClusterVmidsKnown())
 	}
 	if f.throughPVE(h) {
 		return ""
 	}
 	if h.Obs != nil {
-		return "the VMs on " + h.Name + " could not be listed" + block.Because(h.Obs.GetVmsKnown())
+		return "the VMs on " + h.Name + " could not be listed" + blocker.Because(h.Obs.GetVmsKnown())
 	}
 	return h.Name + ": " + h.Silence(f.in.Now)
 }

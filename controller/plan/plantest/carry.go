@@ -52,7 +52,7 @@ func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool
 			reboots[s.GetGuest()] = w.Hosts[s.GetHost()].VMs[s.GetVmid()].NeedsReboot
 		}
 	}
-	w.endDrains(p, well && !HeldUp(p))
+	w.endDrains(p, well && !IsBlocked(p))
 	return well && len(failed) == 0
 }
 

@@ -48,9 +48,9 @@ func (w *World) write(writes ...records.Write) error {
 
 // survey observes the world, corrects the records, and adds the observation to the health histories. last is the
 // stored Spec, or nil.
-func (w *World) survey(last *spec.Spec) assess.Seen {
-	seen := w.Seen()
-	want := w.Want()
+func (w *World) survey(last *spec.Spec) assess.Observed {
+	seen := w.Observed()
+	want := w.Desired()
 	want.Last = last
 	correct.Marks(want, seen, w.Now)
 	correct.Looks(want, seen)
@@ -68,7 +68,7 @@ func (w *World) survey(last *spec.Spec) assess.Seen {
 // BeginRun begins the run of a plan. Carry then takes its steps.
 func (w *World) BeginRun(p *homelabv1.Plan) {
 	w.dropUnusedRestore()
-	w.run = plan.RunOf(assess.Want{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Seen(), p)
+	w.run = plan.RunOf(assess.Desired{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Observed(), p)
 	w.started = map[string]bool{}
 	w.pauses = (w.op.Is(assess.OpStop) && w.op.Everyone) || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING && strings.Contains(n.GetText(), "Kubernetes does not answer")
@@ -78,7 +78,7 @@ func (w *World) BeginRun(p *homelabv1.Plan) {
 
 // begin stores what precedes a step.
 func (w *World) begin(run *records.Run, s *homelabv1.Step) error {
-	b := records.Beginning{Now: w.Now, UUID: w.UUID(), NewMAC: w.newMAC}
+	b := records.StepInput{Now: w.Now, UUID: w.UUID(), NewMAC: w.newMAC}
 	if s.GetAction() == homelabv1.Action_ACTION_CREATE {
 		memory := w.hardware(w.Spec.Guests[s.GetGuest()], s.GetHost(), w.Memory[s.GetGuest()]).GetMemoryBytes()
 		b.VM = records.NewVM{MemoryBytes: memory, ImageSHA256: s.GetImageSha256()}

@@ -69,7 +69,7 @@ func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 
 // AskWith is Ask with the outcomes that how chooses.
 func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) (*homelabv1.Plan, bool) {
-	p := w.PlanWith(func(want *assess.Want) { want.Operation = &op })
+	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &op })
 	w.named = op.On()
 	w.op = &op
 	defer func() {
@@ -81,7 +81,7 @@ func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) 
 
 // ApplyNaming is an apply with --destroy, in which each step has the outcome Well.
 func (w *World) ApplyNaming(guest string) *homelabv1.Plan {
-	p := w.PlanWith(func(want *assess.Want) { want.Destroy = map[string]bool{guest: true} })
+	p := w.PlanWith(func(want *assess.Desired) { want.Destroy = map[string]bool{guest: true} })
 	w.named = []string{guest}
 	defer func() { w.named = nil }()
 	w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
@@ -91,21 +91,21 @@ func (w *World) ApplyNaming(guest string) *homelabv1.Plan {
 // Prune is an apply with --prune whose deletions are all confirmed. order may rearrange the steps. As the controller does,
 // Prune checks each step again before it runs, and forgets the guests of which nothing is left.
 func (w *World) Prune(order func(*homelabv1.Plan) *homelabv1.Plan, how func(*homelabv1.Step) Outcome) (p *homelabv1.Plan, ok bool) {
-	pruning := func() assess.Want {
-		want := w.Want()
+	pruning := func() assess.Desired {
+		want := w.Desired()
 		want.Prune = true
 		return want
 	}
-	p = w.PlanWith(func(want *assess.Want) { want.Prune = true })
+	p = w.PlanWith(func(want *assess.Desired) { want.Prune = true })
 	w.named = p.GetByName()
 	defer func() { w.named = nil }()
 	ok = w.Apply(order(p), func(s *homelabv1.Step) Outcome {
-		if w.Dropped[s.GetGuest()] != nil && plan.Allowed(pruning(), w.Seen(), s, w.Now).GetReason() != "" {
+		if w.Dropped[s.GetGuest()] != nil && plan.Allowed(pruning(), w.Observed(), s, w.Now).GetReason() != "" {
 			return Fails
 		}
 		return how(s)
 	})
-	for _, g := range assess.Of(pruning(), w.Seen(), w.Now).Forgettable() {
+	for _, g := range assess.Of(pruning(), w.Observed(), w.Now).ObsoleteRecords() {
 		delete(w.Memory, g.Name)
 	}
 	return p, ok

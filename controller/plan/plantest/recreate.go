@@ -259,8 +259,8 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 
 // keep moves a VM's system disk to a new keeper VM.
 func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
-	name := w.Memory[vm.Guest].Keeper.Name
-	uuid := w.Memory[vm.Guest].Keeper.UUID
+	name := w.Memory[vm.Guest].RollbackDiskVM.Name
+	uuid := w.Memory[vm.Guest].RollbackDiskVM.UUID
 	w.mayMake(h, &homelabv1.Step{Id: s.GetId(), Guest: name, Vmid: s.GetHolderVmid()})
 	h.VMs[s.GetHolderVmid()] = &VM{
 		VMID: s.GetHolderVmid(), Name: "hl-kept-" + vm.Guest, UUID: uuid, Guest: name, Generation: vm.Generation,

@@ -20,7 +20,7 @@ func (w *World) expectRestore(server string) {
 }
 
 func (w *World) dropUnusedRestore() {
-	if assess.KeepsAgents(w.Cluster) && assess.Of(w.Want(), w.Seen(), w.Now).InRecreation == nil {
+	if assess.KeepsAgents(w.Cluster) && assess.Of(w.Desired(), w.Observed(), w.Now).InRecreation == nil {
 		w.Cluster = proto.CloneOf(w.Cluster)
 		w.Cluster.Restoration = nil
 	}

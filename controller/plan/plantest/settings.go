@@ -36,7 +36,7 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.
 		return
 	}
 	r := w.Memory[vm.Guest]
-	inside := change.Inside(w.Spec, wanted)
+	inside := change.GuestSettings(w.Spec, wanted)
 	target := change.Target(w.hardware(r.AsCreated(wanted), h.Name, r), vm.Hardware, applied)
 	for _, c := range s.GetChanges() {
 		switch {

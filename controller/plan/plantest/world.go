@@ -1,5 +1,5 @@
 // Package plantest models a fleet for the planner's tests and benchmarks: hosts, VMs and a k3s cluster as
-// plain data. Tests run steps in the model, and can make them fail. World holds the true state, and Seen
+// plain data. Tests run steps in the model, and can make them fail. World holds the true state, and Observed
 // returns what the planner can observe of it.
 //
 // The model checks each step by its own safety rules, not by the planner's, and records every breach in
@@ -122,7 +122,7 @@ type VM struct {
 	Pending  []string
 	// Mounts are the folders of its data disks in its /etc/fstab, by slot.
 	Mounts map[string]string
-	// Inside is what the guest itself has, as change.Inside names it.
+	// Inside is what the guest itself has, as change.GuestSettings names it.
 	Inside map[string]string
 	// Network are its addresses and gateway since its last start. Inside has those for the next one.
 	Network map[string]string
@@ -212,23 +212,23 @@ func (w *World) Mark(guest string, vmid int32, uuid string, generation int32) st
 	return mark.Make(w.key, Fleet, guest, vmid, uuid, generation)
 }
 
-// Want is the planner's first argument.
-func (w *World) Want() assess.Want {
-	return assess.Want{
+// Desired is the planner's first argument.
+func (w *World) Desired() assess.Desired {
+	return assess.Desired{
 		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Memory), Cluster: w.Cluster, LastVMIDs: w.Last,
 		Paused: w.Paused, VerifyMark: assess.VerifyWith(w.key, Fleet, nil), History: w.History, Drained: maps.Clone(w.Drained), Escalate: true,
 	}
 }
 
 // Plan observes as the controller does, and then plans.
-func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*assess.Want) {}) }
+func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*assess.Desired) {}) }
 
 // PlanWith is Plan for another request, such as that of heal.
-func (w *World) PlanWith(ask func(*assess.Want)) *homelabv1.Plan {
-	var asked assess.Want
+func (w *World) PlanWith(ask func(*assess.Desired)) *homelabv1.Plan {
+	var asked assess.Desired
 	ask(&asked)
 	seen := w.survey(asked.Last)
-	want := w.Want()
+	want := w.Desired()
 	ask(&want)
 	return plan.Make(want, seen, w.Now)
 }
@@ -244,7 +244,7 @@ func (w *World) Watch(d time.Duration) {
 	if d == 0 {
 		return
 	}
-	w.History = assess.Of(w.Want(), w.Seen(), w.Now).Track()
+	w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
 	w.Now = w.Now.Add(d)
 	for _, h := range w.History {
 		for i := range h {
@@ -276,7 +276,7 @@ func (w *World) newVM(g *spec.Guest, r records.Guest) *VM {
 	hw.DataDisks = nil
 	vm := &VM{
 		VMID: r.VMID, Name: g.Name, UUID: r.UUID, Guest: g.Name, Generation: r.Generation, Mark: w.Mark(g.Name, r.VMID, r.UUID, r.Generation),
-		Power: homelabv1.Power_POWER_STOPPED, Agent: g.IsAgent(), Memory: hw.GetMemoryBytes(), OnBoot: g.OnBoot, Hardware: hw, Inside: change.Inside(w.Spec, g),
+		Power: homelabv1.Power_POWER_STOPPED, Agent: g.IsAgent(), Memory: hw.GetMemoryBytes(), OnBoot: g.OnBoot, Hardware: hw, Inside: change.GuestSettings(w.Spec, g),
 	}
 	vm.takeNetwork()
 	return vm

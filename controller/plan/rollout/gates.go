@@ -90,7 +90,7 @@ func (ga *gates) open(q *queue, t *Task) {
 	for _, c := range ga.since {
 		t.await(c, Done)
 	}
-	if q.st.Want.Operation.Reboot() != nil && !t.TakesTurn() {
+	if q.st.Desired.Operation.Reboot() != nil && !t.TakesTurn() {
 		t.await(q.turns.last, Done)
 	}
 }

@@ -123,7 +123,7 @@ func (q *queue) awaitPrerequisites(t *Task) {
 			t.await(q.booted[g.Name], Booted)
 		}
 	}
-	checksHost := t.Kind == decide.VerifyCluster && q.st.Want.Operation.Is(assess.OpGate)
+	checksHost := t.Kind == decide.VerifyCluster && q.st.Desired.Operation.Is(assess.OpGate)
 	if phaseOf(t.Decision) == shrinking || t.Kind == decide.Reboot || isLastSnapshot(t) || checksHost {
 		q.awaitAll(t)
 	}

@@ -119,7 +119,7 @@ func startInOrder(q *queue) {
 		if t.Kind != decide.Start || t.Cause == decide.Requested || t.Cause == decide.AllGuests {
 			continue
 		}
-		if _, drained := q.st.Want.Drained[t.Guest.Host.Name]; drained {
+		if _, drained := q.st.Desired.Drained[t.Guest.Host.Name]; drained {
 			starts = append(starts, t)
 		}
 	}

@@ -37,7 +37,7 @@ func destroy(c *chain) {
 	}
 	s.Kept = d.Kept
 	s.HolderVmid = d.Kept.GetVmid()
-	s.HolderUuid = d.KeeperUUID
+	s.HolderUuid = d.RollbackDiskVMUUID
 }
 
 func destroyReason(c *chain) string {

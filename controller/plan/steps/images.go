@@ -33,7 +33,7 @@ func template(c *chain) {
 func prune(c *chain) {
 	p := c.Pruning
 	s := &homelabv1.Step{
-		Id: fmt.Sprintf("prune/%s/%s@%s", c.Host.Name, p.Name, assess.Short(p.SHA256)), Action: homelabv1.Action_ACTION_PRUNE, Host: c.Host.Name, Reason: c.Reason,
+		Id: fmt.Sprintf("prune/%s/%s@%s", c.Host.Name, p.Name, assess.ShortDigest(p.SHA256)), Action: homelabv1.Action_ACTION_PRUNE, Host: c.Host.Name, Reason: c.Reason,
 		Image: p.Name, ImageSha256: p.SHA256, Storage: p.Storage, ImageType: p.Type, Destroys: true,
 	}
 	switch t := p.Template; {

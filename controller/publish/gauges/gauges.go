@@ -57,8 +57,8 @@ var (
 	hostState     = gauge("homelab_host_state", "1 for the state that the host has, 0 for the others.", "host", "state")
 	hostSeen      = gauge("homelab_host_observation_timestamp_seconds", "When the host's agent last reported its state.", "host")
 	guestHealth   = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
-	guestUpkeep   = upkeepGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
-	hostUpkeep    = upkeepGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
+	guestPackages = newPackageGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
+	hostPackages  = newPackageGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
 	etcdFsync     = gauge("homelab_etcd_fsync_seconds", "The 99th percentile of how long the server's etcd waited for its disk, over about five minutes.", "guest", "host")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
@@ -70,7 +70,7 @@ var (
 // packageGauges describe the packages of a guest or of a host.
 type packageGauges struct{ updates, reboot *prometheus.Desc }
 
-func upkeepGauges(updates, reboot string, labels ...string) packageGauges {
+func newPackageGauges(updates, reboot string, labels ...string) packageGauges {
 	return packageGauges{
 		gauge(updates, "How many packages hlctl update would install, by the lists that the machine has.", labels...),
 		gauge(reboot, "1 if the machine has updates that count only after a reboot.", labels...),
@@ -101,7 +101,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.steps.Describe(out)
 	for _, d := range []*prometheus.Desc{
 		hostState, hostSeen, guestHealth, oldestCluster.margin, oldestCluster.voters, oneProblem, problems, paused,
-		guestUpkeep.updates, guestUpkeep.reboot, hostUpkeep.updates, hostUpkeep.reboot, etcdFsync,
+		guestPackages.updates, guestPackages.reboot, hostPackages.updates, hostPackages.reboot, etcdFsync,
 	} {
 		out <- d
 	}
@@ -124,7 +124,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 			continue
 		}
 		emitEnum(h.GetState(), homelabv1.HostState_name, "HOST_STATE_", func(state string, v float64) { emit(hostState, v, h.GetName(), state) })
-		hostUpkeep.emit(h.GetObservation().GetPackages(), emit, h.GetName())
+		hostPackages.emit(h.GetObservation().GetPackages(), emit, h.GetName())
 		if at := h.GetObservation().GetAt(); at != nil {
 			// Convert the time to our clock, because the host's may be wrong.
 			emit(hostSeen, float64(at.AsTime().UnixMilli()-h.GetClockOffsetMs())/1000, h.GetName())
@@ -132,7 +132,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	}
 	for _, g := range problem.AllGuests(now) {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
-		guestUpkeep.emit(g.GetLook().GetPackages(), emit, g.GetName(), g.GetHost())
+		guestPackages.emit(g.GetLook().GetPackages(), emit, g.GetName(), g.GetHost())
 		if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
 			emit(etcdFsync, disk.GetFsyncP99().AsDuration().Seconds(), g.GetName(), g.GetHost())
 		}

@@ -12,7 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // settle is how long a problem must be gone before its incident ends. So a loose cable causes one incident, and so
@@ -170,7 +170,7 @@ func afterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time
 	case r.GetState() == store.StateInterrupted, sum.GetContinues():
 	case failed && !is:
 		text := fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\n%v",
-			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), wayout.ShowRun.To("See", fmt.Sprint(r.GetRun())))
+			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), remediation.ShowRun.To("See", fmt.Sprint(r.GetRun())))
 		return []change{{key: runs, now: store.Incident{Since: at}, text: text}}
 	case succeeded && is: // do not wait to settle: the next run may be far off
 		return []change{{key: runs, now: was, ends: true, text: fmt.Sprintf("Run %d succeeded, %s after the failure", r.GetRun(), human.Span(at.Sub(was.Since)))}}

@@ -65,8 +65,8 @@ func New(cfg Config) (*Notifier, error) {
 	return &Notifier{services: services, quiet: q}, err
 }
 
-// Looked compares the problems of an observed status with the open incidents.
-func (n *Notifier) Looked(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
+// Observed compares the problems of an observed status with the open incidents.
+func (n *Notifier) Observed(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
 	if n != nil {
 		problems := problem.Of(s, n.Now())
 		n.update(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return compare(open, s, problems, at) })

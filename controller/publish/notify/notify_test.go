@@ -109,7 +109,7 @@ func (r *rig) look(t *testing.T, after time.Duration, crashed ...int) {
 	f.Began = r.now
 	f.Crash(crashed...)
 	f.Guest(2).Reason += "\nthe log of its console: password is hunter2"
-	r.Looked(t.Context(), r.st, f.Status)
+	r.Observed(t.Context(), r.st, f.Status)
 	for _, f := range r.later {
 		f(t.Context())
 	}

@@ -15,9 +15,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/web"
 )
 
@@ -48,7 +48,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	if all, err := p.sessions(ctx); err != nil {
 		return nil, err
 	} else if len(all) >= maxSessions {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d sessions; %v", len(all), wayout.Sessions.To("revoke some"))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "there are %d sessions; %v", len(all), remediation.Sessions.To("revoke some"))
 	}
 	secret := rand.Text()
 	now := p.now().UTC()
@@ -80,7 +80,7 @@ func (p *Portal) RevokeSession(ctx context.Context, req *controllerv1.RevokeSess
 	if _, err := p.table.Get(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
-	if err := p.table.Forget(ctx, req.GetId()); err != nil {
+	if err := p.table.Delete(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
 	p.end(req.GetId())
@@ -97,7 +97,7 @@ func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
 	for _, s := range all {
 		if p.now().Before(s.Expires) {
 			valid = append(valid, s)
-		} else if err := p.table.Forget(ctx, s.ID); err != nil {
+		} else if err := p.table.Delete(ctx, s.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -144,12 +144,12 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err != nil && !errors.Is(err, http.ErrNoCookie) && !errors.Is(err, errdefs.ErrDenied) {
 			// An open page gives up at 403, and tries again after any other error.
 			web.Secure(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				web.ShowEntrance(w, http.StatusServiceUnavailable, web.Entrance{Title: "The controller does not answer", Text: "It cannot read its sessions now. Try again in a moment."})
+				web.ShowLoginPage(w, http.StatusServiceUnavailable, web.LoginPage{Title: "The controller does not answer", Text: "It cannot read its sessions now. Try again in a moment."})
 			})).ServeHTTP(w, r)
 			return
 		}
 		if err != nil {
-			web.Secure(refusal("To get access, ask an admin for a link. "+wayout.Dashboard.To("Admins create one with", "--invite", "viewer").String())).ServeHTTP(w, r)
+			web.Secure(refusal("To get access, ask an admin for a link. "+remediation.Dashboard.To("Admins create one with", "--invite", "viewer").String())).ServeHTTP(w, r)
 			return
 		}
 		site.ServeHTTP(w, r)
@@ -158,7 +158,7 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func refusal(text string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		web.ShowEntrance(w, http.StatusForbidden, web.Entrance{Title: "No access", Text: text})
+		web.ShowLoginPage(w, http.StatusForbidden, web.LoginPage{Title: "No access", Text: text})
 	})
 }
 
@@ -172,7 +172,7 @@ func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method != http.MethodPost {
-		web.ShowEntrance(w, http.StatusOK, web.Entrance{
+		web.ShowLoginPage(w, http.StatusOK, web.LoginPage{
 			Title: "homelab", Text: "This link, made by " + s.By + ", gives this browser access as " + s.Role + " for 90 days.",
 			Action: "/invitation?token=" + url.QueryEscape(token), Button: "Open the dashboard",
 		})

@@ -29,7 +29,7 @@ type Result struct {
 }
 
 // Marks corrects want.Guests, in place, by the VMs with our verified mark. It leaves the guests of other Specs to those.
-func Marks(want assess.Want, seen assess.Seen, now time.Time) Result {
+func Marks(want assess.Desired, seen assess.Observed, now time.Time) Result {
 	c := &byMarks{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{LookAgain: map[string]bool{}}}
 	c.names()
 	st := assess.Of(want, seen, now)
@@ -52,7 +52,7 @@ func Writes(guests map[string]records.Guest, corrected, formerNames []string) (a
 		}
 	}
 	for _, name := range formerNames {
-		all = append(all, records.Forget(name))
+		all = append(all, records.Delete(name))
 	}
 	return all
 }
@@ -60,13 +60,13 @@ func Writes(guests map[string]records.Guest, corrected, formerNames []string) (a
 // byMarks holds the state of one call of Marks.
 type byMarks struct {
 	Result
-	want   assess.Want
-	seen   assess.Seen
+	want   assess.Desired
+	seen   assess.Observed
 	marked []records.Found
 }
 
 // markedVMs returns our VMs on the Spec's hosts that answer. The VMs of an old observation may be gone.
-func markedVMs(want assess.Want, seen assess.Seen) (all []records.Found) {
+func markedVMs(want assess.Desired, seen assess.Observed) (all []records.Found) {
 	for _, host := range want.Spec.HostNames() {
 		for _, vm := range present(seen.Hosts[host]).GetVms() {
 			m, err := mark.Parse(vm.GetMark())
@@ -191,7 +191,7 @@ func (c *byMarks) holders(all []assess.HolderState) {
 // dropped corrects the records of the guests that are not in the Spec. A guest needs the record of its VM to be removed.
 func (c *byMarks) dropped(fleet *inventory.Fleet) {
 	isDropped := func(name string) bool {
-		return c.want.Spec.Guests[name] == nil && !c.want.OfOthers[name] && !assess.NoGuest(name)
+		return c.want.Spec.Guests[name] == nil && !c.want.OfOthers[name] && !assess.IsAuxiliaryVM(name)
 	}
 	for _, f := range c.marked {
 		old := c.want.Guests[f.Guest]

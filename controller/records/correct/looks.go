@@ -16,9 +16,9 @@ import (
 
 // Looks corrects and completes want.Guests, in place, by the settings of the VMs and the looks into the guests. It returns
 // the names of those that have changed.
-func Looks(want assess.Want, seen assess.Seen) (corrected []string) {
+func Looks(want assess.Desired, seen assess.Observed) (corrected []string) {
 	sp := want.Spec
-	c := assess.ClusterOf(assess.Want{Spec: sp, Guests: want.Guests}, seen)
+	c := assess.ClusterOf(assess.Desired{Spec: sp, Guests: want.Guests}, seen)
 	for name, rec := range want.Guests {
 		changed := false
 		if stated := sp.Guests[name]; stated != nil {
@@ -188,7 +188,7 @@ func lastSettings(last *spec.Spec, rec records.Guest) *records.LastSettings {
 // the Spec's interfaces and addresses.
 func correctedInside(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homelabv1.VirtualMachine) map[string]string {
 	if rec.Inside != nil || rec.Generation == 0 {
-		return change.Seen(rec.Inside, rec.Addresses, false)
+		return change.ResolveAddresses(rec.Inside, rec.Addresses, false)
 	}
 	if !slices.EqualFunc(g.NICs, vm.GetHardware().GetNics(), func(want spec.NIC, have *homelabv1.Nic) bool {
 		if !want.Address.IsValid() {
@@ -198,7 +198,7 @@ func correctedInside(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homela
 	}) {
 		return nil
 	}
-	return change.Inside(sp, g)
+	return change.GuestSettings(sp, g)
 }
 
 // runningRole returns the role in which k3s runs in a guest, or "". The Spec may name another role by now.

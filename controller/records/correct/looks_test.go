@@ -15,12 +15,12 @@ func TestChangesInAGuestAreSeenAgainAfterItsRecordWasLost(t *testing.T) {
 	rec := records.Guest{Generation: 1, Addresses: []string{"10.0.0.11"}}
 	vm := &homelabv1.VirtualMachine{Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{{Address: "10.0.0.11/24"}}}}
 	inside := correctedInside(sp, sp.Guests["k3s-1"], rec, vm)
-	if changes := change.DiffInside(change.Inside(sp, sp.Guests["k3s-1"]), inside); len(changes) != 0 {
+	if changes := change.DiffGuestSettings(change.GuestSettings(sp, sp.Guests["k3s-1"]), inside); len(changes) != 0 {
 		t.Errorf("the same Spec: %v", changes)
 	}
 
 	later := fleettest.Parse(t, bytes.Replace(fleettest.Spec(1), []byte("10.0.0.11/24}"), []byte("10.0.0.11/24}, {network: lan}"), 1))
-	changes := change.DiffInside(change.Inside(later, later.Guests["k3s-1"]), inside)
+	changes := change.DiffGuestSettings(change.GuestSettings(later, later.Guests["k3s-1"]), inside)
 	if len(changes) != 1 || changes[0].GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART {
 		t.Errorf("a second interface: %v", changes)
 	}

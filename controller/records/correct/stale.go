@@ -57,7 +57,7 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	if rec.Generation == 0 {
 		return // an adopted VM has only those settings from us that its own entry names
 	}
-	rec.Inside = change.Configured(rec.Inside, change.Inside(g.sp, g.stated), have.GetNics())
+	rec.Inside = change.Configured(rec.Inside, change.GuestSettings(g.sp, g.stated), have.GetNics())
 	want, err := change.Hardware(g.sp, host, rec.AsCreated(g.stated), rec.MACs, rec.MemoryBytes)
 	if err == nil && !proto.Equal(want, rec.Applied) && len(change.Diff(change.Target(want, have, rec.LastApplied()), have)) == 0 {
 		rec.Applied = want
@@ -97,7 +97,7 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 	want := sp.Guests[g.stated.Name]
 	sameSizes := int(have.GetCpus()) == want.CPUs && (want.Memory.Bytes == 0 || want.Memory.Bytes == have.GetMemoryBytes()) &&
 		change.HasSize(have.GetSystemDisk().GetSizeBytes(), want.Disk)
-	inside := change.Inside(sp, want)
+	inside := change.GuestSettings(sp, want)
 	maps.DeleteFunc(inside, func(setting, _ string) bool { return !change.IsAddress(setting) })
 	sameAddresses := g.rec.Generation == 0 || maps.Equal(inside, change.AddressesOf(have.GetNics())) // an adopted guest may set its own
 	sameDisks := len(assess.DataSlots(vm)) == len(want.DataDisks) && !slices.ContainsFunc(want.DataDisks, func(d spec.DataDisk) bool {

@@ -12,8 +12,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/version"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Fleet has the hosts pve1 to pve5, with the guests k3s-1 to k3s-5. The first three are servers. Its methods take such
@@ -75,8 +75,8 @@ func Healthy(now time.Time) *Fleet {
 }
 
 // Advise sets what the planner advises for a problem. The events do that for the problems that they cause.
-func (f *Fleet) Advise(id string, ways ...wayout.Way) {
-	f.Status.Advice[id] = &controllerv1.Advice{WaysOut: wayout.Messages(ways)}
+func (f *Fleet) Advise(id string, ways ...remediation.Way) {
+	f.Status.Advice[id] = &controllerv1.Advice{WaysOut: remediation.Messages(ways)}
 }
 
 // Host returns the host with that number.
@@ -107,7 +107,7 @@ func (f *Fleet) Signal(n int, signal, reason string) {
 	g.Reason = reason
 	g.Since = timestamppb.New(f.Began)
 	for _, kind := range []problem.Kind{problem.GuestHangs, problem.K3sDown} {
-		f.Advise(string(kind)+":"+g.GetName(), wayout.Apply.To("to repair it"), wayout.Restart.To("to stop and start it", g.GetName()))
+		f.Advise(string(kind)+":"+g.GetName(), remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", g.GetName()))
 	}
 }
 
@@ -117,11 +117,11 @@ func (f *Fleet) PowerOff(guests ...int) {
 		f.Signal(n, "stopped", "stopped: crashed, or shut down from inside the VM")
 		g := f.Guest(n)
 		g.Power = homelabv1.Power_POWER_STOPPED
-		f.Advise("guest-stopped:"+g.GetName(), wayout.Start.To("to start it", g.GetName()), wayout.Apply.To("to replace it, as onUnhealthy says"))
+		f.Advise("guest-stopped:"+g.GetName(), remediation.Start.To("to start it", g.GetName()), remediation.Apply.To("to replace it, as onUnhealthy says"))
 		if n <= servers {
 			f.Status.Cluster.VoterCount.Off++
 			f.off = append(f.off, g.GetName())
-			f.Advise("cluster-down", wayout.Start.To("to start its servers", f.off...))
+			f.Advise("cluster-down", remediation.Start.To("to start its servers", f.off...))
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (f *Fleet) Drain(n int) {
 	g.Power = homelabv1.Power_POWER_STOPPED
 	g.Reason = "host " + h.GetName() + " is drained"
 	f.Status.GetCluster().GetNodes()[n-1].Cordoned = true
-	f.Advise("host-drained:"+h.GetName(), wayout.Undrain.To("to start its guests", h.GetName()))
+	f.Advise("host-drained:"+h.GetName(), remediation.Undrain.To("to start its guests", h.GetName()))
 	if n <= servers {
 		f.Status.Cluster.VoterCount.Off++
 	}
@@ -196,7 +196,7 @@ func (f *Fleet) Destroy() {
 		g.Look = nil
 		g.Voter = false
 		g.Deleted = true
-		f.Advise("guest-absent:"+g.GetName(), wayout.Apply.To("to create what is missing"))
+		f.Advise("guest-absent:"+g.GetName(), remediation.Apply.To("to create what is missing"))
 	}
 	f.Status.Cluster = &controllerv1.ClusterStatus{Api: fact.Unknownf("no server runs"), Etcd: fact.Unknownf("no server runs")}
 }
@@ -221,7 +221,7 @@ func (f *Fleet) FillEtcd() {
 	c := f.Status.GetCluster()
 	c.EtcdAlarms = []string{"NOSPACE"}
 	c.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
-	f.Advise("etcd-full", wayout.Defrag.To("to free space"))
+	f.Advise("etcd-full", remediation.Defrag.To("to free space"))
 	f.membersUnknown("its Node cannot report while etcd is full")
 }
 

@@ -51,9 +51,9 @@ func (r *Call) Context() context.Context { return r.ctx }
 // Sleep waits on the host's clock.
 func (r *Call) Sleep(d time.Duration) error { return r.clock.Sleep(r.ctx, d) }
 
-// Pay takes time that the real program takes for its own work, and logs the interval to
+// SimulateWork takes time that the real program takes for its own work, and logs the interval to
 // DIR/waits.jsonl.
-func (r *Call) Pay(program string, d time.Duration) error {
+func (r *Call) SimulateWork(program string, d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}

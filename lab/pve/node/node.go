@@ -56,8 +56,8 @@ type Config struct {
 	// Own is a host that is a machine by itself: its file system is the machine's, and
 	// its processor, memory and bridges are the machine's too, which nobody writes.
 	Own bool `json:"own,omitempty"`
-	// Trouble is what is wrong with the host.
-	Trouble Trouble `json:"trouble,omitzero"`
+	// Faults is what is wrong with the host.
+	Faults Faults `json:"trouble,omitzero"`
 }
 
 // Container is a running container, with its memory.
@@ -238,7 +238,7 @@ func Open(hostDir string) (*Node, error) {
 	if err := json.Unmarshal(data, &h.cfg); err != nil {
 		return nil, fmt.Errorf("%s/host.json: %w", hostDir, err)
 	}
-	h.clock = wallClock{ahead: h.cfg.Trouble.ClockSkew}
+	h.clock = wallClock{ahead: h.cfg.Faults.ClockSkew}
 	if h.cfg.QMCost == "real" {
 		h.limits.QMPQuit = 60 * time.Second // a hung kvm was stopped after 72 s
 	}

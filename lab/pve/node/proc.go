@@ -39,7 +39,7 @@ func BaseMemory(total int64) int64 { return min(1<<30, total/4) }
 // Uptime is how long the host is up, in seconds. A clock that is wrong does not
 // change it.
 func (h *Node) Uptime(now time.Time) int64 {
-	return int64(math.Max((now.Sub(h.cfg.Boot) - h.cfg.Trouble.ClockSkew).Seconds(), 0))
+	return int64(math.Max((now.Sub(h.cfg.Boot) - h.cfg.Faults.ClockSkew).Seconds(), 0))
 }
 
 // WriteProc writes the files of /proc that tell of the host itself.
@@ -67,7 +67,7 @@ func (h *Node) WriteProc(now time.Time) error {
 	vendor := "GenuineIntel"
 	model := "Example CPU"
 	virtualization := "vmx"
-	if h.cfg.Trouble.OtherCPU {
+	if h.cfg.Faults.OtherCPU {
 		vendor = "AuthenticAMD"
 		model = "Other CPU"
 		virtualization = "svm"
@@ -77,7 +77,7 @@ func (h *Node) WriteProc(now time.Time) error {
 		fmt.Fprintf(&cpuinfo, "processor\t: %d\nvendor_id\t: %s\nmodel name\t: %s\ncpu MHz\t\t: 2596.134\nphysical id\t: 0\nsiblings\t: %d\ncore id\t\t: %d\ncpu cores\t: %d\nflags\t\t: fpu vme %s cx16 lahf_lm popcnt ssse3 sse4_1 sse4_2 aes abm avx avx2 bmi1 bmi2 f16c fma movbe xsave hypervisor\n\n",
 			i, vendor, model, h.cfg.CPUs, i, h.cfg.CPUs, virtualization)
 	}
-	fmt.Fprintf(&stat, "btime %d\nprocesses 4242\nprocs_running 1\nprocs_blocked 0\n", h.cfg.Boot.Add(h.cfg.Trouble.ClockSkew).Unix())
+	fmt.Fprintf(&stat, "btime %d\nprocesses 4242\nprocs_running 1\nprocs_blocked 0\n", h.cfg.Boot.Add(h.cfg.Faults.ClockSkew).Unix())
 	for name, text := range map[string]string{
 		"meminfo": fmt.Sprintf("MemTotal:       %d kB\nMemFree:        %d kB\nMemAvailable:   %d kB\nBuffers:        0 kB\nCached:         0 kB\nSwapTotal:      0 kB\nSwapFree:       0 kB\n",
 			kib(total), kib(available), kib(available)),

@@ -8,9 +8,9 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// Trouble is what is wrong with a host that its own files do not show. The lab
+// Faults is what is wrong with a host that its own files do not show. The lab
 // puts it there and takes it away again.
-type Trouble struct {
+type Faults struct {
 	// Hang keeps every program from doing anything, and pvestatd too: what they all
 	// wait for does not come. They go on when it is over.
 	Hang bool `json:"hang,omitempty"`
@@ -40,7 +40,7 @@ const hangPoll = 50 * time.Millisecond
 // failing is the refusal of a command that is to fail. All commands that change a VM
 // take its lock first, so this is what a host says whose /run is full.
 func (r *Call) failing(lock string) error {
-	for _, f := range r.cfg.Trouble.Fail {
+	for _, f := range r.cfg.Faults.Fail {
 		if f == "*" || f == r.Verb {
 			return fail.With(28, "can't lock file '%s' - can't open file - No space left on device", lock)
 		}
@@ -50,10 +50,10 @@ func (r *Call) failing(lock string) error {
 
 // Reached kills the program, as kill -9 would, at the point where it is to die.
 func (r *Call) Reached(point string) {
-	if r.cfg.Trouble.Die != point {
+	if r.cfg.Faults.Die != point {
 		return
 	}
-	_ = r.Update(func(c *Config) { c.Trouble.Die = "" })
+	_ = r.Update(func(c *Config) { c.Faults.Die = "" })
 	_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 	select {} // the signal is on its way
 }
@@ -61,7 +61,7 @@ func (r *Call) Reached(point string) {
 // Hung waits while the host's programs hang. What was read of the host before may
 // have changed meanwhile, so it is read again.
 func (r *Call) Hung() error {
-	for r.cfg.Trouble.Hang {
+	for r.cfg.Faults.Hang {
 		if err := r.Sleep(hangPoll); err != nil {
 			return err
 		}

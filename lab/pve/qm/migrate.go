@@ -156,7 +156,7 @@ func (m *migration) run() error {
 			m.Warnf("%v\n", err)
 		}
 	}
-	if m.running && strings.Contains(moved.main["cpu"], "host") && m.Config().Trouble.OtherCPU != m.there.Config().Trouble.OtherCPU {
+	if m.running && strings.Contains(moved.main["cpu"], "host") && m.Config().Faults.OtherCPU != m.there.Config().Faults.OtherCPU {
 		m.Printf("ERROR: tunnel replied 'ERR: resume failed - VM %s not running' to command 'resume %[1]s'\nERROR: migration finished with problems\n", m.vmid)
 		return fail.With(255, "migration problems")
 	}

@@ -22,9 +22,9 @@ func (r *Storages) FillMetadata(id string, full bool) error {
 		return fmt.Errorf("storage %s is no thin pool of LVM", id)
 	}
 	err = r.Update(func(c *node.Config) {
-		c.Trouble.MetadataFull = schema.Without(c.Trouble.MetadataFull, id)
+		c.Faults.MetadataFull = schema.Without(c.Faults.MetadataFull, id)
 		if full {
-			c.Trouble.MetadataFull = append(c.Trouble.MetadataFull, id)
+			c.Faults.MetadataFull = append(c.Faults.MetadataFull, id)
 		}
 	})
 	return errors.Join(err, r.NoteChange(s))

@@ -106,7 +106,7 @@ func (r *Storages) poolState(s *Storage) poolState {
 	u := r.usage(s)
 	p := poolState{data: 100 * float64(u.Used) / float64(max(u.Total, 1)), metadata: 1.6, health: "-"}
 	switch {
-	case slices.Contains(r.Config().Trouble.MetadataFull, s.ID):
+	case slices.Contains(r.Config().Faults.MetadataFull, s.ID):
 		p.metadata = 100
 		p.health = "M"
 	case p.data >= 100:

@@ -142,7 +142,7 @@ func (r *Storages) activate(s *Storage) error {
 
 // hasDevices says whether the host has the pool or volume group that a storage names.
 func (r *Storages) hasDevices(s *Storage) bool {
-	return !slices.Contains(r.Config().Trouble.StorageOff, s.ID) && slices.ContainsFunc(r.Config().Storages, func(c node.StorageConfig) bool {
+	return !slices.Contains(r.Config().Faults.StorageOff, s.ID) && slices.ContainsFunc(r.Config().Storages, func(c node.StorageConfig) bool {
 		return c.Pool == s.get("pool") && c.VG == s.get("vgname") && (s.get("thinpool") == "" || c.ThinPool == s.get("thinpool"))
 	})
 }
@@ -162,7 +162,7 @@ func noPool(s *Storage) error {
 
 // away says why a storage that was taken away cannot be activated.
 func (r *Storages) away(s *Storage) error {
-	if !slices.Contains(r.Config().Trouble.StorageOff, s.ID) {
+	if !slices.Contains(r.Config().Faults.StorageOff, s.ID) {
 		return nil
 	}
 	switch {
@@ -189,7 +189,7 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if slices.Contains(r.Config().Trouble.StorageOff, id) == off {
+	if slices.Contains(r.Config().Faults.StorageOff, id) == off {
 		return false, nil
 	}
 	if !s.OnNode(r.Config().NodeName) {
@@ -208,7 +208,7 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	}
 	if off {
 		// First the note, so that no program makes the folder again while it is moved.
-		if err := r.Update(func(c *node.Config) { c.Trouble.StorageOff = append(c.Trouble.StorageOff, id) }); err != nil {
+		if err := r.Update(func(c *node.Config) { c.Faults.StorageOff = append(c.Faults.StorageOff, id) }); err != nil {
 			return false, err
 		}
 		return true, move(here, there)
@@ -217,5 +217,5 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	if err := errors.Join(move(here, there+".under"), move(there, here)); err != nil {
 		return false, err
 	}
-	return true, r.Update(func(c *node.Config) { c.Trouble.StorageOff = schema.Without(c.Trouble.StorageOff, id) })
+	return true, r.Update(func(c *node.Config) { c.Faults.StorageOff = schema.Without(c.Faults.StorageOff, id) })
 }

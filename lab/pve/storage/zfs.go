@@ -28,16 +28,16 @@ func (r *Storages) zfs(args []string) error {
 	}
 	return r.Update(func(c *node.Config) {
 		for _, snapshot := range args[2:] {
-			c.Trouble.Held = schema.Without(c.Trouble.Held, snapshot)
+			c.Faults.Held = schema.Without(c.Faults.Held, snapshot)
 			if args[0] == "hold" {
-				c.Trouble.Held = append(c.Trouble.Held, snapshot)
+				c.Faults.Held = append(c.Faults.Held, snapshot)
 			}
 		}
 	})
 }
 
 func (r *Storages) heldSnapshot(dataset string) string {
-	for _, held := range r.Config().Trouble.Held {
+	for _, held := range r.Config().Faults.Held {
 		if strings.HasPrefix(held, dataset+"@") {
 			return held
 		}

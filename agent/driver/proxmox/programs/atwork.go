@@ -13,9 +13,9 @@ type Workers struct {
 	Creating bool     // one of them creates the VM
 }
 
-// AtWork returns the running programs by VMID, as far as Proxmox's task list and our records show
+// Running returns the running programs by VMID, as far as Proxmox's task list and our records show
 // them.
-func (r *Runner) AtWork() (map[int32]Workers, error) {
+func (r *Runner) Running() (map[int32]Workers, error) {
 	tasks, err := r.host.Tasks()
 	if err != nil {
 		return nil, err

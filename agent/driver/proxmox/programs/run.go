@@ -58,7 +58,7 @@ func New(host *files.Host, state string, log *slog.Logger) *Runner {
 // ErrEnding is the cause with which waiting calls are canceled when the agent shuts down.
 var ErrEnding = errors.New("the agent is ending")
 
-// End prevents new programs from starting, and cancels the contexts from UnlessEnding. Run still
+// End prevents new programs from starting, and cancels the contexts from WithShutdown. Run still
 // waits for running programs. End is idempotent.
 func (r *Runner) End() {
 	r.end.Do(func() {
@@ -67,8 +67,8 @@ func (r *Runner) End() {
 	})
 }
 
-// UnlessEnding returns a child of ctx that End cancels with the cause ErrEnding.
-func (r *Runner) UnlessEnding(ctx context.Context) (context.Context, func()) {
+// WithShutdown returns a child of ctx that End cancels with the cause ErrEnding.
+func (r *Runner) WithShutdown(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		select {

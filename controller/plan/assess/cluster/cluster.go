@@ -269,8 +269,8 @@ func (c *State) Counts() string {
 	return fmt.Sprintf("%d %s, %d healthy", c.Voters, voters, c.Healthy)
 }
 
-// Arithmetic returns a text such as "3 voters, 2 healthy, 2 needed".
-func (c *State) Arithmetic() string {
+// QuorumText returns a text such as "3 voters, 2 healthy, 2 needed".
+func (c *State) QuorumText() string {
 	return fmt.Sprintf("%s, %d needed", c.Counts(), c.Tally().Needed())
 }
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // etcd derives the ids of a new cluster and of its first member from that member's address. So two restores on one
@@ -112,23 +112,23 @@ func (c *State) split(all []group) {
 }
 
 // WhySplit says that there are several clusters, and how a person chooses one.
-func (c *State) WhySplit() block.Reason {
-	return block.Refused(c.Split + ", and no record says which one counts").With(c.WaysFromSplit()...)
+func (c *State) WhySplit() blocker.Reason {
+	return blocker.Refused(c.Split + ", and no record says which one counts").With(c.WaysFromSplit()...)
 }
 
 // WaysFromSplit returns the ways to choose one of several clusters.
-func (c *State) WaysFromSplit() []wayout.Way {
+func (c *State) WaysFromSplit() []remediation.Way {
 	s := c.SplitServers
 	if len(s) != 2 {
-		return []wayout.Way{wayout.K3sMembers.To("to see them").FollowedBy(wayout.Stop.To("stop the servers of those that you give up, until two are left", "NAME"))}
+		return []remediation.Way{remediation.K3sMembers.To("to see them").FollowedBy(remediation.Stop.To("stop the servers of those that you give up, until two are left", "NAME"))}
 	}
-	return []wayout.Way{wayout.Rejoin.To("to keep that of "+s[0], s[1]), wayout.Rejoin.To("to keep that of "+s[1], s[0])}
+	return []remediation.Way{remediation.Rejoin.To("to keep that of "+s[0], s[1]), remediation.Rejoin.To("to keep that of "+s[1], s[0])}
 }
 
 // StartOver returns the ways out of a cluster that cannot come back. before introduces the first, and may be empty.
-func StartOver(before string) []wayout.Way {
-	return []wayout.Way{wayout.RestoreSome(before + "to bring it back"), wayout.NewCluster.To("or start a new one")}
+func StartOver(before string) []remediation.Way {
+	return []remediation.Way{remediation.RestoreSome(before + "to bring it back"), remediation.NewCluster.To("or start a new one")}
 }
 
 // WhyLost refuses everything that needs a cluster which is lost.
-func (c *State) WhyLost() block.Reason { return block.Refused(c.Lost).With(StartOver("")...) }
+func (c *State) WhyLost() blocker.Reason { return blocker.Refused(c.Lost).With(StartOver("")...) }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -66,13 +66,13 @@ func (c *State) Membership(g Guest) (Membership, string) {
 		return Unknown, "its Node cannot report while etcd is full"
 	}
 	if !fact.IsYes(c.API) {
-		return Unknown, "the k3s API does not answer" + block.Because(c.API)
+		return Unknown, "the k3s API does not answer" + blocker.Because(c.API)
 	}
 	if c.Split != "" {
 		return Unknown, "membership unknown: " + c.Split
 	}
 	if g.Server && !fact.IsYes(c.Etcd) {
-		return Unknown, "etcd does not answer" + block.Because(c.Etcd)
+		return Unknown, "etcd does not answer" + blocker.Because(c.Etcd)
 	}
 	name := g.Node
 	node, etcd := c.Held(g)
@@ -110,9 +110,9 @@ func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membersh
 	case fact.IsNo(node.GetReady()) && g.Joining:
 		return None, "its join did not finish: Node " + name + " is not Ready"
 	case fact.IsNo(node.GetReady()):
-		return Unhealthy, "Node " + name + " is not Ready" + block.Because(node.GetReady())
+		return Unhealthy, "Node " + name + " is not Ready" + blocker.Because(node.GetReady())
 	case !fact.IsYes(node.GetReady()):
-		return Unknown, "it is unknown whether Node " + name + " is Ready" + block.Because(node.GetReady())
+		return Unknown, "it is unknown whether Node " + name + " is Ready" + blocker.Because(node.GetReady())
 	case g.Down && g.Joining:
 		return None, "its join did not finish: its k3s does not run"
 	case g.Down:
@@ -120,7 +120,7 @@ func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membersh
 	case etcd == nil || fact.IsYes(etcd.GetHealthy()):
 		return Healthy, ""
 	case fact.IsNo(etcd.GetHealthy()):
-		return Unhealthy, "its etcd member " + etcd.GetName() + " is not healthy" + block.Because(etcd.GetHealthy())
+		return Unhealthy, "its etcd member " + etcd.GetName() + " is not healthy" + blocker.Because(etcd.GetHealthy())
 	}
-	return Unknown, "it is unknown whether its etcd member " + etcd.GetName() + " is healthy" + block.Because(etcd.GetHealthy())
+	return Unknown, "it is unknown whether its etcd member " + etcd.GetName() + " is healthy" + blocker.Because(etcd.GetHealthy())
 }

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // MayJoin returns the reason why no server or agent may join now, or the zero Reason.
-func (c *State) MayJoin() block.Reason {
+func (c *State) MayJoin() blocker.Reason {
 	switch {
 	case c.Split != "":
 		return c.WhySplit()
@@ -21,42 +21,42 @@ func (c *State) MayJoin() block.Reason {
 	case c.Full():
 		return c.MayWrite()
 	case !fact.IsYes(c.API):
-		return block.Skipped("the k3s API does not answer" + block.Because(c.API))
+		return blocker.Skipped("the k3s API does not answer" + blocker.Because(c.API))
 	case !fact.IsYes(c.Etcd):
-		return block.Skipped("etcd does not answer" + block.Because(c.Etcd))
+		return blocker.Skipped("etcd does not answer" + blocker.Because(c.Etcd))
 	case c.LacksEtcd():
 		return convertToEtcd
 	case !c.Tally().Holds():
-		return block.Skipped("no quorum: " + c.Arithmetic())
+		return blocker.Skipped("no quorum: " + c.QuorumText())
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // LacksEtcd reports whether the cluster answers, and keeps its data in SQLite or another database.
 func (c *State) LacksEtcd() bool { return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Voters == 0 }
 
 // convertToEtcd says how a cluster on SQLite gets embedded etcd.
-var convertToEtcd = block.Refused("the cluster of k3s.existing has no embedded etcd: it uses SQLite or an external database").With(
-	wayout.Manual("k3s converts SQLite at its next start; first copy /var/lib/rancher/k3s/server").
-		FollowedBy(wayout.OnHost("that server", "then", "echo 'cluster-init: true' | sudo tee -a /etc/rancher/k3s/config.yaml")).
-		FollowedBy(wayout.OnHost("that server", "then", "sudo systemctl restart k3s")).Then(wayout.Apply))
+var convertToEtcd = blocker.Refused("the cluster of k3s.existing has no embedded etcd: it uses SQLite or an external database").With(
+	remediation.Manual("k3s converts SQLite at its next start; first copy /var/lib/rancher/k3s/server").
+		FollowedBy(remediation.OnHost("that server", "then", "echo 'cluster-init: true' | sudo tee -a /etc/rancher/k3s/config.yaml")).
+		FollowedBy(remediation.OnHost("that server", "then", "sudo systemctl restart k3s")).Then(remediation.Apply))
 
 // AwaitLearner is the way out while etcd has a learner. k3s removes one that does not continue.
-var AwaitLearner = wayout.Wait(time.Time{}, "run it again in 5 minutes")
+var AwaitLearner = remediation.Wait(time.Time{}, "run it again in 5 minutes")
 
 // OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
 // then neither join nor leave.
-func (c *State) OtherLearner(g Guest) block.Reason {
+func (c *State) OtherLearner(g Guest) blocker.Reason {
 	for _, e := range c.Members {
 		if e.GetLearner() && !g.Owns(e) {
-			return block.Skipped(fmt.Sprintf("another server is joining (learner %s is still in etcd), and only one can join or leave at a time", MemberName(e))).With(AwaitLearner)
+			return blocker.Skipped(fmt.Sprintf("another server is joining (learner %s is still in etcd), and only one can join or leave at a time", MemberName(e))).With(AwaitLearner)
 		}
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
-// Leaving describes a guest's removal from the cluster: its Node and etcd member, and the remaining voters.
-type Leaving struct {
+// Removal describes a guest's removal from the cluster: its Node and etcd member, and the remaining voters.
+type Removal struct {
 	Node   *homelabv1.Node       // nil for none
 	Member *homelabv1.EtcdMember // nil for none
 	// Left counts the voters afterwards. Arithmetic describes that, if the guest is a voter.
@@ -72,20 +72,20 @@ type Leaving struct {
 }
 
 // Any reports whether the guest has a Node or an etcd member.
-func (l Leaving) Any() bool { return l.Node != nil || l.Member != nil }
+func (l Removal) Any() bool { return l.Node != nil || l.Member != nil }
 
 // Votes reports whether the guest is a voter.
-func (l Leaving) Votes() bool { return l.Member != nil && !l.Member.GetLearner() }
+func (l Removal) Votes() bool { return l.Member != nil && !l.Member.GetLearner() }
 
 // Dead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
 // as alive, unless the kubelet is known to be silent.
-func (l Leaving) Dead() bool {
-	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || block.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+func (l Removal) Dead() bool {
+	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || blocker.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
 	return silent && (l.Member == nil || fact.IsNo(l.Member.GetHealthy()))
 }
 
 // What names the objects to remove, for messages.
-func (l Leaving) What() string {
+func (l Removal) What() string {
 	var words []string
 	if l.Member != nil {
 		words = append(words, "etcd member")
@@ -104,56 +104,56 @@ func (l Leaving) What() string {
 
 // MayLeave checks whether a guest may leave the cluster. Its VM stops first, and counts as a voter until it
 // has left. ofGuest reports whether an etcd member has the name of any guest.
-func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Leaving, block.Reason) {
+func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Removal, blocker.Reason) {
 	switch {
 	case c.Split != "":
-		return Leaving{}, c.WhySplit()
+		return Removal{}, c.WhySplit()
 	case c.Lost != "":
-		return Leaving{}, c.WhyLost()
+		return Removal{}, c.WhyLost()
 	case fact.IsNo(c.Etcd):
-		return Leaving{}, block.Refused(c.Etcd.GetReason() + "; without a quorum no member can be removed")
+		return Removal{}, blocker.Refused(c.Etcd.GetReason() + "; without a quorum no member can be removed")
 	case !fact.IsYes(c.API):
-		return Leaving{}, block.Skipped("the k3s API does not answer" + block.Because(c.API))
+		return Removal{}, blocker.Skipped("the k3s API does not answer" + blocker.Because(c.API))
 	case !fact.IsYes(c.Etcd) && (g.Server || c.Voters > 0):
-		return Leaving{}, block.Skipped("etcd does not answer" + block.Because(c.Etcd))
+		return Removal{}, blocker.Skipped("etcd does not answer" + blocker.Because(c.Etcd))
 	}
-	var l Leaving
+	var l Removal
 	l.Node, l.Member = c.Held(g)
 	sameMachine := g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
 	l.old = c.oldRecord(l.Node) || (sameMachine && !g.HoldsK3s)
 	if why := c.ambiguous(g, ofGuest); why != "" {
-		return l, block.Refused(why).With(wayout.K3sMembers.To("see"))
+		return l, blocker.Refused(why).With(remediation.K3sMembers.To("see"))
 	}
 	if v := c.MayWrite(); v.Blocks() && l.Any() {
 		return l, v
 	}
 	now := c.Tally()
-	noQuorum := block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))
+	noQuorum := blocker.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.QuorumText()))
 	if !l.Votes() {
 		l.Left = now
 		if l.Any() && !now.Holds() { // etcd must record the removal
 			return l, noQuorum
 		}
-		return l, block.Reason{}
+		return l, blocker.Reason{}
 	}
 	stopped := now.Down(l.Member)
 	l.Left = now.Without(l.Member)
 	if l.Left.Voters < 1 {
 		l.Only = true
-		return l, block.Refused("it is the only server and has all data of the cluster, so it cannot leave")
+		return l, blocker.Refused("it is the only server and has all data of the cluster, so it cannot leave")
 	}
 	l.Arithmetic = fmt.Sprintf("%s -> %d of %d stay healthy, %d needed", c.Counts(), l.Left.Up, l.Left.Voters, l.Left.Needed())
 	switch {
 	case stopped.Holds():
-		return l, block.Reason{}
+		return l, blocker.Reason{}
 	case !now.Holds():
 		return l, noQuorum
 	case !l.Left.Holds():
-		return l, block.Refused("that would cost the cluster its quorum: " + l.Arithmetic)
+		return l, blocker.Refused("that would cost the cluster its quorum: " + l.Arithmetic)
 	}
 	l.First = now.Voters == 2
-	return l, block.Refused(fmt.Sprintf("that would cost the cluster its quorum: %s; it must stop before it can leave, and then only %d of %d are healthy, with %d needed",
-		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed())).With(wayout.Edit("guests", "", "add another server first").Then(wayout.Plan))
+	return l, blocker.Refused(fmt.Sprintf("that would cost the cluster its quorum: %s; it must stop before it can leave, and then only %d of %d are healthy, with %d needed",
+		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed())).With(remediation.Edit("guests", "", "add another server first").Then(remediation.Plan))
 }
 
 // ambiguous returns why a server's etcd member cannot be identified, or "": two voters have its name, or the

@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 )
@@ -12,11 +12,11 @@ import (
 func (c *State) Full() bool { return slices.Contains(c.Alarms, k3s.AlarmNoSpace) }
 
 // MayWrite returns why nothing in Kubernetes can be changed although etcd answers, or the zero Reason.
-func (c *State) MayWrite() block.Reason {
+func (c *State) MayWrite() blocker.Reason {
 	if c.Full() {
-		return block.Skipped("it waits until etcd takes writes again")
+		return blocker.Skipped("it waits until etcd takes writes again")
 	}
-	return block.Reason{}
+	return blocker.Reason{}
 }
 
 // addSpace adds the alarms and the database that one server reports.

@@ -1,0 +1,156 @@
+package osupdate
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/packages"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sleep"
+)
+
+const (
+	// scriptLimit is the time limit of a script that downloads nothing.
+	scriptLimit  = 2 * time.Minute
+	refreshLimit = 10 * time.Minute
+	// lockPatience is how long a refresh waits for that of another program.
+	lockPatience = 2 * time.Minute
+	// answerMargin is how long before the caller's deadline an inspection ends, so that one slow machine does not hide the others.
+	answerMargin = time.Second
+)
+
+// Inspect reads the machines in parallel. Packages that cannot be read are unknown. It returns an error if it cannot
+// tell what depends on the host, because an empty list would allow a reboot.
+func (ms *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
+	if end, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, end.Add(-answerMargin))
+		defer cancel()
+	}
+	var (
+		all    sync.WaitGroup
+		guests = make([]*homelabv1.Packages, len(req.GetGuests()))
+		resp   = &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}
+		err    error
+	)
+	for i, want := range req.GetGuests() {
+		all.Go(func() { guests[i] = ms.inspectPackages(ctx, ms.guest(want), req.GetRefresh()) })
+	}
+	if req.GetHost() {
+		resp.Host, _, err = ms.inspectHost(ctx)
+		if err == nil && req.GetHostPackages() {
+			resp.Host.Packages = ms.inspectPackages(ctx, ms.thisHost(), req.GetRefresh())
+		}
+	}
+	all.Wait()
+	if err != nil {
+		return nil, err
+	}
+	for i, want := range req.GetGuests() {
+		resp.Guests[want.GetIdentity().GetGuest()] = guests[i]
+	}
+	return resp, nil
+}
+
+func (ms *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool) *homelabv1.Packages {
+	defer m.shell.close()
+	var (
+		lists packages.Refresh
+		r     packages.Reading
+		err   error
+	)
+	if refresh {
+		lists, err = ms.refresh(ctx, m)
+	}
+	if err == nil {
+		r, err = ms.read(ctx, m, false)
+	}
+	if err != nil {
+		reason, _, _ := strings.Cut(err.Error(), "\n")
+		return &homelabv1.Packages{Known: fact.Unknown(reason), At: timestamppb.New(ms.now())}
+	}
+	if lists.Failure != "" {
+		// The other lists are new. An update would mix them with the old ones of this repository.
+		r.Packages.Known = fact.No(lists.Failure)
+	}
+	return r.Packages
+}
+
+// refresh downloads a machine's lists of packages, unless they are new.
+func (ms *Updater) refresh(ctx context.Context, m *machine) (packages.Refresh, error) {
+	for began := time.Now(); ; {
+		out, err := m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, ms.cache.recentRefresh(m.key, time.Now())))
+		if err != nil {
+			return packages.Refresh{}, err
+		}
+		lists, err := packages.ParseRefresh(out)
+		if lists.Repositories != "" || lists.Failure != "" {
+			ms.cache.setRefresh(m.key, lists.Repositories, time.Now())
+		}
+		tryAgain := lists.Locked && time.Since(began) < lockPatience
+		if !tryAgain || !sleep.For(ctx, 2*time.Second) {
+			return lists, err
+		}
+	}
+}
+
+// read simulates an update, and stores the result for observations.
+func (ms *Updater) read(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
+	began := time.Now()
+	stamp := m.stamp()
+	out, err := m.run(ctx, scriptLimit, packages.ReadScript(withSpace))
+	if err != nil {
+		return packages.Reading{}, err
+	}
+	r, err := packages.ParseReading(out)
+	if err != nil {
+		return r, err
+	}
+	r.Packages.At = timestamppb.New(ms.now())
+	ms.cache.put(m.key, r, stamp, began)
+	return r, nil
+}
+
+func (ms *Updater) readHost(ctx context.Context) (packages.Host, error) {
+	out, err := ms.thisHost().run(ctx, scriptLimit, packages.HostScript())
+	if err != nil {
+		return packages.Host{}, err
+	}
+	return packages.ParseHost(out)
+}
+
+// inspectHost returns all but the packages.
+func (ms *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, packages.Host, error) {
+	h, err := ms.readHost(ctx)
+	if err != nil {
+		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
+	}
+	in, err := ms.host.Dependents()
+	if err == nil {
+		err = ms.host.AddNeighbours(ctx, in)
+	}
+	if err != nil {
+		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
+	}
+	in.MissingModules = h.MissingModules
+	if ms.host.HasCorosync() {
+		in.Votes = h.Votes
+	}
+	switch {
+	case ms.host.BacksUp():
+		in.Busy = "a backup runs on it, and a reboot would abort that; wait for its end"
+	case h.Unfinished:
+		in.Busy = "an installation of packages on it is unfinished; " + remediation.Update.To("to finish that", ms.name).String()
+	case h.Inhibitor != "":
+		in.Busy = h.Inhibitor + " blocks its shutdown; to see why, run there: systemd-inhibit --list"
+	}
+	return in, h, nil
+}

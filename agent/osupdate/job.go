@@ -1,0 +1,96 @@
+package osupdate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/homeiac/homelab/agent/step"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/packages"
+	"github.com/homeiac/homelab/internal/sleep"
+)
+
+const (
+	// pollLimit is the time limit of one wait on the machine, which takes a few seconds.
+	pollLimit = time.Minute
+	// silencePatience is how long a machine may not answer while its job runs.
+	silencePatience = 3 * time.Minute
+)
+
+var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Remove: "removing"}
+
+var errInterrupted = errors.New("interrupted")
+
+// runJob starts a job, and waits for its end. p is the machine's latest reading. An error without a kind means that the
+// package manager has failed.
+func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.Packages, e step.Emit) error {
+	if err := m.ready(); err != nil {
+		return err
+	}
+	what := "kernels"
+	if task != packages.Remove {
+		what = "updates"
+		e.Progress(phases[task], updates(int(p.GetUpdates())))
+	}
+	var job packages.Job
+	err := e.Call(m.program, []string{string(task), what}, func() (int, error) {
+		_, err := m.run(ctx, scriptLimit, packages.StartScript(task, p, m.proxy))
+		if err == nil {
+			job, err = m.follow(ctx, packages.Job{State: packages.Running, Task: task}, e)
+		}
+		return job.Exit, err
+	})
+	switch {
+	case err != nil || job.State == packages.Succeeded:
+		return err
+	case job.State == packages.Failed:
+		// Viewers get only the first line.
+		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
+	}
+	// Somebody may have stopped it on purpose, so this is not tried again.
+	return fmt.Errorf("%s was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", p.GetManager(), errInterrupted, m.name)
+}
+
+// await waits for the job that the machine may have, and returns it.
+func (m *machine) await(ctx context.Context, e step.Emit) (packages.Job, error) {
+	return m.follow(ctx, packages.Job{}, e)
+}
+
+// follow reports the progress of a job until it has ended. job is what is known of it.
+func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
+	for answered := time.Now(); ; {
+		out, err := m.run(ctx, pollLimit, packages.AwaitScript())
+		mayAnswerAgain := job.State == packages.Running && errors.Is(err, errdefs.ErrUnavailable) && time.Since(answered) < silencePatience
+		pause := step.FirstPoll
+		switch {
+		case err == nil:
+			if job, err = packages.ParseJob(out); err != nil || job.State != packages.Running {
+				m.warnOfSettings(job, e)
+				return job, err
+			}
+			answered = time.Now()
+			if job.Task != packages.Remove {
+				e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
+			}
+		case ctx.Err() != nil:
+		case mayAnswerAgain:
+			e.Progress(phases[job.Task], "waiting until it answers again")
+			pause = 2 * time.Second
+		default:
+			return job, err
+		}
+		if !sleep.For(ctx, pause) {
+			return job, fmt.Errorf("the unit hl-update may still run on %s, and the same command waits for it: %w", m.name, ctx.Err())
+		}
+	}
+}
+
+func (m *machine) warnOfSettings(job packages.Job, e step.Emit) {
+	if len(job.NewSettings) > 0 {
+		e.Warn(fmt.Sprintf("changed configuration files on %s were kept; compare them with the packages' new versions: %s", m.name, human.Abbreviate(job.NewSettings, 20)))
+	}
+}

@@ -1,0 +1,54 @@
+// Package osupdate updates the packages of this host and its guests, and reboots the host. A package manager runs in a
+// systemd unit on its machine, because an interrupted dpkg leaves that broken; the steps only start and watch it.
+// Package packages has the scripts. The controller decides when a machine is drained and rebooted.
+package osupdate
+
+import (
+	"context"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/host"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Updater are this host and its guests.
+type Updater struct {
+	name   string // the host's
+	host   *host.Host
+	guests *guest.Finder
+	now    func() time.Time
+	cache  cache
+	due    chan *machine // for Watch
+}
+
+// New returns the machines of the named host. Observations have no packages unless Watch runs.
+func New(name string, h *host.Host, guests *guest.Finder, now func() time.Time) *Updater {
+	return &Updater{name: name, host: h, guests: guests, now: now, due: make(chan *machine, 256)}
+}
+
+// Handlers returns the handler for each action.
+func (ms *Updater) Handlers() map[homelabv1.Action]step.Handler {
+	type work func(context.Context, *machine, *homelabv1.Packages, step.Emit) (*agentv1.StepResult, error)
+	on := func(open func(*homelabv1.GuestWant) *machine, do work) step.Handler {
+		return func(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+			m := open(req.GetWant())
+			defer m.shell.close()
+			defer ms.cache.occupy(m.key)()
+			return do(ctx, m, req.GetStep().GetPackages(), e)
+		}
+	}
+	thisHost := func(*homelabv1.GuestWant) *machine { return ms.thisHost() }
+	return map[homelabv1.Action]step.Handler{
+		homelabv1.Action_ACTION_DOWNLOAD:      on(ms.guest, ms.download),
+		homelabv1.Action_ACTION_INSTALL:       on(ms.guest, ms.install),
+		homelabv1.Action_ACTION_HOST_DOWNLOAD: on(thisHost, ms.download),
+		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, ms.install),
+		homelabv1.Action_ACTION_REBOOT:        ms.reboot,
+
+		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(ms.guest, ms.removeKernels),
+		homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: on(thisHost, ms.removeKernels),
+	}
+}

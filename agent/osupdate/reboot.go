@@ -1,0 +1,74 @@
+package osupdate
+
+import (
+	"context"
+	"slices"
+
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/fencing"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/packages"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// reboot begins the host's reboot, and returns before the host goes down.
+func (ms *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	ending := req.GetStep().GetBootId()
+	current := ms.host.BootID()
+	switch {
+	case ending == "":
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the step names no boot")
+	case current == "":
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the id of this boot cannot be read")
+	case current != ending:
+		return step.Done(false, "it has rebooted already"), nil
+	}
+	in, h, err := ms.inspectHost(ctx)
+	if h.Rebooting { // pve-cluster may have stopped already
+		return step.Done(false, "its reboot has begun already"), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if why := h.ModuleAdvice(); why != "" {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
+	}
+	switch allowed := mayReboot(ms.name, in); {
+	case fact.IsNo(allowed):
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", allowed.GetReason())
+	case fact.IsUnknown(allowed):
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s", allowed.GetReason())
+	}
+	err = e.Call(step.CallHost, []string{"reboot"}, func() (int, error) {
+		_, err := ms.thisHost().run(ctx, scriptLimit, packages.RebootScript())
+		return 0, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return step.Done(true, "its reboot begins"), nil
+}
+
+// mayReboot says whether the host may go down now. Without HA, a lost quorum only keeps VMs from
+// starting, and two hosts could never reboot.
+func mayReboot(name string, in *homelabv1.HostInspection) *homelabv1.Fact {
+	votes := in.GetVotes()
+	alone := fact.IsYes(votes.GetKnown()) && votes.GetTotal() == votes.GetOwn() // no other host runs that could reset itself
+	needsQuorum := votes != nil && !alone && fencing.Threatens(in)
+	hasQDevice := slices.ContainsFunc(in.GetProviders(), func(p *homelabv1.Provider) bool { return p.GetStorage() == "" && fact.IsYes(p.GetHere()) })
+	switch left := fencing.VotesLeft(votes, hasQDevice); {
+	case len(in.GetCephServices()) > 0:
+		return fact.Nof("it runs %s of Ceph, which needs its own checks; %v", human.Abbreviate(in.GetCephServices(), 3), remediation.Drain.To("reboot it by hand after", name))
+	case needsQuorum && !fact.IsYes(votes.GetKnown()):
+		return fact.Unknown("HA is in use, and it is not known whether the other hosts keep their quorum: " + votes.GetKnown().GetReason())
+	case needsQuorum && left < votes.GetNeeded():
+		return fact.Nof("the other hosts have %d of the %d votes that a quorum needs, so HA would reset them; start another host, or add a QDevice", left, votes.GetNeeded())
+	case in.GetBusy() != "":
+		return fact.No(in.GetBusy())
+	}
+	return fact.Yes("")
+}

@@ -1,0 +1,112 @@
+package osupdate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/packages"
+)
+
+// section is a part of a script's output.
+func section(name, text string) string {
+	return fmt.Sprintf("@@hl begin %s\n%s\n@@hl end %[1]s 0\n", name, text)
+}
+
+var (
+	oneUpdate = section("apt", "Inst libc6 [2.36-9] (2.36-10 Debian:12.1/stable [amd64])")
+	noUpdates = section("apt", "")
+)
+
+// endedJob is an installation that has ended. One that was interrupted has no exit code.
+func endedJob(exit string) string {
+	return section("job", "install 1") + section("installed", "1") + section("settings", "") + section("exit", exit)
+}
+
+// fakeApt is the shell of a machine. It has the readings before and after a job, and that job's state.
+type fakeApt struct {
+	before, job, after string
+	started            bool
+}
+
+func (a *fakeApt) run(_ context.Context, input string) (guest.Result, error) {
+	reads := strings.Contains(input, packages.ReadScript(true)) || strings.Contains(input, packages.ReadScript(false))
+	awaits := strings.Contains(input, packages.AwaitScript())
+	var out string
+	switch {
+	case reads && a.started:
+		out = a.after
+	case reads:
+		out = a.before
+	case awaits && a.started:
+		out = a.job
+	case awaits:
+		out = section("none", "")
+	default:
+		a.started = true
+	}
+	return guest.Result{Stdout: []byte(out + section("end", ""))}, nil
+}
+
+func (*fakeApt) close() {}
+
+func (a *fakeApt) machine() *machine {
+	return &machine{name: "web", key: "web", program: step.CallGuest, shell: a, stamp: func() string { return "" }, ready: func() error { return nil }}
+}
+
+func ignoreEvents(*homelabv1.Event) {}
+
+func installOn(t *testing.T, m *machine) (*agentv1.StepResult, error) {
+	t.Helper()
+	return New("pve1", nil, nil, time.Now).install(t.Context(), m, &homelabv1.Packages{}, ignoreEvents)
+}
+
+func TestAnInstallationIsJudgedByThePackagesNotByItsExitCode(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
+	if result, err := installOn(t, apt.machine()); err != nil || result.GetText() != "installed 1 update" {
+		t.Errorf("all is set up: %v, %v", result, err)
+	}
+	apt = &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + section("unfinished", "libc6")}
+	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "not set up") {
+		t.Errorf("libc6 is only unpacked: %v, %v", result, err)
+	}
+}
+
+func TestAnInterruptedInstallationIsNoSuccess(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate, job: endedJob(""), after: noUpdates}
+	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "was interrupted") {
+		t.Errorf("%v, %v", result, err)
+	}
+}
+
+func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
+	shutsDown := errors.New("it is shutting down")
+	m := apt.machine()
+	m.ready = func() error { return shutsDown }
+	if _, err := installOn(t, m); !errors.Is(err, shutsDown) || apt.started {
+		t.Errorf("%v; started: %t", err, apt.started)
+	}
+}
+
+func TestAnInstallationFailsIfTheNextKernelLacksAModule(t *testing.T) {
+	lacks := section("running", "6.8.0-1") + section("files", "1 1 /boot/vmlinuz-6.8.0-2") + section("dkms", "nvidia/550, 6.8.0-1, x86_64: installed")
+	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + lacks}
+	if result, err := installOn(t, apt.machine()); err == nil || !strings.Contains(err.Error(), "has not built nvidia") {
+		t.Errorf("%v, %v", result, err)
+	}
+}
+
+func TestNoDownloadStartsAfterAnInterruptedDpkg(t *testing.T) {
+	apt := &fakeApt{before: oneUpdate + section("unfinished", "/var/lib/dpkg/updates/0000"), job: endedJob("100")}
+	if _, err := New("pve1", nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,168 @@
+package show
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/planwords"
+)
+
+// Maintenance shows all parts of an update or a reboot as one run: lines for their events, and one report.
+type Maintenance struct {
+	printer Printer
+	whole   *RunState
+	// rebooting is the host whose reboot has begun, until the part that waits for it has succeeded.
+	rebooting *Progress
+	rebooted  map[*Progress]bool
+	reported  bool
+}
+
+// NewMaintenance returns the Maintenance for a confirmed plan.
+func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
+	shown := Joined(partsOf(p))
+	turns := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return downloads(s.GetAction()) })
+	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: turns})
+	whole.Shown = shown
+	whole.Named = true
+	return &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}
+}
+
+// View returns the view of a part. It prints lines on a terminal too, because a live display leaves no trace of earlier parts.
+func (u *Maintenance) View(part *RunState) View {
+	lines := u.printer.newLines(part)
+	lines.whole = u.whole
+	return lines
+}
+
+// Add records a part that has ended. sum is nil if the part was cut off: then only what it has done counts.
+func (u *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
+	succeeded := sum.GetContinues() || (sum != nil && ApplyExit(sum) == nil)
+	if succeeded && u.rebooting != nil {
+		u.rebooted[u.rebooting] = true
+		u.rebooting = nil
+	}
+	whole := u.whole
+	for _, key := range part.order {
+		g := part.guests[key]
+		machine := whole.at(g.Guest, g.host)
+		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), downloads)...)
+		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || stepOf(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
+			u.rebooting = machine
+			u.rebooted[machine] = false // an interrupted part is repeated
+		}
+		if sum == nil {
+			continue
+		}
+		machine.failed = cmp.Or(machine.failed, g.failed)
+		if g.note != "" {
+			machine.note = g.note
+			machine.noteText = g.noteText
+			machine.cause = g.cause
+		}
+	}
+	for _, n := range part.warnings {
+		if !hasNote(whole.warnings, n) {
+			whole.warnings = append(whole.warnings, n)
+		}
+	}
+	maps.Copy(whole.steps, part.steps)
+	whole.unchanged = append(whole.unchanged, part.unchanged...)
+	whole.runNotes = append(whole.runNotes, part.runNotes...)
+	whole.acted = whole.acted || part.acted
+}
+
+// Report prints the result of each machine, and the totals. sum is that of the part that gives the exit code.
+func (u *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Override, took time.Duration) {
+	u.reported = true
+	u.wordResults()
+	if ApplyExit(sum) != nil && !sum.GetContinues() {
+		u.noteUnfinished()
+	}
+	total := proto.CloneOf(sum)
+	total.Continues = false
+	total.Overrides = overrides
+	total.Unchanged = int32(CountNotes(u.whole.Shown).Unchanged + u.dropUntouched())
+	if len(u.whole.order) > 0 {
+		fmt.Fprintln(u.printer.Out)
+	}
+	u.printer.report(u.whole, total, took)
+}
+
+// ReportSoFar prints what was done, for a command whose end was not seen. After Report, it prints nothing.
+func (u *Maintenance) ReportSoFar(overrides []*homelabv1.Override) {
+	if u.reported {
+		return
+	}
+	u.wordResults()
+	u.dropUntouched()
+	if len(u.whole.order) > 0 {
+		fmt.Fprint(u.printer.Out, "\nSo far:\n")
+	}
+	u.printer.ShowWarnings(u.whole)
+	u.printer.showOverrides(&homelabv1.Summary{Overrides: overrides})
+	u.printer.reportGuests(u.whole)
+	u.printer.showRunNotes(u.whole)
+}
+
+func (u *Maintenance) wordResults() {
+	for _, g := range u.whole.guests {
+		var words []string
+		if slices.ContainsFunc(g.Done, installs) {
+			words = append(words, installing.Did)
+		}
+		switch {
+		case u.rebooted[g]:
+			words = append(words, "rebooted")
+		case g == u.rebooting:
+			words = append(words, "told to reboot")
+		case g.leftStopped():
+			words = append(words, action.Of(homelabv1.Action_ACTION_STOP).Done)
+		case slices.Contains(g.Done, homelabv1.Action_ACTION_STOP):
+			words = append(words, planwords.Restart.Did)
+		}
+		g.result = human.Enumerate(words)
+	}
+}
+
+// noteUnfinished keeps the machines that an early end has left from counting as done.
+func (u *Maintenance) noteUnfinished() {
+	for _, g := range u.whole.guests {
+		switch {
+		case g.failed != "" || g.note != "":
+		case g.untouched():
+			g.note = "skipped"
+			g.noteText = "the command ended before its turn"
+		case g.leftStopped():
+			g.note = "waiting"
+			g.noteText = "it is not back"
+		}
+	}
+}
+
+// dropUntouched removes the machines of which nothing is to be said, and returns their number.
+func (u *Maintenance) dropUntouched() int {
+	whole := u.whole
+	before := len(whole.guests)
+	maps.DeleteFunc(whole.guests, func(_ string, g *Progress) bool { return g.untouched() })
+	whole.order = slices.DeleteFunc(whole.order, func(key string) bool { return whole.guests[key] == nil })
+	return before - len(whole.guests)
+}
+
+func (g *Progress) untouched() bool { return len(g.Done) == 0 && g.result+g.failed+g.note == "" }
+
+// signsOfLife are the actions that succeed only for a guest that runs.
+var signsOfLife = of(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_VERIFY)
+
+// leftStopped reports whether a guest was stopped, and was not seen running after that.
+func (g *Progress) leftStopped() bool {
+	stop := slices.Index(g.Done, homelabv1.Action_ACTION_STOP)
+	return stop >= 0 && !slices.ContainsFunc(g.Done[stop:], func(a homelabv1.Action) bool { return slices.Contains(signsOfLife, a) })
+}

@@ -1,0 +1,547 @@
+package show
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/planwords"
+)
+
+// RunState tracks a run by guest: what each guest is doing, and its result. The views and the final report read from
+// it. It is safe for concurrent use, because the live display is drawn by its own goroutine.
+type RunState struct {
+	// Snapshot is the name of the etcd snapshot that the run restores; empty for other runs.
+	Snapshot string
+	// Tried are the repairs that earlier parts of the same apply tried in vain, by guest.
+	Tried map[string][]string
+	// Shown is the plan that the user has just read, or nil. The report does not repeat its warnings.
+	Shown     *homelabv1.Plan
+	spec      string // its name, if the fleet has several
+	mu        sync.Mutex
+	guests    map[string]*Progress
+	order     []string
+	steps     map[string]*homelabv1.Step
+	ended     map[string]bool // the steps that are done, failed or skipped
+	warnings  []*homelabv1.Note
+	impacts   []*homelabv1.Impact
+	unchanged []*homelabv1.Note // the plan's notes about guests that need nothing
+	runNotes  []string          // the notes that steps have sent during the run
+	// planNotesLeft is how many notes of the plan the run has yet to repeat.
+	planNotesLeft int
+	Named         bool      // the run is an operation, not an apply
+	started       time.Time // zero until the run has started
+	wait          wait      // of the whole run
+	acted         bool      // a step has begun that does more than check or wait
+	heard         bool      // the controller has sent an event
+	recorded      bool      // the plan is unknown
+	widths        [2]int    // the widths of the longest guest or image name, and of the longest host name
+}
+
+// wait is what a run waits for before it can continue.
+type wait struct {
+	text  string
+	since time.Time
+	limit time.Duration // 0 for none
+}
+
+// Progress is the part of a run for one guest, for one image on one host, or for a host itself.
+type Progress struct {
+	Guest, host string
+	image       string
+	Steps       []*homelabv1.Step
+	working     []*homelabv1.Step // the running steps; an image may have two on one host
+	phase, text string
+	since       time.Time     // of the present step
+	limit       time.Duration // of the present wait; 0 for none
+	expected    time.Duration // of the present step; 0 if unknown
+	begun, end  time.Time
+	Done        []homelabv1.Action
+	stepTimes   []stepTime
+	result      string // what several parts have done together; empty for one run
+	failed      string
+	note        string // why the guest was left alone: skipped, refused, busy or waiting
+	noteText    string
+	cause       homelabv1.Cause // of the note
+	kept        string          // where the data disks stay if the guest is deleted
+}
+
+// stepTime is the duration of one step.
+type stepTime struct {
+	action homelabv1.Action
+	d      time.Duration
+	end    time.Time
+}
+
+// NewRunState returns the RunState for a run of a plan.
+func NewRunState(p *homelabv1.Plan) *RunState {
+	s := &RunState{spec: p.GetSpec(), impacts: p.GetImpacts(), guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
+	s.planNotesLeft = len(p.GetNotes())
+	for _, steps := range imageGroups(p.GetSteps()) {
+		for _, step := range steps {
+			g := s.imageAt(imageName(step), step.GetHost())
+			g.Steps = append(g.Steps, step)
+		}
+	}
+	for _, g := range groups(p) { // in the order in which the plan is shown
+		if len(g.steps)+len(g.changes) > 0 {
+			s.at(g.guest, g.host)
+		}
+	}
+	homes := homesOf(p)
+	for _, step := range p.GetSteps() {
+		s.steps[step.GetId()] = step
+		if OnImage(step) {
+			continue
+		}
+		host := homes[step.GetGuest()]
+		if step.GetGuest() == "" {
+			host = placeOf(step)
+		}
+		g := s.at(step.GetGuest(), host)
+		g.Steps = append(g.Steps, step)
+		s.widths[0] = max(s.widths[0], len(g.name()))
+		if detaches(step) {
+			g.kept = heldText(step)
+		}
+	}
+	for _, n := range p.GetNotes() {
+		s.addPlanNote(n)
+	}
+	return s
+}
+
+func (s *RunState) addPlanNote(n *homelabv1.Note) {
+	switch n.GetKind() {
+	case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
+		homelabv1.NoteKind_NOTE_KIND_WAITING:
+		g := s.at(n.GetGuest(), n.GetHost())
+		g.note = Notes[n.GetKind()].Word
+		g.noteText = n.GetText()
+		g.cause = causeOf(n)
+		if n.GetUntil() != nil {
+			g.noteText = "until " + n.GetUntil().AsTime().Local().Format("15:04") + ": " + g.noteText
+		}
+	case homelabv1.NoteKind_NOTE_KIND_WARNING:
+		s.warnings = append(s.warnings, n)
+	case homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO:
+		s.unchanged = append(s.unchanged, n)
+	}
+}
+
+// Replan replaces the plan that was shown with the plan that runs. Both have the same steps, but the notes may be
+// newer, for example after a wait for a busy guest.
+func (s *RunState) Replan(p *homelabv1.Plan) {
+	now := NewRunState(p)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.order = now.order
+	s.guests = now.guests
+	s.steps = now.steps
+	s.ended = now.ended
+	s.warnings = now.warnings
+	s.unchanged = now.unchanged
+	s.widths = now.widths
+	s.planNotesLeft = now.planNotesLeft
+	s.impacts = now.impacts
+}
+
+// heldText says where data disks are after a DETACH.
+func heldText(s *homelabv1.Step) string {
+	verb := "stay"
+	if len(s.GetSlots()) == 1 {
+		verb = "stays"
+	}
+	return fmt.Sprintf("%s %s in holder VM %d", human.Enumerate(s.GetSlots()), verb, s.GetHolderVmid())
+}
+
+func (s *RunState) at(guest, host string) *Progress {
+	key := guest
+	if guest == "" {
+		key = "host " + host
+	}
+	return s.entry(key, Progress{Guest: guest, host: host})
+}
+
+// home returns the host of a guest according to the plan, or otherwise.
+func (s *RunState) home(guest, otherwise string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if g := s.guests[guest]; g != nil {
+		return g.host
+	}
+	return otherwise
+}
+
+// columnWidths returns the widths of the columns for guests and for hosts.
+func (s *RunState) columnWidths() [2]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.widths
+}
+
+func (s *RunState) imageAt(image, host string) *Progress {
+	return s.entry("image "+image+" "+host, Progress{image: image, host: host})
+}
+
+// entry returns the Progress under a key, and adds empty if there is none.
+func (s *RunState) entry(key string, empty Progress) *Progress {
+	g, ok := s.guests[key]
+	if !ok {
+		g = &empty
+		s.guests[key] = g
+		s.order = append(s.order, key)
+		s.widths = [2]int{max(s.widths[0], len(g.name())), max(s.widths[1], len(g.host))}
+	}
+	return g
+}
+
+// name returns the label of g's line.
+func (g *Progress) name() string {
+	return cmp.Or(g.image, subjectName(g.Guest, g.host, g.Steps))
+}
+
+// concerned returns the Progress that an event belongs to, or nil.
+func (s *RunState) concerned(e *homelabv1.Event) *Progress {
+	step := s.steps[e.GetStep()]
+	switch {
+	case e.GetGuest() != "":
+		return s.at(e.GetGuest(), e.GetHost())
+	case step == nil || step.GetGuest() != "":
+		return nil
+	case OnImage(step):
+		return s.imageAt(imageName(step), step.GetHost())
+	}
+	return s.at("", placeOf(step))
+}
+
+// Event records an event, and reports whether anything visible changed.
+func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.heard = true
+	if s.recorded {
+		s.learn(e)
+	}
+	step := s.steps[e.GetStep()]
+	style := action.Of(step.GetAction())
+	// Durations use the controller's clock, which stamps the start and end of every step. The elapsed time of a
+	// running step uses ours.
+	at := now
+	if e.GetTime() != nil {
+		at = e.GetTime().AsTime()
+	}
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
+		s.started = now
+		s.wait = wait{}
+	case homelabv1.EventKind_EVENT_KIND_WAITING:
+		changed := withoutDurations(s.wait.text) != withoutDurations(e.GetText())
+		if changed {
+			s.wait.since = now
+		}
+		s.wait.text = e.GetText()
+		s.wait.limit = e.GetLimit().AsDuration()
+		return changed
+	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+		s.wait = wait{}
+		if !style.OnlyWaits {
+			s.acted = true
+		}
+		if g := s.concerned(e); g != nil {
+			g.working = append(g.working, step)
+			g.phase = wordsOf(step).ColumnPhase()
+			g.text = ""
+			g.since = now
+			g.limit = e.GetLimit().AsDuration()
+			g.expected = e.GetExpected().AsDuration()
+			if onlyChecked := len(g.Done) == 1 && checksAll(g.Done[0]); g.begun.IsZero() || onlyChecked {
+				g.begun = at
+			}
+		}
+	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
+		return s.progressed(e)
+	case homelabv1.EventKind_EVENT_KIND_NOTE:
+		s.addNote(e)
+		return false
+	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
+		s.ended[e.GetStep()] = true
+		if g := s.concerned(e); g != nil {
+			g.ended(step, at)
+			g.Done = append(g.Done, step.GetAction())
+			g.stepTimes = append(g.stepTimes, stepTime{step.GetAction(), e.GetTook().AsDuration(), at})
+		}
+	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
+		s.ended[e.GetStep()] = true
+		if e.GetNote() == action.Needless {
+			return false
+		}
+		if g := s.concerned(e); g != nil {
+			g.ended(step, at)
+			if g.failed == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
+				g.failed = e.GetText()
+			} else if g.failed == "" && g.note == "" {
+				g.note = "skipped"
+				g.noteText = e.GetText()
+			} else {
+				return false // the reason was already reported
+			}
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// ended records the end of a step. The phase becomes that of a step that still runs.
+func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
+	g.phase = ""
+	g.text = ""
+	g.end = at
+	g.working = slices.DeleteFunc(g.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
+	if n := len(g.working); n > 0 {
+		g.phase = wordsOf(g.working[n-1]).ColumnPhase()
+	}
+}
+
+var duration = regexp.MustCompile(`\b((\d+h)?(\d+m)?\d+(\.\d+)?(h|m|s|ms)|\d+ (s|min|h|days))\b`)
+
+// withoutDurations removes the durations from a text, so that a state that only lasts longer does not print a new
+// line.
+func withoutDurations(text string) string { return duration.ReplaceAllString(text, "") }
+
+func (s *RunState) progressed(e *homelabv1.Event) bool {
+	g := s.concerned(e)
+	if g == nil {
+		return false
+	}
+	phase := e.GetPhase()
+	if len(phase) > PhaseWidth {
+		phase = "" // keep the action's own phase, which fits the column
+	}
+	newPhase := phase != "" && g.phase != phase
+	changed := withoutDurations(g.text) != withoutDurations(e.GetText()) || newPhase
+	if phase != "" {
+		g.phase = phase
+	}
+	g.text = e.GetText()
+	if e.GetLimit() != nil {
+		g.limit = e.GetLimit().AsDuration()
+	}
+	return changed
+}
+
+// FailedRepairs returns Tried with the repairs of this run that did not help.
+func (s *RunState) FailedRepairs() map[string][]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	tried := map[string][]string{}
+	maps.Copy(tried, s.Tried)
+	for _, g := range s.guests {
+		for _, step := range g.Steps {
+			if repair := action.Of(step.GetAction()).Repair; g.failed != "" && repair != "" && !slices.Contains(tried[g.Guest], repair) {
+				tried[g.Guest] = append(tried[g.Guest], repair)
+			}
+		}
+	}
+	return tried
+}
+
+// Begun reports whether the controller has sent any event of the run.
+func (s *RunState) Begun() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.heard
+}
+
+// longestSteps lists the two steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
+// returns "" if a single step took nearly all of it.
+func (g *Progress) longestSteps() string {
+	total := g.end.Sub(g.begun)
+	long := slices.DeleteFunc(slices.Clone(g.stepTimes), func(l stepTime) bool { return l.d < max(time.Second, total/10) })
+	slices.SortStableFunc(long, func(a, b stepTime) int { return cmp.Compare(b.d, a.d) })
+	long = long[:min(2, len(long))]
+	slices.SortStableFunc(long, func(a, b stepTime) int { return a.end.Compare(b.end) })
+	var all []string
+	for _, l := range long {
+		if l.d > total*9/10 {
+			return ""
+		}
+		all = append(all, action.Name(l.action)+" "+terminal.Clock(l.d))
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return "(" + strings.Join(all, ", ") + ")"
+}
+
+// ActiveGuests names the guests with a step running: "k3s-2 (booting)".
+func (s *RunState) ActiveGuests() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var list []string
+	for _, key := range s.order {
+		switch g := s.guests[key]; {
+		case g.phase == "":
+		case g.image != "":
+			list = append(list, "image "+g.image+" on "+g.host+" ("+g.phase+")")
+		default:
+			list = append(list, g.name()+" ("+g.phase+")")
+		}
+	}
+	return list
+}
+
+// finished reports whether all steps of a guest have ended.
+func (s *RunState) finished(g *Progress) bool {
+	if g.phase != "" {
+		return false
+	}
+	for _, step := range g.Steps {
+		if !s.ended[step.GetId()] {
+			return false
+		}
+	}
+	return true
+}
+
+// resultAt returns what was done to a guest and how long that took, if the event ends the last of its steps and all
+// went well. Otherwise word is "".
+func (s *RunState) resultAt(e *homelabv1.Event) (word string, took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.recorded {
+		return s.recordedResult(e)
+	}
+	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.Needless
+	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
+	g := s.guests[s.steps[e.GetStep()].GetGuest()]
+	if !ends || g == nil || !s.finished(g) {
+		return "", 0
+	}
+	if g.failed != "" || g.note != "" || onlyDownloads(g.Steps) {
+		return "", 0
+	}
+	return cmp.Or(g.Effects(), "done"), g.end.Sub(g.begun)
+}
+
+// waitsFor describes what a guest's next step waits for, or returns "".
+func (s *RunState) waitsFor(g *Progress) string {
+	for _, step := range g.Steps {
+		if s.ended[step.GetId()] {
+			continue
+		}
+		for _, id := range step.GetAfter() {
+			first := s.steps[id]
+			switch {
+			case first == nil || s.ended[id]:
+			case OnImage(first):
+				return "until " + awaitedImage(first) + " is " + action.Of(first.GetAction()).Done
+			case first.GetGuest() == g.Guest || first.GetGuest() == "":
+			default:
+				return "until " + first.GetGuest() + " has " + action.Of(first.GetAction()).Done
+			}
+		}
+		break
+	}
+	return ""
+}
+
+// Effects describes in a word or two what was done to a guest, or returns "".
+func (g *Progress) Effects() string {
+	if g.result != "" {
+		return g.result
+	}
+	word := ""
+	minor := true
+	for _, d := range planwords.All {
+		made := creation.In(g.Done)
+		namedBelow := d == newCluster || d == joining || d == changing
+		if namedBelow || (d == rollback && made) || !d.In(g.Done) {
+			continue
+		}
+		word = d.Did
+		minor = d.Minor
+		if whole := planwords.OfSteps(g.Steps); (whole == planwords.Rename || whole == planwords.TakeBack) && slices.Equal(d.Needs, planwords.Rename.Needs) {
+			word = whole.Did
+		}
+		if d == updating && !g.restarts() && !changing.In(g.Done) {
+			word = changing.Did // a label or a manifest
+		}
+		if d == planwords.Delete && planwords.OfSteps(g.Steps) != planwords.Delete {
+			word = "destroyed" // a recreation was planned, but only the old VM is gone
+		}
+		break
+	}
+	if newCluster.In(g.Done) {
+		return strings.TrimPrefix(word+", new cluster", ", ")
+	}
+	var all []string
+	if changing.In(g.Done) {
+		all = append(all, changing.Did)
+	}
+	// A member that only restarts or migrates never left the cluster.
+	joined := joining.In(g.Done) && word != "rejoined" && !g.restarts()
+	if word != "" && !(minor && (joined || len(all) > 0)) {
+		all = append(all, word)
+	}
+	if installing.In(g.Done) && planwords.Restart.In(g.Done) {
+		all = append(all, planwords.Restart.Did)
+	} else if installing.In(g.Done) && slices.Contains(g.Done, homelabv1.Action_ACTION_STOP) {
+		all = append(all, action.Of(homelabv1.Action_ACTION_STOP).Done)
+	}
+	if joined {
+		all = append(all, joining.Did)
+	}
+	return human.Enumerate(all)
+}
+
+// restarts reports whether the guest restarts for new settings, or migrates.
+func (g *Progress) restarts() bool {
+	return slices.ContainsFunc(g.Steps, staysMember)
+}
+
+// outcome returns a guest's result in a word or two, its colour, and the reason for anything that was not done.
+func (g *Progress) outcome() (word, colour, text string) {
+	effects := g.Effects()
+	switch {
+	case g.failed != "" && effects == "destroyed":
+		return "failed", terminal.Red, g.failed + "\nits VM is deleted and not recreated yet; to continue, run the same command again"
+	case g.failed != "":
+		return "failed", terminal.Red, g.failed
+	case g.note != "" && effects != "":
+		return effects, terminal.Yellow, g.note + ": " + g.noteText
+	case g.note == "refused":
+		return "refused", terminal.Red, g.noteText
+	case g.note != "":
+		return g.note, terminal.Yellow, g.noteText
+	case effects == "":
+		return "done", terminal.Green, ""
+	case effects == planwords.Delete.Did && losesData(g.Steps):
+		return effects, terminal.Green, "with its data disks"
+	case effects == planwords.Delete.Did && g.kept != "":
+		return effects, terminal.Green, g.kept
+	}
+	return effects, terminal.Green, ""
+}
+
+// addNote keeps a note for the report. A run first repeats the notes of its plan, which were shown with it.
+func (s *RunState) addNote(e *homelabv1.Event) {
+	switch {
+	case e.GetStep() != "":
+		s.runNotes = append(s.runNotes, e.GetText())
+	case s.planNotesLeft > 0:
+		s.planNotesLeft--
+	case e.GetNote() != "info":
+		s.runNotes = append(s.runNotes, strings.TrimPrefix(e.GetGuest()+": "+e.GetText(), ": "))
+	}
+}

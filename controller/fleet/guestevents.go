@@ -1,0 +1,106 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/store"
+)
+
+// The values of Kind and State in the entries of a guest's story. Other states describe the guest's health.
+const (
+	kindSeen    = "seen"
+	KindPlanned = "planned"
+	KindDone    = "done"
+	KindFailed  = "failed"
+	KindSkipped = "skipped"
+	KindRefused = "refused"
+	kindParked  = "parked"
+
+	stateParked  = "parked"
+	StateResumed = "resumed"
+)
+
+// reported is the last state that a guest's story shows.
+type reported struct {
+	state  string
+	parked bool
+}
+
+// stateOf returns a guest's health as a key for comparisons, and as the text of an entry. Readers parse that
+// text; see human.Observation.
+func stateOf(c assess.Condition) (state, text string) {
+	state = string(c.Health)
+	if c.Signal != "" {
+		state += "/" + string(c.Signal)
+	}
+	text = string(c.Health)
+	if c.Signal != "" && c.Health == assess.Unhealthy {
+		text += fmt.Sprintf(" (%s)", c.Signal)
+	}
+	if c.Reason != "" {
+		text += ": " + c.Reason
+	}
+	return state, text
+}
+
+// reportState adds an entry to a guest's story when its health changes, and when it becomes parked.
+func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
+	state, text := stateOf(g.Condition)
+	f.Tracker.mu.Lock()
+	last, known := f.Tracker.reported[g.Name]
+	f.Tracker.mu.Unlock()
+	now := reported{state: state, parked: g.ParkedText() != ""}
+	if known && last == now {
+		return nil
+	}
+	// A run of another controller may be working on the guest, and then writes its story.
+	holder, held, err := f.Store.RunLock.Holder(ctx)
+	if err != nil {
+		return err
+	}
+	if held && holder.Controller != f.controller {
+		return nil
+	}
+	if !known {
+		story, err := f.Store.GuestEvents.Latest(ctx, g.Name, 0)
+		if err != nil {
+			return err
+		}
+		last = lastReported(story)
+	}
+	if last.state != now.state && (last.state != "" || g.VM != nil) {
+		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindSeen, Text: text, State: state}); err != nil {
+			return err
+		}
+	}
+	if now.parked && !last.parked {
+		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.ParkedText())
+		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindParked, Text: strings.TrimPrefix(g.ParkedText(), "parked: "), State: stateParked}); err != nil {
+			return err
+		}
+	}
+	f.Tracker.mu.Lock()
+	defer f.Tracker.mu.Unlock()
+	f.Tracker.reported[g.Name] = now
+	return nil
+}
+
+// lastReported returns the last state that a story shows.
+func lastReported(story []store.GuestEvent) reported {
+	var t reported
+	for _, e := range story {
+		switch {
+		case e.State == stateParked:
+			t.parked = true
+		case e.State == StateResumed:
+			t.parked = false
+		case e.Kind == kindSeen:
+			t.state = e.State
+			t.parked = t.parked && !strings.HasPrefix(e.State, string(assess.Healthy))
+		}
+	}
+	return t
+}

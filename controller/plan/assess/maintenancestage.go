@@ -1,0 +1,123 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/packages"
+)
+
+// MaintenanceStage holds what a part of an update or a reboot needs beyond its host and its guests. The store keeps it as JSON.
+type MaintenanceStage struct {
+	// Title says what the part is about; empty if it is the only one.
+	Title string `json:"title,omitempty"`
+	// Hosts are those whose own updates the part downloads, installs, or finds to be none.
+	Hosts []string `json:"hosts,omitempty"`
+	// Downloaded is true if an earlier part has downloaded the updates.
+	Downloaded bool `json:"downloaded,omitempty"`
+	// Despite names what a person has overridden: machines whose updates failed, VMs that are not back, and storages in use.
+	Despite []string `json:"despite,omitempty"`
+	// WindowCloses is set if the controller updates by itself. No turn begins after it.
+	WindowCloses time.Time `json:"windowCloses,omitzero"`
+	// Kernels are those that the part may remove. The confirmed plan has named them.
+	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
+	// Reboot is nil unless the part's host reboots.
+	Reboot *Reboot `json:"reboot,omitempty"`
+}
+
+// Reboot describes the reboot of a host, which several parts carry out.
+type Reboot struct {
+	Reason string `json:"reason"`
+	// BootID is the boot in which it was planned.
+	BootID string `json:"bootId"`
+	// Begins is true in the part that sends the step: that of the host's last Spec.
+	Begins bool `json:"begins,omitempty"`
+	// BackBy is when the host must be back. The engine sets it when the part that waits begins.
+	BackBy time.Time `json:"backBy,omitzero"`
+	// StayOff are the VMs and containers of others that ran before, and that do not start with the host.
+	StayOff []UnmanagedGuest `json:"stayOff,omitempty"`
+}
+
+// UnmanagedGuest is a VM or a container that is in no Spec.
+type UnmanagedGuest struct {
+	VMID      int32  `json:"vmid"`
+	Name      string `json:"name,omitempty"`
+	Container bool   `json:"container,omitempty"`
+}
+
+func (b UnmanagedGuest) String() string {
+	kind := "VM"
+	if b.Container {
+		kind = "container"
+	}
+	return fmt.Sprintf("%s %d%s", kind, b.VMID, InBrackets(b.Name))
+}
+
+// Reboot returns the reboot that the operation is a part of, or nil. op may be nil.
+func (op *Operation) Reboot() *Reboot {
+	if op == nil || op.Maintenance == nil {
+		return nil
+	}
+	return op.Maintenance.Reboot
+}
+
+// Overrides returns the names that a person has given with --despite.
+func (op *Operation) Overrides() []string {
+	if op.Maintenance != nil {
+		return op.Maintenance.Despite
+	}
+	return op.Despite
+}
+
+// InWindow reports whether the controller updates by itself. op may be nil.
+func (op *Operation) InWindow() bool {
+	return op != nil && op.Maintenance != nil && !op.Maintenance.WindowCloses.IsZero()
+}
+
+// Inspection holds what agents read only on request. A machine that was not inspected has no entry.
+type Inspection struct {
+	Guests map[string]*homelabv1.Packages
+	Hosts  map[string]*homelabv1.HostInspection
+	// Unconfirmed has the guests in which a later part may install nothing, because the confirmed plan did not.
+	Unconfirmed map[string]bool
+}
+
+// Packages returns a guest's packages by the inspection, or else by the last look into it. It can be nil.
+func (st *State) Packages(g *Guest) *homelabv1.Packages {
+	if found := st.Desired.Inspection.Guests[g.Name]; found != nil {
+		return found
+	}
+	return g.Look.GetPackages()
+}
+
+// HasUpdates reports whether there is something to install.
+func HasUpdates(pk *homelabv1.Packages) bool {
+	return pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0 || pk.GetUnfinished()
+}
+
+// HasAllUpdates reports whether a machine is known to have nothing to install.
+func HasAllUpdates(pk *homelabv1.Packages) bool { return fact.IsYes(pk.GetKnown()) && !HasUpdates(pk) }
+
+// WhyReboot says why a machine is known to need a reboot after its updates, or returns "".
+func WhyReboot(pk *homelabv1.Packages) string {
+	return cmp.Or(WhyAnotherKernel(pk), pk.GetRebootNeeded())
+}
+
+// WhyAnotherKernel is WhyReboot for kernels alone. An update reboots a host for nothing else: other packages ask only when they are
+// installed, so no plan could announce that.
+func WhyAnotherKernel(pk *homelabv1.Packages) string {
+	if packages.NewKernel(pk) != "" {
+		return "for kernel " + pk.GetKernel()
+	}
+	if pk.GetUnfinished() && pk.GetNextKernel() != "" {
+		return "for kernel " + pk.GetNextKernel()
+	}
+	if packages.KernelWaits(pk) {
+		return pk.GetRebootNeeded()
+	}
+	return ""
+}

@@ -1,0 +1,132 @@
+package assess
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// UnusableData describes a guest whose k3s has data that the cluster cannot use. It is zero for any other guest.
+type UnusableData struct {
+	Why string
+	// Proven is false if the data may be newer than the records, as after a restore that they lack.
+	Proven bool
+	// Overwritten is true if the server was restored, and the old cluster has then taken over its etcd. That happens if
+	// both clusters have the same id.
+	Overwritten bool
+}
+
+// Text returns the reason.
+func (s UnusableData) Text() string {
+	if s.Proven || s.Overwritten {
+		return s.Why
+	}
+	return s.Why + ", and no record says which is newer"
+}
+
+// Ways returns the ways out if a person must decide.
+func (s UnusableData) Ways(guest string) []remediation.Way {
+	switch {
+	case s.Overwritten:
+		return []remediation.Way{remediation.RestoreSome("to restore all servers")}
+	case s.Proven:
+		return nil
+	}
+	return []remediation.Way{remediation.Rejoin.To("to set its data aside and join it", guest)}
+}
+
+// givenUp reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
+// is newer than the record.
+func givenUp(r *records.Guest, k *homelabv1.K3SLook) bool {
+	name := cluster.SelfName(k)
+	mayBeRecorded := name == "" || len(r.EtcdMembers) == 0 || slices.Contains(r.EtcdMembers, name)
+	return r.GivenUp && !LacksK3s(k) && mayBeRecorded
+}
+
+// superseded reports whether a server has the data of one of its earlier etcd members.
+func superseded(r *records.Guest, k *homelabv1.K3SLook) bool {
+	i := slices.Index(r.EtcdMembers, cluster.SelfName(k))
+	return i >= 0 && i < len(r.EtcdMembers)-1
+}
+
+// removed reports whether a person took a server out of the cluster, and it still has data.
+func removed(r *records.Guest, k *homelabv1.K3SLook) bool {
+	return r.Removed && !r.Joined && fact.IsYes(k.GetServerData())
+}
+
+// markOld marks the answers of guests with old data. If all servers went back to earlier members, as when all their VMs
+// were restored, those members are the cluster.
+func markOld(want Desired, answers []cluster.Answer) {
+	back := map[string]bool{}
+	for _, a := range answers {
+		if cluster.SelfName(a.Look) != "" {
+			back[a.Who] = superseded(new(want.Guests[a.Who]), a.Look)
+		}
+	}
+	someStayed := false
+	for name, r := range want.Guests {
+		someStayed = r.Joined && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
+		if someStayed {
+			break
+		}
+	}
+	for i, a := range answers {
+		r := want.Guests[a.Who]
+		aloneWentBack := back[a.Who] && someStayed
+		answers[i].Old = givenUp(&r, a.Look) || removed(&r, a.Look) || aloneWentBack
+		answers[i].Rejoins = want.Operation.Is(OpRejoin) && want.Operation.Names(a.Who)
+	}
+}
+
+// UnusableData says why the cluster cannot use the data of a member's k3s.
+func (st *State) UnusableData(g *Guest) UnusableData {
+	c := st.Cluster
+	k := g.Look.GetK3S()
+	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsMember() || c.Split != "" {
+		return UnusableData{}
+	}
+	name := cluster.SelfName(k)
+	if name == "" && !g.Record.GivenUp && !g.Record.OlderCopy && len(c.Rejected) == 0 {
+		return UnusableData{} // as most guests are agents, this saves the search for their member
+	}
+	member := st.EtcdMember(g)
+	switch {
+	case slices.Contains(c.Rejected, g.Name):
+		return UnusableData{Why: "its k3s belongs to the cluster that you give up", Proven: true}
+	case c.Lists(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
+		return UnusableData{Why: "its etcd data is older than the cluster expects", Proven: true}
+	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":
+		return UnusableData{}
+	case givenUp(g.Record, k):
+		return UnusableData{Why: "its k3s belongs to the old cluster, which was given up", Proven: true}
+	case g.Record.OlderCopy && fact.IsYes(c.API): // otherwise the copy may be all that is left of the cluster
+		return UnusableData{Why: "its k3s is that of an older copy, which the cluster no longer knows", Proven: true}
+	case name == "" || !fact.IsYes(k.GetServerData()): // it has no member of its own
+		return UnusableData{}
+	case !fact.IsYes(c.Etcd) || c.Voters == 0 || member.GetLearner(): // the cluster cannot tell yet
+		return UnusableData{}
+	case fact.IsYes(member.GetHealthy()) && member.GetId() == k.GetEtcd().GetSelfId():
+		return UnusableData{Why: "the old cluster has overwritten its restored data", Overwritten: true}
+	}
+	return unlisted(g, name, member != nil)
+}
+
+// unlisted judges a server whose etcd member the cluster does not have. replaced is true if it has another member of
+// that guest.
+func unlisted(g *Guest, name string, replaced bool) UnusableData {
+	r := g.Record
+	k := g.Look.GetK3S()
+	switch recorded := slices.Contains(r.EtcdMembers, name); {
+	case superseded(r, k), !r.Joined && recorded && replaced, !r.Joined && r.Disk.UUID != "":
+		return UnusableData{Why: "its etcd data is that of an earlier member, " + name, Proven: true}
+	case removed(r, k), recorded && !replaced:
+		return UnusableData{Why: "it was removed from the cluster, and still has etcd data", Proven: true}
+	case g.FullyRecorded() && !r.Joined:
+		return UnusableData{} // its join did not finish
+	}
+	return UnusableData{Why: "the cluster does not know its etcd member " + name}
+}

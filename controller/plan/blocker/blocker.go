@@ -1,0 +1,210 @@
+// Package blocker holds the reasons for which the planner leaves something alone.
+//
+// A Reason names its ways out twice: in its text for people, and as values for programs. It has a kind, because users react to each kind differently: a refusal stays until a user changes
+// something, while an unknown or busy state may end by the next observation. Reasons collects all reasons
+// against one action, so that a user can correct them together.
+package blocker
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// Reason is why something is not done. The zero Reason blocks nothing.
+type Reason struct {
+	Kind homelabv1.NoteKind
+	Text string
+	// Until is when a reason of the kind "waiting" ends; zero if that is unknown.
+	Until time.Time
+	// Cause is set only where a program must tell this reason from others.
+	Cause homelabv1.Cause
+
+	ways *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
+}
+
+// Ways returns the ways out that Text names.
+func (r Reason) Ways() []remediation.Way {
+	if r.ways == nil {
+		return nil
+	}
+	return *r.ways
+}
+
+// Worded returns the text with its ways out.
+func (r Reason) Worded() remediation.Text { return remediation.Text{Words: r.Text, Ways: r.Ways()} }
+
+// With returns the reason with further ways out, each on a line of its own.
+func (r Reason) With(ways ...remediation.Way) Reason {
+	if len(ways) == 0 {
+		return r
+	}
+	because := r.obstacle()
+	all := slices.Clone(r.Ways())
+	for _, w := range ways {
+		w.Because = because
+		r.Text = r.Text + "\n" + w.String()
+		all = append(all, w)
+	}
+	r.ways = &all
+	return r
+}
+
+// Offer adds ways out to a reason that Reasons has collected.
+func (r *Reason) Offer(ways ...remediation.Way) { *r = r.With(ways...) }
+
+// obstacle returns the last line of the text that is no way out, and no indented detail.
+func (r Reason) obstacle() string {
+	if ways := r.Ways(); len(ways) > 0 && strings.HasSuffix(r.Text, ways[len(ways)-1].String()) {
+		return ways[len(ways)-1].Because
+	}
+	for _, line := range slices.Backward(strings.Split(r.Text, "\n")) {
+		if !strings.HasPrefix(line, " ") {
+			return line
+		}
+	}
+	return ""
+}
+
+// And returns the reason with the text and the ways out of another one below it.
+func (r Reason) And(more Reason) Reason {
+	r.Text += "\n" + more.Text
+	if more.ways != nil {
+		r.ways = new(slices.Concat(r.Ways(), more.Ways()))
+	}
+	return r
+}
+
+// As returns the reason with the kind that a function such as Skipped gives. The zero Reason stays zero.
+func (r Reason) As(kind func(string) Reason) Reason {
+	if r.Blocks() {
+		r.Kind = kind("").Kind
+	}
+	return r
+}
+
+// Headline returns the first line of the text.
+func (r Reason) Headline() string {
+	line, _, _ := strings.Cut(r.Text, "\n")
+	return line
+}
+
+// Line returns the text in one line.
+func (r Reason) Line() string { return strings.ReplaceAll(r.Text, "\n", "; ") }
+
+// Note returns the reason as a note of a plan.
+func (r Reason) Note(guest, host string) *homelabv1.Note {
+	n := &homelabv1.Note{Kind: r.Kind, Guest: guest, Host: host, Text: r.Text, Cause: cmp.Or(r.Cause, homelabv1.Cause_CAUSE_OTHER), WaysOut: remediation.Messages(r.Ways())}
+	if !r.Until.IsZero() {
+		n.Until = timestamppb.New(r.Until)
+	}
+	return n
+}
+
+// Blocks reports whether r is set.
+func (r Reason) Blocks() bool { return r.Kind != homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED }
+
+// After returns the reason with text as its prefix. The zero Reason stays zero.
+func (r Reason) After(text string) Reason {
+	if r.Blocks() {
+		r.Text = text + r.Text
+	}
+	return r
+}
+
+// Refused returns a reason that stays until a user changes something.
+func Refused(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: text}
+}
+
+// Skipped returns a reason that lasts while information is missing.
+func Skipped(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Text: text}
+}
+
+// Busy returns a reason that lasts while other work is in progress.
+func Busy(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Text: text}
+}
+
+// Waiting returns a reason that ends by itself after a short time.
+func Waiting(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Text: text}
+}
+
+// Unchanged returns the reason that there is nothing to do.
+func Unchanged(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Text: text}
+}
+
+// Info returns a remark. It does not make a run incomplete.
+func Info(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_INFO, Text: text}
+}
+
+// Warning returns a remark about a risk.
+func Warning(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: text}
+}
+
+// Reasons collects the reasons against one action.
+type Reasons []Reason
+
+// Add appends r unless it is the zero Reason.
+func (all *Reasons) Add(r Reason) {
+	if r.Blocks() {
+		*all = append(*all, r)
+	}
+}
+
+// Refuse adds a refusal, and returns it for Offer.
+func (all *Reasons) Refuse(format string, args ...any) *Reason {
+	all.Add(Refused(fmt.Sprintf(format, args...)))
+	return &(*all)[len(*all)-1]
+}
+
+// Unknown adds a Skipped reason, for missing information, and returns it for Offer.
+func (all *Reasons) Unknown(format string, args ...any) *Reason {
+	all.Add(Skipped(fmt.Sprintf(format, args...)))
+	return &(*all)[len(*all)-1]
+}
+
+// AddOnce is Add, unless there is a reason with the same text.
+func (all *Reasons) AddOnce(r Reason) {
+	if !slices.ContainsFunc(*all, func(have Reason) bool { return have.Text == r.Text }) {
+		all.Add(r)
+	}
+}
+
+// Reason joins all reasons of the most severe kind: refused, then busy, then skipped. If there are only other
+// kinds, it returns the first reason.
+func (all *Reasons) Reason() Reason {
+	for _, kind := range []homelabv1.NoteKind{
+		homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY, homelabv1.NoteKind_NOTE_KIND_SKIPPED,
+	} {
+		var joined Reason
+		for _, r := range *all {
+			switch {
+			case r.Kind != kind:
+			case joined.Blocks():
+				joined = joined.And(r)
+			default:
+				joined = Reason{Kind: kind, Text: r.Text, ways: r.ways}
+			}
+		}
+		if joined.Blocks() {
+			return joined
+		}
+	}
+	if len(*all) > 0 {
+		return (*all)[0]
+	}
+	return Reason{}
+}

@@ -1,0 +1,163 @@
+package capacity
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// LeastShare is what a share of a host's memory must come to, in bytes.
+const LeastShare = 256 << 20
+
+type takenMemory struct {
+	bytes, balloons int64
+	expected        int64 // for stopped guests of other Specs
+}
+
+// Memory is what one guest asks of a host. All sizes are in bytes.
+type Memory struct {
+	Needs   int64
+	Has     int64 // what the host counts for its VM already
+	Balloon int64 // the part of Needs that ballooning can take back
+	VMID    int32
+	// Exists is true for a guest that has or had a VM. It may use the host's default reserve.
+	Exists bool
+	// Later asks for the time when the host's boot is over. What lasts must not depend on a boot.
+	Later bool
+}
+
+// reserve returns what a host keeps from a guest.
+func reserve(h *inventory.Host, m Memory) int64 {
+	if r := h.Want.Reserve; r.StatesMemory || r.Memory > 0 || m.Exists {
+		return r.Memory
+	}
+	return space.Reserve(h.Obs.GetMemoryBytes(), h.Obs.GetMemoryUse())
+}
+
+// idle returns the memory that other people's guests may have, but do not use. Just after a boot, they are still starting.
+func idle(h *inventory.Host, m Memory) int64 {
+	if h.JustBooted() && !m.Exists && !m.Later {
+		return 0
+	}
+	return h.Obs.GetMemoryUse().GetIdleBytes()
+}
+
+// Uncommitted returns the memory that a host has left if every guest reaches its limit. It is negative on an overcommitted
+// host. Unlike Free, it does not change from one observation to the next, so it ranks hosts. It includes the default reserve.
+func (a *Account) Uncommitted(h *inventory.Host) int64 { return a.unpromised(h, Memory{Exists: true}) }
+
+func (a *Account) unpromised(h *inventory.Host, m Memory) int64 {
+	return h.Obs.GetMemoryBytes() - reserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expected(h, m) + m.Has
+}
+
+// Expect keeps memory from new guests, for a VM that another plan will start.
+func (a *Account) Expect(h *inventory.Host, bytes int64) {
+	taken := a.memory[h.Name]
+	taken.expected += bytes
+	a.memory[h.Name] = taken
+}
+
+func (a *Account) expected(h *inventory.Host, m Memory) int64 {
+	if m.Exists {
+		return 0
+	}
+	return a.memory[h.Name].expected
+}
+
+// Free returns the memory that a host can give a guest now, without ballooning.
+func (a *Account) Free(h *inventory.Host, m Memory) int64 {
+	free := a.unpromised(h, m) + idle(h, m)
+	if available := h.Obs.GetMemoryUse().GetAvailableBytes(); available > 0 {
+		return min(free, available-a.memory[h.Name].bytes-a.expected(h, m)+m.Has)
+	}
+	return free
+}
+
+// Share returns a percentage of the memory that a host has left, in whole MiB.
+func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
+	of := func(bytes int64) int64 { return max(bytes, 0) * int64(percent) / 100 >> 20 << 20 }
+	m.Later = true
+	free := a.Free(h, m)
+	if share := of(min(a.unpromised(h, m), free)); share >= LeastShare {
+		return share
+	}
+	return of(free)
+}
+
+// Holds reports whether a host can hold a guest now, if need be through ballooning.
+func (a *Account) Holds(h *inventory.Host, m Memory) bool {
+	keepsItsSize := m.Needs <= m.Has && h.Obs.GetMemoryUse() != nil // an older agent would refuse
+	free := a.Free(h, m)
+	return keepsItsSize || m.Needs <= free || m.Needs <= min(free+a.ballooned(h, m), h.Obs.GetMemoryBytes()-reserve(h, m))
+}
+
+// HoldsLater reports whether a host that has just booted will hold a guest, if its other guests use no more than now.
+func (a *Account) HoldsLater(h *inventory.Host, m Memory) bool {
+	m.Later = true
+	return a.Holds(h, m)
+}
+
+// ballooned returns the memory that Proxmox can take back from the guest, the host's other VMs and the plan's guests.
+func (a *Account) ballooned(h *inventory.Host, m Memory) int64 {
+	if !h.Obs.GetFollowsQmStart() {
+		return 0
+	}
+	return m.Balloon + space.Balloons(h.Obs.GetVms(), m.VMID) + a.memory[h.Name].balloons
+}
+
+// TakeMemory takes what a guest needs beyond what it has.
+func (a *Account) TakeMemory(h *inventory.Host, m Memory) {
+	if more := m.Needs - m.Has; more > 0 {
+		taken := a.memory[h.Name]
+		a.memory[h.Name] = takenMemory{taken.bytes + more, taken.balloons + min(m.Balloon, more), taken.expected}
+	}
+}
+
+// MemoryText says where the memory goes that is not free for a guest: "of 16 GiB, 2 GiB for reserve".
+func (a *Account) MemoryText(h *inventory.Host, m Memory) string {
+	others := "other guests"
+	if idle(h, m) < h.Obs.GetMemoryUse().GetIdleBytes() {
+		others += ", which count in full for ten minutes after a boot"
+	}
+	return "of " + human.Size(h.Obs.GetMemoryBytes()) + UsedFor("reserve", reserve(h, m)) +
+		UsedFor("other programs", a.unpromised(h, m)+idle(h, m)-a.Free(h, m)) +
+		UsedFor(others, h.Obs.GetGuestsMemoryBytes()-m.Has-idle(h, m)) + UsedFor("stopped guests of other Specs", a.expected(h, m)) +
+		UsedFor("guests of this plan", a.memory[h.Name].bytes)
+}
+
+// UsedFor returns ", 2 GiB for reserve", or nothing for zero bytes.
+func UsedFor(purpose string, bytes int64) string {
+	if bytes <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %s for %s", human.Size(bytes), purpose)
+}
+
+// OnlyDefaultReserveLacks reports whether a guest that a host does not hold would fit if the Spec stated a smaller reserve.
+func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
+	m.Exists = true
+	return !h.JustBooted() && m.Needs <= a.Free(h, m)
+}
+
+// MemoryWarning describes a host whose guests use its default reserve, or that the plan overcommits. Otherwise it returns "".
+func (a *Account) MemoryWarning(h *inventory.Host) string {
+	total := h.Obs.GetMemoryBytes()
+	old := Memory{Exists: true}
+	if total == 0 || a.unpromised(h, Memory{}) >= 0 {
+		return ""
+	}
+	kept := reserve(h, Memory{})
+	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes
+	used := promised - idle(h, old) - a.ballooned(h, old)
+	switch isDefault := kept != reserve(h, old); {
+	case isDefault && used > total-kept:
+		return fmt.Sprintf("its guests take %s of its %s of memory, and the host needs about %s itself\ngive guests less, or state the host's need as hosts.%s.reserve.memory",
+			human.Size(used), human.Size(total), human.Size(kept), h.Name)
+	case a.memory[h.Name].bytes > 0:
+		return fmt.Sprintf("its memory is overcommitted: its VMs and containers may take %s, and it has %s for them\nthey fit now, but if they all grow, the kernel ends one of them",
+			human.Size(promised), human.Size(total-kept))
+	}
+	return ""
+}

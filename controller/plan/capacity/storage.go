@@ -1,0 +1,119 @@
+package capacity
+
+import (
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// StorageBytes holds bytes by the name of a storage.
+type StorageBytes map[string]int64
+
+// storageKey is the same for all hosts that see the same volumes.
+type storageKey struct{ host, cluster, server, name string }
+
+func keyOf(h *inventory.Host, name string) storageKey {
+	switch s := h.Storages[name]; {
+	case s.GetShared() && h.Obs.GetPveClusterName() != "":
+		return storageKey{cluster: h.Obs.GetPveClusterName(), name: name}
+	case s.GetShared() && len(s.GetServers()) > 0:
+		return storageKey{server: s.GetServers()[0], name: name}
+	}
+	return storageKey{host: h.Name, name: name}
+}
+
+type fileKey struct {
+	storageKey
+	sha256   string
+	template bool
+}
+
+// Taken returns the bytes that the plan takes of a storage, through any host.
+func (a *Account) Taken(h *inventory.Host, storage string) int64 {
+	return a.storages[keyOf(h, storage)]
+}
+
+// Left returns the bytes that a storage has free after that.
+func (a *Account) Left(h *inventory.Host, storage string) int64 {
+	return h.Storages[storage].GetFreeBytes() - a.Taken(h, storage)
+}
+
+// Take takes room on the storages of a host.
+func (a *Account) Take(h *inventory.Host, need StorageBytes) {
+	for name, bytes := range need {
+		a.storages[keyOf(h, name)] += bytes
+	}
+}
+
+// AddDataDisk adds what a data disk needs to reach a size. has is its present size, or 0.
+func (need StorageBytes) AddDataDisk(h *inventory.Host, storage string, size, has int64) {
+	p := h.Storages[storage].GetProvisioning()
+	need[storage] += max(space.DataDisk(p, size)-space.DataDisk(p, has), 0)
+}
+
+// AddGrowth adds what a VM's system disk needs to reach a size. A thin disk and a linked clone need nothing.
+func (need StorageBytes) AddGrowth(h *inventory.Host, vm *homelabv1.VirtualMachine, d *homelabv1.Disk, size int64) {
+	if has := space.Freed(h.Storages[d.GetStorage()], vm, d); has > 0 && size > has {
+		need[d.GetStorage()] += size - has
+	}
+}
+
+// NewVM describes the system disk of a new VM, and the files that it needs.
+type NewVM struct {
+	Storage     string
+	Size        int64 // bytes
+	Clone       homelabv1.CloneKind
+	HasTemplate bool
+	Image, CD   File
+}
+
+// File is an image file. Its sizes are 0 before its first fetch.
+type File struct {
+	records.Image
+	Storage string
+	Present bool
+}
+
+// SystemDisk returns the bytes that the disk needs, without its files.
+func (vm *NewVM) SystemDisk(h *inventory.Host) int64 {
+	linked := vm.Clone == homelabv1.CloneKind_CLONE_KIND_LINKED && h.Obs.GetMemoryUse() != nil // an older agent would refuse
+	return space.SystemDisk(h.Storages[vm.Storage].GetProvisioning(), linked, vm.Size, vm.Image.VirtualBytes)
+}
+
+// eachFile calls do for the images and the template that neither the host nor the plan has yet.
+func (a *Account) eachFile(h *inventory.Host, vm *NewVM, do func(key fileKey, bytes int64)) {
+	file := func(storage, sha256 string, template bool, bytes int64) {
+		if bytes == 0 {
+			return
+		}
+		if key := (fileKey{keyOf(h, storage), sha256, template}); !a.files[key] {
+			do(key, bytes)
+		}
+	}
+	for _, f := range []*File{&vm.Image, &vm.CD} {
+		if !f.Present {
+			file(f.Storage, f.SHA256, false, f.Bytes)
+		}
+	}
+	if vm.Clone != homelabv1.CloneKind_CLONE_KIND_IMPORT && !vm.HasTemplate {
+		file(vm.Storage, vm.Image.SHA256, true, vm.Image.VirtualBytes)
+	}
+}
+
+// AddNewVM adds what a new VM needs, apart from its data disks.
+func (a *Account) AddNewVM(need StorageBytes, h *inventory.Host, vm *NewVM) {
+	need[vm.Storage] += vm.SystemDisk(h)
+	if vm.Image.UnpackedBytes > 0 {
+		need[vm.Image.Storage] += vm.Image.UnpackedBytes
+	}
+	a.eachFile(h, vm, func(key fileKey, bytes int64) { need[key.name] += bytes })
+}
+
+// TakeNewVM takes what AddNewVM adds. The next VM finds its files there.
+func (a *Account) TakeNewVM(h *inventory.Host, vm *NewVM) {
+	need := StorageBytes{}
+	a.AddNewVM(need, h, vm)
+	a.Take(h, need)
+	a.eachFile(h, vm, func(key fileKey, _ int64) { a.files[key] = true })
+}

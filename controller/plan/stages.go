@@ -1,0 +1,242 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// MaintenanceRequest is what a person asks of an update or a reboot.
+type MaintenanceRequest struct {
+	// Guests are updated. Everyone is true if the person did not name them.
+	Guests   []string
+	Everyone bool
+	// Hosts are updated or, with Reboots, only rebooted, in this order.
+	Hosts     []string
+	Reboots   bool
+	NoRestart bool
+	// Despite names the machines whose failed updates no longer hold the others.
+	Despite []string
+}
+
+// Stage is one run of a goal: an operation for one Spec.
+type Stage struct {
+	Spec *spec.Spec
+	Op   *assess.Operation
+}
+
+// Stages divides an update or a reboot into parts. specs are all Specs, assessed with an inspection of the machines. There is at
+// least one part.
+//
+// All machines download first. Then come the guests whose host stays on, and then the hosts. A host that reboots has three parts for
+// each Spec with guests there: they go down, they come back, and they are checked. Each part is planned when it is reached, and
+// finds by itself what an interrupted attempt has done.
+func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
+	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
+	var hosts []Stage
+	var idle []string
+	for _, host := range ask.Hosts {
+		parts := a.hostParts(host)
+		hosts = append(hosts, parts...)
+		if len(parts) == 0 {
+			idle = append(idle, host)
+		}
+	}
+	parts := a.guestParts(len(hosts) > 0)
+	if len(parts) == 0 && (len(hosts) == 0 || slices.ContainsFunc(idle, a.hasRemark)) {
+		parts = []Stage{a.stage(specs[0], assess.OpUpdate, "", nil, assess.MaintenanceStage{Title: "Hosts without updates"})}
+	}
+	if len(parts) > 0 {
+		parts[0].Op.Maintenance.Hosts = idle
+	}
+	parts = append(parts, hosts...)
+	removals := a.kernelRemovals()
+	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single part for guests removes their kernels itself
+		parts[0].Op.Maintenance.Title = ""
+		return parts
+	}
+	for _, part := range parts {
+		part.Op.Maintenance.Downloaded = true
+	}
+	return slices.Concat(a.downloads(), parts, removals)
+}
+
+type stageBuilder struct {
+	MaintenanceRequest
+	specs     []*assess.State
+	inspected assess.Inspection
+	rebooting map[string]bool // by host
+}
+
+func (a *stageBuilder) stage(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.MaintenanceStage) Stage {
+	u.Despite = a.Despite
+	if len(a.specs) > 1 {
+		u.Title += " (Spec " + st.Spec.Name + ")"
+	}
+	return Stage{st.Spec, &assess.Operation{Kind: kind, Host: host, Guests: guests, Everyone: a.Everyone, Maintenance: &u}}
+}
+
+// asked returns the guests of a Spec that are to be updated, and that match.
+func (a *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (names []string) {
+	for _, name := range a.Guests {
+		if st.Spec.Guests[name] != nil && match(st.Guest(name)) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// guestParts returns a part for the guests of each Spec whose hosts stay on. Beside other work, it leaves out a Spec that has none.
+func (a *stageBuilder) guestParts(hostsHaveWork bool) []Stage {
+	var all, working []Stage
+	for _, st := range a.specs {
+		guests := a.asked(st, func(g *assess.Guest) bool { return !a.rebooting[g.Want.Host] })
+		if len(guests) == 0 {
+			continue
+		}
+		part := a.stage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
+		all = append(all, part)
+		if slices.ContainsFunc(guests, func(name string) bool { return !a.isDone(st.Guest(name)) }) {
+			working = append(working, part)
+		}
+	}
+	if hostsHaveWork || len(working) > 0 {
+		return working
+	}
+	return all
+}
+
+// isDone reports whether a guest is known to need nothing.
+func (a *stageBuilder) isDone(g *assess.Guest) bool {
+	pk := a.inspected.Guests[g.Name]
+	return g.Want.Standby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
+}
+
+// hostParts returns the parts for a host, or none if it is known to need nothing.
+func (a *stageBuilder) hostParts(host string) []Stage {
+	pk := a.inspected.Hosts[host].GetPackages()
+	users := a.specsOn(host)
+	var installs []string
+	if !a.Reboots && (assess.HasUpdates(pk) || !fact.IsYes(pk.GetKnown())) {
+		installs = []string{host}
+	}
+	why := assess.WhyAnotherKernel(pk)
+	switch {
+	case a.Reboots:
+		why = "you asked for it"
+	case (why == "" || a.NoRestart) && installs == nil:
+		return nil
+	case why == "" || a.NoRestart:
+		return []Stage{a.stage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
+	}
+	a.rebooting[host] = true
+	var down, up, checks []Stage
+	for i, st := range users {
+		h := st.Fleet.Hosts[host]
+		last := i == len(users)-1
+		reboot := assess.Reboot{Reason: why, BootID: h.Obs.GetBootId(), Begins: last}
+		if last {
+			_, reboot.StayOff = decide.UnmanagedGuests(st, h)
+		}
+		guests := a.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
+		title := downTitle(host, installs != nil, last)
+		down = append(down, a.stage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
+		up = append(up, a.stage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
+		if running := runningOn(st, host); len(running) > 0 || last {
+			checks = append(checks, a.stage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
+		}
+		installs = nil
+	}
+	return slices.Concat(down, up, checks)
+}
+
+func downTitle(host string, installs, reboots bool) string {
+	var verbs []string
+	if installs {
+		verbs = append(verbs, "update")
+	}
+	if reboots {
+		verbs = append(verbs, "reboot")
+	}
+	title := cmp.Or(strings.Join(verbs, " and "), "stop the guests of") + " " + host
+	return strings.ToUpper(title[:1]) + title[1:]
+}
+
+// specsOn returns the Specs that have guests on a host, or else one that uses it.
+func (a *stageBuilder) specsOn(host string) []*assess.State {
+	all := slices.DeleteFunc(slices.Clone(a.specs), func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
+	used := slices.DeleteFunc(slices.Clone(all), func(st *assess.State) bool {
+		return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool { return g.Want.Host == host && g.VM != nil })
+	})
+	if len(used) == 0 {
+		return all[:1]
+	}
+	return used
+}
+
+// runningOn returns the guests that run on a host, or ran before its drain, and that start again after its reboot.
+func runningOn(st *assess.State, host string) (names []string) {
+	for _, g := range st.Guests {
+		runs := g.NotStopped() || slices.Contains(st.Desired.Drained[host].Guests, g.Name)
+		if runs && g.VM != nil && g.Want.Host == host && !g.Want.Standby() {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+// downloads returns a part for each Spec whose machines have something to download.
+func (a *stageBuilder) downloads() (parts []Stage) {
+	for _, st := range a.specs {
+		guests := a.asked(st, func(g *assess.Guest) bool { return assess.HasUpdates(a.inspected.Guests[g.Name]) })
+		hosts := slices.DeleteFunc(slices.Clone(a.Hosts), func(host string) bool {
+			return !assess.HasUpdates(a.inspected.Hosts[host].GetPackages()) || a.specsOn(host)[0] != st
+		})
+		if len(guests)+len(hosts) > 0 {
+			parts = append(parts, a.stage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
+		}
+	}
+	return parts
+}
+
+// hasRemark reports whether a host without updates is not up to date either.
+func (a *stageBuilder) hasRemark(host string) bool {
+	pk := a.inspected.Hosts[host].GetPackages()
+	return len(pk.GetNotOffered()) > 0 || pk.GetOldKernel() != ""
+}
+
+// kernelRemovals returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
+// second update does nothing.
+func (a *stageBuilder) kernelRemovals() (parts []Stage) {
+	if a.NoRestart {
+		return nil
+	}
+	for _, st := range a.specs {
+		kernels := map[records.Machine][]string{}
+		add := func(machine records.Machine, pk *homelabv1.Packages) {
+			updated := fact.IsYes(pk.GetKnown()) && (assess.HasUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
+			if updated && len(pk.GetUnneededKernels()) > 0 {
+				kernels[machine] = pk.GetUnneededKernels()
+			}
+		}
+		for _, name := range a.asked(st, func(g *assess.Guest) bool { return !a.isDone(g) }) {
+			add(records.GuestMachine(name), a.inspected.Guests[name])
+		}
+		for _, host := range a.Hosts {
+			if a.specsOn(host)[0] == st {
+				add(records.HostMachine(host), a.inspected.Hosts[host].GetPackages())
+			}
+		}
+		if len(kernels) > 0 {
+			parts = append(parts, a.stage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
+		}
+	}
+	return parts
+}

@@ -1,0 +1,39 @@
+package request
+
+import (
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Defaulting says how the Spec of a request was completed.
+type Defaulting struct {
+	Choices *spec.Choices
+	// After is the Spec that the fleet followed when the choices were made, or nil.
+	After *spec.Spec
+	// New are the choices that were not made before. Notes name the guests that have no place yet.
+	New   []*homelabv1.Choice
+	Notes []*homelabv1.Note
+}
+
+// addChoices adds the choices of a short Spec to its plan. An operation stores none, and so shows none.
+func (req Request) addChoices(p *homelabv1.Plan, first bool) {
+	storesChoices := req.Options.Op == nil || p.GetForgetsCluster()
+	if req.Defaulting == nil || !storesChoices {
+		return
+	}
+	p.Notes = slices.Concat(p.GetNotes(), req.Defaulting.Notes)
+	if first {
+		p.Choices = req.Defaulting.New
+	}
+}
+
+// WithoutChoices returns the steps and notes of the complete Spec alone. A guest that has no place is not in that Spec.
+func (req Request) WithoutChoices(p *homelabv1.Plan) *homelabv1.Plan {
+	if req.Defaulting == nil {
+		return p
+	}
+	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool { return slices.Contains(req.Defaulting.Notes, n) })
+	return &homelabv1.Plan{Steps: p.GetSteps(), Notes: notes}
+}

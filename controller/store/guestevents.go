@@ -1,0 +1,85 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// keepGuestEvents is how many entries of one guest's story are kept.
+const keepGuestEvents = 200
+
+// GuestEvent is one line of a guest's story.
+type GuestEvent struct {
+	At time.Time `json:"at"`
+	// Kind is seen, planned, done, failed, skipped, refused or parked.
+	Kind string `json:"kind"`
+	Text string `json:"text"`
+	// Run is the number of the run that wrote the entry, or 0.
+	Run int64 `json:"run,omitempty"`
+	// State holds the observed health and signal, so that the next entry is only written after a change. It may be
+	// empty.
+	State string `json:"state,omitempty"`
+}
+
+func guestEventPrefix(guest string) string { return "why/" + guest + "/" }
+func guestEventKey(guest string, n int64) string {
+	return fmt.Sprintf("%s%012d", guestEventPrefix(guest), n)
+}
+
+// GuestEventTable holds the story of each guest, which hlctl why prints.
+type GuestEventTable struct{ db *db }
+
+// Append adds an entry to a guest's story, and drops the oldest entries.
+func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent) error {
+	data, err := json.Marshal(e)
+	if err != nil {
+		return fmt.Errorf("store: story of %s: %w", guest, err)
+	}
+	for range changeAttempts {
+		last, _, err := t.db.list(ctx, guestEventPrefix(guest), clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1))
+		if err != nil {
+			return err
+		}
+		n := int64(1)
+		if len(last) > 0 {
+			if n, err = strconv.ParseInt(strings.TrimPrefix(last[0].key, guestEventPrefix(guest)), 10, 64); err != nil {
+				return fmt.Errorf("store: %s: %w", last[0].key, err)
+			}
+			n++
+		}
+		key := guestEventKey(guest, n)
+		ops := []clientv3.Op{t.db.put(key, data)}
+		if n > keepGuestEvents {
+			ops = append(ops, deleteOp(t.db.key(guestEventPrefix(guest)), clientv3.WithRange(t.db.key(guestEventKey(guest, n-keepGuestEvents+1)))))
+		}
+		ok, err := t.db.commit(ctx, "write "+key, []clientv3.Cmp{t.db.unchanged(value{key: key})}, ops...)
+		if err != nil || ok {
+			return err
+		}
+	}
+	return errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps writing the history of %s", guest)
+}
+
+// Latest returns the last limit entries of a guest's story, oldest first. With a limit of 0, it returns all
+// entries.
+func (t GuestEventTable) Latest(ctx context.Context, guest string, limit int) ([]GuestEvent, error) {
+	entries, err := listJSON[GuestEvent](ctx, t.db, guestEventPrefix(guest))
+	if err != nil {
+		return nil, err
+	}
+	// A run writes its entries with a delay, so the keys are not in the order of time.
+	slices.SortStableFunc(entries, func(a, b GuestEvent) int { return a.At.Compare(b.At) })
+	if limit > 0 && len(entries) > limit {
+		entries = entries[len(entries)-limit:]
+	}
+	return entries, nil
+}

@@ -1,0 +1,60 @@
+package remediation
+
+import "fmt"
+
+// Error is an error that words ways out.
+type Error interface {
+	error
+	WaysOut() []Way
+}
+
+// advisedError is an error with ways out. They include those of its cause.
+type advisedError struct {
+	text  Text
+	cause error
+}
+
+func (e *advisedError) Error() string  { return e.text.Words }
+func (e *advisedError) Unwrap() error  { return e.cause }
+func (e *advisedError) WaysOut() []Way { return e.text.Ways }
+
+// Errorf is like fmt.Errorf, and keeps the ways out among its arguments as Textf does:
+//
+//	Errorf("guest %s is stopped; %v", name, Start.To("to start it", name))
+func Errorf(format string, args ...any) error {
+	return Worded(fmt.Errorf(format, args...), among(args))
+}
+
+// Worded returns err with the ways out that its text already words. err may be nil.
+func Worded(err error, ways []Way) error {
+	if err == nil || len(ways) == 0 {
+		return err
+	}
+	return &advisedError{Text{Words: err.Error(), Ways: ways}, err}
+}
+
+// In returns the ways out of an error, however it is wrapped or joined. err may be nil.
+func In(err error) (ways []Way) {
+	switch err := err.(type) { //nolint:errorlint // errors.As would find only the first of joined errors
+	case Error:
+		return err.WaysOut()
+	case interface{ Unwrap() error }:
+		return In(err.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, one := range err.Unwrap() {
+			ways = append(ways, In(one)...)
+		}
+	}
+	return ways
+}
+
+// TextOf returns the text of an error, with its ways out.
+func TextOf(err error) Text { return Text{Words: err.Error(), Ways: In(err)} }
+
+// ForSpec returns err with its ways out meant for one of several Specs. err may be nil, and an empty name changes nothing.
+func ForSpec(err error, name string) error {
+	if name == "" || len(In(err)) == 0 {
+		return err
+	}
+	return &advisedError{TextOf(err).ForSpec(name), err}
+}

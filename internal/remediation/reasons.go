@@ -1,0 +1,13 @@
+package remediation
+
+// The ways out that some texts of the status word. Older clients print those texts as they are, and hlctl hosts upgrade
+// recognises its pause by its text. A screen that gives its own advice leaves these out with Without.
+var (
+	EndPause     = Resume.To("end it with")
+	CheckAgent   = OnHost("", "on the host", "systemctl status hl-agent")
+	ListAgents   = Hosts.To("to see the names")
+	InstallAgent = AddHost.To("to install one", "root@ADDRESS")
+)
+
+// Without returns a text without those of the ways that it words.
+func Without(words string, ways ...Way) string { return Text{Words: words, Ways: ways}.Fact() }

@@ -1,0 +1,201 @@
+// Package remediation holds what a person can do about a problem or a refusal, as a value: a command of hlctl, an edit of the
+// Spec, a line to type on a host, or a time to wait for. It also words such a value, the same on every screen.
+//
+// It chooses no way out. The planner chooses those that it would carry out, and package problem the others.
+package remediation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// The kinds of a Way.
+const (
+	KindCommand = homelabv1.WayKind_WAY_KIND_COMMAND
+	KindEdit    = homelabv1.WayKind_WAY_KIND_EDIT
+	KindShell   = homelabv1.WayKind_WAY_KIND_SHELL
+	KindWait    = homelabv1.WayKind_WAY_KIND_WAIT
+	KindManual  = homelabv1.WayKind_WAY_KIND_MANUAL
+)
+
+// Way is one way out. The message WayOut explains its fields. The zero Way is none.
+type Way struct {
+	Kind             homelabv1.WayKind
+	Purpose, Because string
+	Command          Command
+	Args             []string
+	Spec             string
+	Host, Shell      string
+	Key, Value       string
+	Until            time.Time
+	Next             *Way
+}
+
+// To returns the way of typing a command of hlctl. purpose introduces it: "to start it".
+func (c Command) To(purpose string, args ...string) Way {
+	return Way{Kind: KindCommand, Purpose: purpose, Command: c, Args: args}
+}
+
+// See returns the way of typing a command that shows more.
+func (c Command) See(args ...string) Way { return c.To("see", args...) }
+
+// OnHost returns the way of typing a line in a host's root shell. An empty host is the person's own machine.
+func OnHost(host, purpose, format string, args ...any) Way {
+	return Way{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
+}
+
+// InGuest returns the way of running a command in a guest. Its words have no quotes.
+func InGuest(guest, purpose, command string) Way {
+	return Exec.To(purpose, append([]string{guest, "--"}, strings.Fields(command)...)...)
+}
+
+// RestoreSome returns the way of restoring a snapshot that the person chooses.
+func RestoreSome(purpose string) Way {
+	return Snapshots.To(purpose+", choose a snapshot").Then(Restore, "SNAPSHOT")
+}
+
+// Edit returns the way of changing a key of the Spec. text says how. value is empty if the person chooses it.
+func Edit(key, value, text string) Way {
+	return Way{Kind: KindEdit, Purpose: text, Key: key, Value: value}
+}
+
+// Wait returns the way of waiting. until is zero if the end is unknown.
+func Wait(until time.Time, text string) Way { return Way{Kind: KindWait, Purpose: text, Until: until} }
+
+// WaitUntil is Wait with a text that names the time.
+func WaitUntil(until time.Time) Way { return Wait(until, "wait until "+until.Format(time.TimeOnly)) }
+
+// Manual returns the way of doing something that has no command.
+func Manual(text string) Way { return Way{Kind: KindManual, Purpose: text} }
+
+// Exists reports whether w is not the zero Way.
+func (w Way) Exists() bool { return w.Kind != homelabv1.WayKind_WAY_KIND_UNSPECIFIED }
+
+// Then returns w, followed by a command of hlctl.
+func (w Way) Then(c Command, args ...string) Way { return w.FollowedBy(c.To("then", args...)) }
+
+// FollowedBy returns w with a further step at its end.
+func (w Way) FollowedBy(next Way) Way {
+	if w.Next != nil {
+		next = w.Next.FollowedBy(next)
+	}
+	w.Next = &next
+	return w
+}
+
+// Line returns what to type for the first step, or "" if that has no command.
+func (w Way) Line() string {
+	if w.Kind != KindCommand {
+		return w.Shell
+	}
+	return strings.Join(append([]string{"hlctl"}, w.Argv()...), " ")
+}
+
+// Argv returns the arguments of hlctl for the first step.
+func (w Way) Argv() []string {
+	var argv []string
+	if w.Spec != "" && w.Spec != AllSpecs && w.aboutOneSpec() {
+		argv = []string{"--spec", w.Spec}
+	}
+	return append(append(argv, strings.Fields(string(w.Command))...), w.Args...)
+}
+
+// FirstCommand returns the first step that has something to type, or the zero Way.
+func (w Way) FirstCommand() Way {
+	switch {
+	case w.Line() != "":
+		return w
+	case w.Next != nil:
+		return w.Next.FirstCommand()
+	}
+	return Way{}
+}
+
+// String words all steps. A command always ends its line, so that people can copy it.
+func (w Way) String() string {
+	text := w.Purpose
+	separator := ", "
+	if w.Host != "" {
+		text += ", on " + w.Host
+	}
+	if line := w.Line(); line != "" {
+		text = text + ": " + line
+		separator = "\n"
+	}
+	if w.Next != nil {
+		text += separator + w.Next.String()
+	}
+	return text
+}
+
+// Explained returns the way with its obstacle in its purpose, for a screen that does not show the obstacle itself.
+func (w Way) Explained() Way {
+	if w.Because != "" {
+		w.Purpose = w.Because + "; " + w.Purpose
+		w.Because = ""
+	}
+	return w
+}
+
+// AllSpecs is the Spec of an update that is about all of them, and must not be narrowed to one.
+const AllSpecs = "*"
+
+// ForSpec returns the way with each of its steps meant for one of several Specs.
+func (w Way) ForSpec(name string) Way {
+	if w.Next != nil {
+		w.Next = new(w.Next.ForSpec(name))
+	}
+	w.Spec = cmp.Or(w.Spec, name)
+	return w
+}
+
+// Messages converts ways for a call.
+func Messages(ways []Way) (all []*homelabv1.WayOut) {
+	for _, w := range ways {
+		all = append(all, w.message())
+	}
+	return all
+}
+
+func (w Way) message() *homelabv1.WayOut {
+	m := &homelabv1.WayOut{
+		Kind: w.Kind, Purpose: w.Purpose, Because: w.Because, Command: string(w.Command), Args: slices.Clone(w.Args), Spec: w.Spec,
+		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value,
+	}
+	if !w.Until.IsZero() {
+		m.Until = timestamppb.New(w.Until)
+	}
+	if w.Next != nil {
+		m.Next = w.Next.message()
+	}
+	return m
+}
+
+// Of is the inverse of Messages.
+func Of(messages []*homelabv1.WayOut) (all []Way) {
+	for _, m := range messages {
+		all = append(all, of(m))
+	}
+	return all
+}
+
+func of(m *homelabv1.WayOut) Way {
+	w := Way{
+		Kind: m.GetKind(), Purpose: m.GetPurpose(), Because: m.GetBecause(), Command: Command(m.GetCommand()), Args: m.GetArgs(), Spec: m.GetSpec(),
+		Host: m.GetHost(), Shell: m.GetShell(), Key: m.GetKey(), Value: m.GetValue(),
+	}
+	if m.GetUntil() != nil {
+		w.Until = m.GetUntil().AsTime()
+	}
+	if m.GetNext() != nil {
+		w.Next = new(of(m.GetNext()))
+	}
+	return w
+}

@@ -1,0 +1,82 @@
+package remediation
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Text is a message, and the ways out that it words. Older programs get only the words. Whoever wants to know or change
+// the advice uses Ways: a command that is only in the words, such as in a guest's log, is no advice.
+type Text struct {
+	Words string
+	Ways  []Way
+}
+
+// Textf is like fmt.Sprintf, and keeps the ways out of each argument that is a Way, a Text or an error.
+func Textf(format string, args ...any) Text {
+	return Text{Words: fmt.Sprintf(format, args...), Ways: among(args)}
+}
+
+func among(args []any) (ways []Way) {
+	for _, arg := range args {
+		switch arg := arg.(type) {
+		case Way:
+			ways = append(ways, arg)
+		case Text:
+			ways = append(ways, arg.Ways...)
+		case error:
+			ways = append(ways, In(arg)...)
+		}
+	}
+	return slices.DeleteFunc(ways, func(w Way) bool { return !w.Exists() })
+}
+
+// Message is a note or an event.
+type Message interface {
+	GetText() string
+	GetWaysOut() []*homelabv1.WayOut
+}
+
+// TextIn returns the text of a note or an event.
+func TextIn(m Message) Text { return Text{Words: m.GetText(), Ways: Of(m.GetWaysOut())} }
+
+// Fields returns the text as the fields text and ways_out of a note or an event.
+func (t Text) Fields() (string, []*homelabv1.WayOut) { return t.Words, Messages(t.Ways) }
+
+// Exists reports whether the text has words.
+func (t Text) Exists() bool { return t.Words != "" }
+
+// String returns the words.
+func (t Text) String() string { return t.Words }
+
+// ForSpec returns the text with its ways out meant for one of several Specs. An empty name changes nothing.
+func (t Text) ForSpec(name string) Text {
+	named := Text{Words: t.Words}
+	for _, w := range t.Ways {
+		named.Ways = append(named.Ways, w.ForSpec(name))
+		for step := &w; step != nil; step = step.Next {
+			named.Words = strings.ReplaceAll(named.Words, step.first().String(), step.first().ForSpec(name).String())
+		}
+	}
+	return named
+}
+
+// Fact returns the words without the ways out, for a screen that gives its own advice.
+func (t Text) Fact() string {
+	words := t.Words
+	for _, w := range t.Ways {
+		if before, after, worded := strings.Cut(words, w.String()); worded {
+			words = strings.TrimRight(before, ";, \n") + after
+		}
+	}
+	return words
+}
+
+// first returns the first step alone.
+func (w Way) first() Way {
+	w.Next = nil
+	return w
+}
