@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,36 +36,68 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-const dryRunText = "\nEvery command with `--yes` has `--dry-run`, which changes nothing, also beside `--yes`. It has the JSON and the exit codes of\n" +
+const askingText = "\n## Confirmation and dry run\n\n" +
+	"A command that has `--yes` shows its plan, and asks unless you give that flag.\n" +
+	"Those marked *asks first* use the Spec that was applied last, and take\n" +
+	"`--destroy`, `--dry-run`, `--verbose` and `--yes`. They also exit with 1 if nothing could be done.\n\n" +
+	"`--dry-run` changes nothing, also beside `--yes`. It has the JSON and the exit codes of\n" +
 	"[plan](#hlctl-plan), except that `images prune` exits with 0. The steps of later parts are under `next`. Those of `hosts remove`,\n" +
 	"`k3s snapshot rm`, `recover` and `selftest` have only `id`, `action`, `host`, `reason` and `destroys`.\n"
+
+// sharedNames are the flags that the page explains once. A command in which one means something else explains it again.
+var sharedNames = []string{
+	"api-fingerprint", "checksum", "credentials", "despite", "destroy", "dry-run", "file", "fleet-key", "from-api", "host-key", "identity",
+	"ignore-budgets", "new-spec", "no-restart", "passphrase-file", "prune", "root-cert", "root-key", "ssh-config", "token-file", "verbose", "yes",
+}
 
 // reference is the page of all commands.
 func reference(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString("# Commands\n\nThe flags, examples and exit codes of all commands. `hlctl help COMMAND` also explains what a command does, step by step.\nFor how to do something, see [the guide](../guide/README.md).\n\n")
-	b.WriteString("| command | what it does | below it |\n|---|---|---|\n")
+	b.WriteString("# Commands\n\n`hlctl help COMMAND` also explains what a command does, step by step.\n\n")
+	var links []string
 	for _, c := range root.Commands() {
-		var subs []string
-		for _, sub := range explained(c) {
-			subs = append(subs, link(sub, sub.Name()))
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", link(c, c.Name()), c.Short, strings.Join(subs, ", "))
+		links = append(links, link(c, c.Name()))
 	}
-	b.WriteString("\nCommands that show a list have the other name `ls`: `hlctl guests ls` is `hlctl guests`.\n\n")
-	fmt.Fprintf(&b, "Every command has these flags:\n\n```\n%s```\n\n%s\n", root.PersistentFlags().FlagUsages(), lastParagraph(root.Long))
+	b.WriteString(strings.Join(links, ",\n"))
+	b.WriteString("\n\nCommands that show a list have the other name `ls`: `hlctl guests ls` is `hlctl guests`.\n\n")
+	b.WriteString(lastParagraph(root.Long))
+	fmt.Fprintf(&b, "\n\n## Common flags\n\nEvery command has these flags:\n\n```\n%s```\n", root.PersistentFlags().FlagUsages())
+	shared := sharedFlags(root)
+	fmt.Fprintf(&b, "\nSeveral commands have these, and name them below:\n\n```\n%s```\n", shared.FlagUsagesWrapped(100))
+	b.WriteString(askingText)
 
-	b.WriteString("\n## Commands that ask first\n\nThis is true for each command that is marked *asks first*.")
-	b.WriteString(operationExits)
 	var o applyOptions
-	common := &cobra.Command{}
-	applyFlags(common, &o)
-	fmt.Fprintf(&b, "\n\n```\n%s```\n", common.Flags().FlagUsages())
-	b.WriteString(dryRunText)
+	asking := &cobra.Command{}
+	applyFlags(asking, &o)
 	for _, c := range root.Commands() {
-		explain(&b, c, "##", common.Flags())
+		explain(&b, c, "##", asking.Flags(), shared)
 	}
 	return b.String()
+}
+
+// sharedFlags returns each flag of sharedNames with its most frequent help text.
+func sharedFlags(root *cobra.Command) *pflag.FlagSet {
+	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, name := range sharedNames {
+		flags := flagsNamed(root, name)
+		uses := map[string]int{}
+		for _, f := range flags {
+			uses[f.Usage]++
+		}
+		shared.AddFlag(slices.MaxFunc(flags, func(a, b *pflag.Flag) int { return uses[a.Usage] - uses[b.Usage] }))
+	}
+	return shared
+}
+
+// flagsNamed returns the flags with that name of c and its subcommands.
+func flagsNamed(c *cobra.Command, name string) (flags []*pflag.Flag) {
+	if f := c.LocalNonPersistentFlags().Lookup(name); f != nil {
+		flags = append(flags, f)
+	}
+	for _, sub := range c.Commands() {
+		flags = append(flags, flagsNamed(sub, name)...)
+	}
+	return flags
 }
 
 func lastParagraph(text string) string { return text[strings.LastIndex(text, "\n\n")+2:] }
@@ -86,9 +119,9 @@ func link(c *cobra.Command, text string) string {
 	return fmt.Sprintf("[%s](#%s)", text, strings.ReplaceAll(c.CommandPath(), " ", "-"))
 }
 
-// explain writes the section of one command, and of those below it. The flags of commands that ask
-// first are explained once, at the top of the page.
-func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag.FlagSet) {
+// explain writes the section of one command, and of those below it. The top of the page explains the
+// shared flags, and those of commands that ask first.
+func explain(b *strings.Builder, c *cobra.Command, heading string, asking, shared *pflag.FlagSet) {
 	fmt.Fprintf(b, "\n%s %s\n\n", heading, c.CommandPath())
 	if same, _, err := c.Root().Find([]string{c.Name()}); err == nil && same != c && same.Long == c.Long {
 		fmt.Fprintf(b, "The same as %s.\n", link(same, same.CommandPath()))
@@ -96,8 +129,14 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag
 	}
 	long, asks := strings.CutSuffix(c.Long, operationExits)
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	var named []string
 	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "help" && !(asks && common.Lookup(f.Name) != nil) {
+		common := shared.Lookup(f.Name)
+		switch {
+		case f.Name == "help", asks && asking.Lookup(f.Name) != nil:
+		case common != nil && common.Usage == f.Usage && common.DefValue == f.DefValue:
+			named = append(named, "`--"+f.Name+"`")
+		default:
 			flags.AddFlag(f)
 		}
 	})
@@ -105,10 +144,20 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag
 	if c.Name() == "completion" {
 		usage += " bash|zsh|fish|powershell"
 	}
-	if flags.HasFlags() {
-		usage += "\n\n" + strings.TrimRight(flags.FlagUsagesWrapped(100), "\n")
+	if usage == c.CommandPath() {
+		usage = "" // the heading says it
 	}
-	fmt.Fprintf(b, "%s.\n\n```\n%s\n```\n", c.Short, usage)
+	usage = strings.Trim(usage+"\n\n"+flags.FlagUsagesWrapped(100), "\n")
+	fmt.Fprintf(b, "%s.\n", c.Short)
+	if asks {
+		b.WriteString("[*Asks first*](#confirmation-and-dry-run).\n")
+	}
+	if usage != "" {
+		fmt.Fprintf(b, "\n```\n%s\n```\n", usage)
+	}
+	if len(named) > 0 {
+		fmt.Fprintf(b, "\n[Common flags](#common-flags): %s.\n", strings.Join(named, ", "))
+	}
 	if c.Example != "" {
 		fmt.Fprintf(b, "\n```sh\n%s\n```\n", unindent(c.Example))
 	}
@@ -116,11 +165,8 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag
 		codes, _, _ = strings.Cut(codes, "\n\n")
 		fmt.Fprintf(b, "\nExit code%s\n", codes)
 	}
-	if asks {
-		b.WriteString("\nThis command [*asks first*](#commands-that-ask-first).\n")
-	}
 	for _, sub := range explained(c) {
-		explain(b, sub, heading+"#", common)
+		explain(b, sub, heading+"#", asking, shared)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -31,20 +32,24 @@ func kindTables() string {
 	var b strings.Builder
 	for _, k := range Kinds {
 		if h := headings[k.Kind]; h != "" {
-			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | notified | meaning | way out |\n|---|---|---|---|---|\n", h)
+			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | meaning | what to do |\n|---|---|---|---|\n", h)
 		}
-		notified := "at once"
-		switch {
-		case k.Severity == Info:
-			notified = "never"
-		case k.Delay == WithItsRun:
-			notified = "with its run"
-		case k.Delay > 0:
-			notified = "after " + human.Span(k.Delay)
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Kind, k.Severity, notified, k.Meaning, k.WayOut)
+		fmt.Fprintf(&b, "| `%s` | %s%s | %s | %s |\n", k.Kind, k.Severity, unusualDelay(k.Severity, k.Delay), k.Meaning, k.WayOut)
 	}
 	return b.String() + "\n"
+}
+
+// unusualDelay says when a problem is notified, unless the page's table of severities says it.
+func unusualDelay(severity Severity, delay time.Duration) string {
+	switch {
+	case severity == Info, severity == Critical && delay == 0, severity == Warning && delay == 30*time.Minute:
+		return ""
+	case delay == WithItsRun:
+		return " (with its run)"
+	case delay == 0:
+		return " (at once)"
+	}
+	return " (" + human.Span(delay) + ")"
 }
 
 func TestTheManualHasAllKinds(t *testing.T) {

@@ -81,8 +81,7 @@ const afterTheKeys = `
 
 A bridge of the Spec is a Linux bridge, an Open vSwitch bridge or an SDN VNet.
 
-- Refused is what Proxmox would not start: an MTU above the bridge’s, and, on a bridge that is not VLAN-aware, 'trunks',
-  or a tag if the bridge is a VNet or has no port. The bridge of a guest’s first interface must also be up.
+- The plan refuses an MTU, a VLAN tag or 'trunks' that the bridge cannot carry, and a first interface whose bridge is down.
 - The agent of a guest’s host must reach the guest by SSH. In a VLAN, or on a bridge where the host has no address,
   that takes a router. Members must also reach each other without NAT. The plan warns where it sees a gap.
 
@@ -131,6 +130,19 @@ It takes a '#cloud-config' as cloud-init reads it. Scripts, MIME archives and te
 An alias counts as often as it is used. 'defaults', and 'k3s' without its manifests, count once for each guest.
 `
 
+// valueCell describes a key's value. The default of a time or a size also serves as its example.
+func valueCell(f Form) string {
+	switch {
+	case f.Required:
+		return f.String() + "; required"
+	case f.Default == "":
+		return f.String()
+	case f.Is == "time", f.Is == "size", f.Example == f.Default:
+		f.Example = ""
+	}
+	return f.String() + "; default `" + f.Default + "`"
+}
+
 // TestTheReferenceIsCurrent: docs/reference/spec.md is written from the table of keys.
 func TestTheReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/spec.md"
@@ -140,10 +152,7 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 Every key of ` + "`homelab.yaml`" + `. ` + "`*`" + ` stands for a name that you choose, ` + "`[]`" + ` for an entry of a list.
 A complete example is [examples/homelab.yaml](../examples/homelab.yaml). Keys under ` + "`guests.*`" + ` can
 stand under ` + "`defaults`" + ` too, except ` + "`" + strings.Join(ownOnly, "`, `") + "`" + `.
-Most keys are optional: see [short Specs](short.md).
-
-Editors complete and check the keys with the JSON Schema that ` + "`hlctl init`" + ` writes beside the Spec.
-` + "`hlctl schema`" + ` prints it.
+Most keys are optional: see [short Specs](short.md). ` + "`hlctl schema`" + ` prints the JSON Schema for editors.
 
 The last column says what ` + "`hlctl apply`" + ` does when you change the key of a guest that exists:
 
@@ -152,17 +161,11 @@ The last column says what ` + "`hlctl apply`" + ` does when you change the key o
 - *recreate*: it takes effect when the VM is recreated
 - *fixed*: it is refused, with the reason and the way out
 
-| key | what it is | value | default | change |
-|---|---|---|---|---|
+| key | what it is | value | change |
+|---|---|---|---|
 `)
 	for _, k := range Keys {
-		unless := ""
-		if k.Form.Required {
-			unless = "required"
-		} else if k.Form.Default != "" {
-			unless = "`" + k.Form.Default + "`"
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Path, k.What, k.Form, unless, k.OnChange())
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.Path, k.What, valueCell(k.Form), k.OnChange())
 	}
 	b.WriteString(strings.NewReplacer("'", "`", "’", "'").Replace(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifests/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB)))
 	if *update {
