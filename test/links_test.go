@@ -22,6 +22,8 @@ var (
 	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	link      = regexp.MustCompile(`\]\(([^)\s]+)\)|\bsrc(?:set)?="([^"]+)"`)
 	notInSlug = regexp.MustCompile(`[^\pL\pN _-]`)
+	// keptAnchor is the former anchor of a renamed heading, which the JSON Schema links to.
+	keptAnchor = regexp.MustCompile(`<a id="([^"]+)">`)
 	// namedPage is a path from the repository's root, and not the end of a URL.
 	namedPage = regexp.MustCompile(`(?:^|[^/\w]|\.\./)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
@@ -102,6 +104,9 @@ func anchorsOf(t *testing.T, page string) []string {
 	if anchors[page] == nil {
 		for _, m := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(textOf(t, page), ""), -1) {
 			anchors[page] = append(anchors[page], strings.ReplaceAll(notInSlug.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+		}
+		for _, m := range keptAnchor.FindAllStringSubmatch(textOf(t, page), -1) {
+			anchors[page] = append(anchors[page], m[1])
 		}
 	}
 	return anchors[page]
