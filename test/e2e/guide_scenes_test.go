@@ -57,12 +57,12 @@ func (g *guideReader) scenes() map[string]func() {
 			l.fault("guest-crash", "server-2")
 			g.await("hlctl status", func(out string) bool { return strings.Contains(out, "hlctl apply") })
 		},
-		"Patch guests and hosts": func() {
+		"Patch guests and hosts in a rolling update": func() {
 			l.fault("updates", "worker-1", "kernel")
 			l.fault("updates", "pve3", "kernel")
 		},
-		"Upgrade k3s":        func() { l.fault("k3s-channel", "stable", "v1.35.1+k3s1") },
-		"Get a fresh system": func() { g.changeAndApply("guests: {worker-1: {image: ubuntu-26.04}}") },
+		"Upgrade k3s":          func() { l.fault("k3s-channel", "stable", "v1.35.1+k3s1") },
+		"Upgrade the OS image": func() { g.changeAndApply("guests: {worker-1: {image: ubuntu-26.04}}") },
 		"Your own machine is lost": func() {
 			g.must("rm -r .config/homelab/* .kube")
 			g.restoreSavedKeys()

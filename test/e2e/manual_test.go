@@ -131,7 +131,8 @@ func (r *reader) typeAndSee(command, promised string) {
 		}
 	}
 	t.Log(res)
-	if res.exit != 0 {
+	planned := res.exit == 2 && strings.Contains(command, "--dry-run")
+	if res.exit != 0 && !planned {
 		t.FailNow()
 	}
 	for line := range strings.Lines(promised) {
