@@ -51,7 +51,7 @@ func prime(d config.Daemon, told *trustv1.Trust) error {
 	if err != nil {
 		return err
 	}
-	// A damaged list gives way to the one that the controller has just sent.
+	// A damaged list is replaced by the one that the controller has just sent.
 	file := filepath.Join(d.State, revocationsFile)
 	if data, err := os.ReadFile(file); err == nil && (checkPEM(data) != nil || creds.LoadRevocations(file) != nil) {
 		if _, err := durable.SetAside(file, filepath.Join(d.State, damagedDir)); err != nil {

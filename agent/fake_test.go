@@ -35,7 +35,7 @@ type hypervisor struct {
 	cluster []*homelabv1.ClusterVmid
 	guests  int64 // memory of other guests in bytes
 	unseen  bool  // the VMs cannot be listed
-	// at is called at each boundary of a changing call; its error ends the call
+	// at is called at each boundary of a mutating call; its error ends the call
 	// there, as the death of the plugin does.
 	at    func(where string) error
 	calls []string

@@ -79,7 +79,7 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 // followRecord starts to show a part from the record of its run.
 func (o *runOutput) followRecord() {
 	o.summary = nil
-	o.state = show.NewRecordedStory()
+	o.state = show.NewRecordedRunState()
 	o.openView()
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// whyDoc is one entry of a guest's story in JSON.
+// whyDoc is one entry of a guest's event log in JSON.
 type whyDoc struct {
 	Time *string `json:"time"`
 	Kind string  `json:"kind"`
@@ -58,7 +58,7 @@ func runWhy(ctx context.Context, env *command.Env, guest string, limit int32) er
 
 var whyColours = map[string]string{"failed": terminal.Red, "refused": terminal.Red, "parked": terminal.Red, "skipped": terminal.Yellow, "done": terminal.Green}
 
-// showWhy prints one line for each entry of a story. It prints the date whenever the day changes, starting from
+// showWhy prints one line for each entry of an event log. It prints the date whenever the day changes, starting from
 // today.
 func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyResponse) {
 	const indent = 20

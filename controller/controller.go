@@ -180,7 +180,7 @@ func (c *Controller) inBackground(f func(life context.Context)) {
 	c.background.Go(func() { f(c.life) })
 }
 
-// checked tells people and the heartbeat's service the result of a successful observation.
+// checked sends notifications and the heartbeat after a successful observation.
 func (c *Controller) checked(ctx context.Context, s *controllerv1.StatusResponse) {
 	c.notifier.Observed(ctx, c.Store.Notices, s)
 	c.heartbeat.Beat(c.Now())

@@ -16,7 +16,7 @@ const (
 	slowCheckLimit = 20 * time.Second
 )
 
-// memory holds what a Inspector remembers about guests: their response times, and facts that no longer
+// memory holds what an Inspector remembers about guests: their response times, and facts that no longer
 // change. The zero value is ready to use, and is safe for concurrent use.
 type memory struct {
 	mu sync.Mutex

@@ -113,14 +113,14 @@ func (c *client) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	return fromStatus(ctx, err)
 }
 
-// part is one message of a changing call's answer: an event, or last the VM.
+// part is one message of a mutating call's answer: an event, or last the VM.
 type part[M any] interface {
 	*M
 	GetEvent() *homelabv1.Event
 	GetVm() *homelabv1.VirtualMachine
 }
 
-// follow begins a changing call and reports its events until the VM comes.
+// follow begins a mutating call and reports its events until the VM comes.
 func follow[Req, M any, P part[M]](
 	ctx context.Context, req *Req,
 	begin func(context.Context, *Req, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error),

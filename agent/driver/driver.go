@@ -1,14 +1,12 @@
-// Package driver is the contract between an agent and what manages the VMs of
-// its host, and how such a driver runs as a plugin: a process apart, spoken to
-// over gRPC (hashicorp/go-plugin), relaunched when it dies. What a VM is for, k3s,
-// tokens, plans and SSH are none of its business.
+// Package driver is the contract between an agent and the program that manages the VMs of its host. A driver runs as
+// a plugin: a separate process that the agent calls over gRPC (hashicorp/go-plugin), and restarts when it exits. It
+// does not deal with k3s, tokens, plans or SSH.
 //
-// Words of the contract. The identity of a VM is its VMID, its smbios1 uuid and
-// the mark in its description; a VM is meant only when all three agree. A VM is
-// half-built when its configuration holds nothing but the lock of an unfinished
-// create or destroy. A call is changing when it is Create, Update, Start, Stop or
-// Destroy, or one of Optional that says so. A holder VM is one whose mark's guest
-// begins with "holder@": it never has a system of its own, only disks of another.
+// The contract uses these terms:
+//   - The identity of a VM is its VMID, its smbios1 uuid and the mark in its description. All three must match.
+//   - A VM is half-built if its configuration holds only the lock of an unfinished create or destroy.
+//   - The mutating calls are Create, Update, Start, Stop, Destroy, and those that Optional lists.
+//   - A holder VM keeps the disks of another VM, and has no system. The guest name in its mark begins with "holder@".
 package driver
 
 import (
@@ -18,79 +16,68 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Report takes what happens during a changing call: a CALL event for every
-// program that was run (failed attempts too), and STEP_PROGRESS events with the
-// phase and a sentence while it works or waits. Events carry time, kind, phase,
-// text, limit and call; step, guest, host and run are the caller's to fill in.
-// It is called one event at a time and in order, on the goroutine of the call,
-// and is never nil.
+// Report receives the events of a mutating call: a CALL event for each program that ran, including failed attempts,
+// and STEP_PROGRESS events while the call works or waits. The driver sets time, kind, phase, text, limit and call.
+// The caller adds step, guest, host and run. Report is never nil. It is called in order, on the goroutine of the
+// call.
 type Report func(*homelabv1.Event)
 
 // Driver manages the VMs of one host.
 //
-// Every changing call compares the request's identity with what is there,
-// immediately before it changes anything; another VM at that VMID is Refused and
-// left as it is. Every call may be repeated: what is done already is not done
-// again and is no error. Success is what is seen afterwards, never an exit code.
-// A second changing call for a VMID waits for the first, up to its deadline.
+// Immediately before it changes anything, a mutating call compares the request's identity with the VM. If another VM
+// has that VMID, the call is Refused. Calls are idempotent: if the work is already done, they succeed without
+// repeating it. They judge success by the resulting state, never by an exit code. A second mutating call for a VMID
+// waits for the first, up to its deadline.
 //
-// The request's deadline bounds the whole call (zero is the driver's default).
-// When it or the context ends, the driver stops waiting but leaves a program that
-// is at work alone: a later call finds it and waits for it.
+// The request's deadline limits the whole call; zero means the driver's default. When the deadline passes or the
+// context ends, the driver stops waiting, but does not kill a running program. A later call finds that program and
+// waits for it.
 //
-// A driver's process that gets SIGTERM is to end soon: calls begin no more programs and
-// end what they wait for with Unavailable, but for a program that runs. It is killed
-// when no call is left, or after a while.
+// After SIGTERM, calls start no more programs. They wait only for a running program, and end other waits with
+// Unavailable. The process is killed when no call is left, or after a timeout.
 //
-// Errors have a Kind; see Errorf. Busy, Refused and so on below stand for ErrBusy, ErrRefused and so on.
+// Errors have a Kind; see Errorf. Below, Busy means ErrBusy, Refused means ErrRefused, and so on.
 type Driver interface {
-	// Observe lists the VMs of the host. It does not start a process each time. What could not be
-	// read is unknown in the answer, not an error: it fails only when ctx ends.
-	// With fresh it asks QEMU and the guest agents now, else it may tell what they
-	// said some seconds ago.
+	// Observe lists the VMs of the host, without starting a process for each call. It reports unreadable values as
+	// unknown, and fails only when ctx ends. With fresh it queries QEMU and the guest agents. Otherwise it may return
+	// answers that are a few seconds old.
 	Observe(ctx context.Context, fresh bool) (*driverv1.ObserveResponse, error)
-	// Inspect tells one VM with its volumes on all storages. A VMID that nobody
-	// uses is not an error: power absent. It may start processes.
+	// Inspect returns one VM with its volumes on all storages. For an unused VMID it returns the power state absent, and
+	// no error. It may start processes.
 	Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResponse, error)
-	// Create makes the VM, or finishes it when it is there already with the same
-	// identity. A VMID that anybody else uses, a storage that is missing, inactive
-	// or too full, and a half-built VM are Refused before any change. With a template
-	// it is cloned from that, which must be the very one, be a template and have no
-	// other disk. A clone that was cut off before it had its identity is half-built.
+	// Create creates the VM, or completes an existing one with the same identity. It is Refused before any change if the
+	// VMID is taken, a storage is missing, inactive or too full, or the VM is half-built. If the request names a
+	// template, the VM is a clone of it. The source must match the requested identity, be a template, and have no other
+	// disk. A clone that was interrupted before it got its identity is half-built.
 	Create(ctx context.Context, req *driverv1.CreateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Update gives the VM the request's settings, with their values from the request's hardware. Without
 	// settings it makes cores, memory and disks larger. What cannot be changed, or would shrink, is Refused
 	// before any change. The address to set for an interface is Nic.address, never Nic.next_address.
 	Update(ctx context.Context, req *driverv1.UpdateRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Start starts the VM; one that runs is started already. No such VM: NotFound. A
-	// paused VM is Refused, or with resume goes on; one that pauses again at once is
-	// Unavailable, with QEMU's word for why.
+	// Start starts the VM, unless it runs. A missing VM is NotFound. A paused VM is Refused, unless resume is set. If it
+	// pauses again at once, the error is Unavailable and includes QEMU's reason.
 	Start(ctx context.Context, req *driverv1.StartRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Stop stops the VM; one that is stopped, or gone, is stopped already. Without
-	// force the guest is asked: one that does not go down in time is Unavailable and
-	// runs on, a paused one is Refused. With force the power is cut, also of a VM
-	// whose QEMU hangs (which takes Proxmox more than a minute), and over an earlier
-	// shutdown that is still at work.
+	// Stop stops the VM, and succeeds if it is stopped or missing. Without force it asks the guest to shut down: a
+	// paused VM is Refused, and after a timeout the VM keeps running and the error is Unavailable. With force it cuts
+	// the power, even during an earlier shutdown or if QEMU hangs. The latter takes Proxmox more than a minute.
 	Stop(ctx context.Context, req *driverv1.StopRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Destroy removes the stopped VM and its own volumes; one that is gone is
-	// destroyed already. Refused: running, protected, under HA, with linked clones,
-	// with a volume to keep or a disk in a slot to keep (in snapshots and pending
-	// changes too), with a volume that another configuration names too or that lies
-	// on a storage that is not active, a holder VM with any volume, and, unless
-	// named, with snapshots or pending changes; also one with an own volume or a snapshot
-	// that is not in the request's loss, if it has one. Volumes that no configuration names
-	// are never destroyed by it. With half_built it removes only a half-built VM,
-	// and, also when there is no VM any more, the volumes of that VMID that are not
-	// in volumes_before and that no configuration names; a VM that is whole is
-	// Refused. Half-built is, with cloned_from, also a clone that has the identity's
-	// mark and not its uuid: that it is no clone that somebody made of a VM of ours
-	// the caller must know. A template is Refused without template, and with it goes
-	// only when no configuration of the cluster names its disk; a base volume is freed
-	// by nothing else.
+	// Destroy removes the stopped VM and its own volumes, and succeeds if the VM is missing. It is Refused if the VM:
+	//   - runs, is protected, is managed by HA, or has linked clones
+	//   - has a volume or a slot that the request keeps, also in snapshots and pending changes
+	//   - has a volume that another configuration references, or that is on an inactive storage
+	//   - is a holder VM with any volume
+	//   - has snapshots or pending changes, and named is not set
+	//   - has an own volume or a snapshot that the request's loss lacks, if loss is set
+	//   - is a template, and template is not set or a configuration in the cluster references its disk
+	//
+	// Only the destruction of a template frees a base volume. Unreferenced volumes stay, except with half_built.
+	//
+	// With half_built, a complete VM is Refused. The call removes a half-built VM, and the unreferenced volumes of its
+	// VMID that are not in volumes_before, even if the VM is missing. With cloned_from, a clone that has the identity's
+	// mark but another uuid also counts as half-built. The caller must rule out that a person has cloned one of our VMs.
 	Destroy(ctx context.Context, req *driverv1.DestroyRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Exec runs a command in the guest through its agent, its arguments as they are,
-	// and waits for its end until the deadline. The command's own failure is an exit
-	// code, not an error; one that has not ended is Unavailable and goes on.
-	// Unsupported where there is no guest agent.
+	// Exec runs a command through the guest agent, passes its arguments unchanged, and waits until it exits. A command
+	// that fails returns its exit code, and no error. At the deadline the command keeps running, and the error is
+	// Unavailable. Without a guest agent, Exec is Unsupported.
 	Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1.ExecResponse, error)
 }

@@ -8,26 +8,22 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Optional has the methods that a driver may lack. It embeds Unimplemented for those, which
-// answers Unsupported. Adopt, CreateHolder, CreateTemplate, Migrate, MoveDisk and Reset are changing
-// calls: what Driver says of changing calls applies to them.
+// Optional has the methods that a driver may lack. Such a driver embeds Unimplemented, which returns Unsupported.
+// Adopt, CreateHolder, CreateTemplate, Migrate, MoveDisk and Reset follow the rules of Driver for mutating calls.
 type Optional interface {
-	// Reset presses the reset button of a VM that runs, also when its guest hangs;
-	// asked again it is pressed again. One that is stopped is Refused, one whose QEMU
-	// does not answer is Unavailable, and one that is paused stays paused.
+	// Reset resets a running VM, even if its guest hangs. A repeated call resets it again. A stopped VM is Refused, and
+	// a paused VM stays paused. If QEMU does not answer, the error is Unavailable.
 	Reset(ctx context.Context, req *driverv1.ResetRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Adopt writes the identity's mark into the description of a VM of that VMID
-	// and uuid, below what stands there. One that bears that very mark is adopted
-	// already; another mark, another uuid or none, another digest than the one in
-	// the request, a lock, HA or protection are Refused.
+	// Adopt appends the identity's mark to the description of the VM with that VMID and uuid, unless it has that mark.
+	// It is Refused if the VM has another mark, a different or missing uuid, another digest than the request, a lock, HA
+	// or protection.
 	Adopt(ctx context.Context, req *driverv1.AdoptRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// CreateHolder makes a VM without disks and network, which never starts with
-	// its host. One of that identity is made already; anybody else's is Refused.
+	// CreateHolder creates a VM without disks and network, which never starts with its host. It succeeds if a VM with
+	// that identity exists, and is Refused if another VM has the VMID.
 	CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// MoveDisk reassigns a disk from one stopped VM of ours to the same slot of
-	// another. A disk that the other has in that slot is moved already, also when
-	// the one is gone; one that neither has is NotFound, a slot that is taken in
-	// both is Refused. A detached disk (unused0) gets any free slot of that kind.
+	// MoveDisk reassigns a disk from one stopped VM of ours to the same slot of another. If only the target has a disk
+	// in that slot, the call succeeds, even if the source is missing. If neither has one, the error is NotFound. If both
+	// have one, it is Refused. A detached disk (unused0) gets any free slot of that kind.
 	MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Orphans lists volumes that no configuration of any VM or container of the
 	// PVE cluster names, in its main section, pending values or snapshots, whichever
@@ -35,21 +31,17 @@ type Optional interface {
 	Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	// Config reads a VM's configuration as its file holds it. No such VM: NotFound.
 	Config(ctx context.Context, identity *homelabv1.Identity) ([]byte, error)
-	// CreateTemplate makes a template whose only disk is the image, or finishes it:
-	// one of that identity that is no template yet becomes one. Anybody else's VM, a
-	// storage that cannot take the disk and a half-built VM are Refused before any
-	// change.
+	// CreateTemplate creates a template whose only disk is the image, or converts an existing VM with that identity. It
+	// is Refused before any change if the VMID is taken, the storage cannot hold the disk, or the VM is half-built.
 	CreateTemplate(ctx context.Context, req *driverv1.CreateTemplateRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Storages tells the storages of this host with their space as Proxmox says it
-	// now. It starts one process.
+	// Storages returns the storages of this host with their current space. It starts one process.
 	Storages(ctx context.Context) ([]*homelabv1.Storage, error)
-	// CheckDestroy says now, while the VM may still run, what Destroy would refuse of it
-	// later, and MoveDisk of the disks that are moved away before. It changes nothing.
-	// No such VM: NotFound.
+	// CheckDestroy returns the refusals that Destroy and the preceding MoveDisk calls would return, while the VM may
+	// still run. It changes nothing. A missing VM is NotFound.
 	CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) error
-	// Migrate moves a VM with its disks to another node of the PVE cluster, and does not
-	// stop one that runs. One that is not here any more was moved already. After a
-	// failure it is here as it was, unless the error says that it is on the other node.
+	// Migrate moves a VM with its disks to another node of the PVE cluster, without stopping it. It succeeds if the VM
+	// has already left this node. After a failure the VM is unchanged, unless the error says that it is on the other
+	// node.
 	Migrate(ctx context.Context, req *driverv1.MigrateRequest, report Report) (*homelabv1.VirtualMachine, error)
 }
 

@@ -13,9 +13,9 @@ import (
 // pluginName is the only plugin that a driver process serves.
 const pluginName = "driver"
 
-// handshake keeps an agent from talking to a program that is no driver, and tells
-// a person who starts a driver by hand what it is. It is no secret: AutoMTLS is
-// what keeps others out. The version rises when the contract breaks.
+// handshake keeps an agent from calling a program that is not a driver, and makes a driver explain itself when a
+// person starts it. It is not a secret: AutoMTLS authenticates the agent. Raise the version for a breaking change of
+// the contract.
 var handshake = plugin.HandshakeConfig{
 	ProtocolVersion:  1,
 	MagicCookieKey:   "HOMELAB_DRIVER_PLUGIN",

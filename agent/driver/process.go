@@ -19,12 +19,12 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// Pauses before a relaunch: the first after a good while, doubled to the last.
+// The backoff between restarts. It doubles up to its limit, and is reset after a stable run.
 const (
 	firstPause = 100 * time.Millisecond
 	lastPause  = 5 * time.Second
-	// goodWhile is how long a driver must have run to be launched again at once.
-	goodWhile = 10 * time.Second
+	// stableRun is how long a driver must have run to be launched again at once.
+	stableRun = 10 * time.Second
 	// launchLimit bounds a launch, until the plugin has said where it listens.
 	launchLimit = 20 * time.Second
 )
@@ -40,9 +40,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Process is a Driver in a process of its own, supervised: relaunched when it
-// ends. While it is down every call is Unavailable, and so is one in flight when
-// it dies. Run must be called once for it to be up at all.
+// Process is a Driver in a separate process, which is restarted when it exits. Calls return Unavailable while it is
+// down, or if it dies during the call. Call Run once to start it.
 type Process struct {
 	client // its calls, over Invoke and NewStream
 	config Config
@@ -59,7 +58,7 @@ type Process struct {
 
 var _ Full = (*Process)(nil)
 
-// New makes the supervision; it starts nothing.
+// New returns a Process that is not started yet.
 func New(c Config) *Process {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -80,10 +79,9 @@ func (p *Process) Run(ctx context.Context) error {
 	return nil
 }
 
-// End asks the driver, by SIGTERM, to come to an end: to begin no more programs and
-// to wait for nothing but those that run. It is up until Run's context ends, so that
-// the calls at work can tell how they ended; one that dies instead is not launched
-// again.
+// End sends the driver SIGTERM, so that it starts no more programs and waits only for running ones. The driver stays
+// up until the context of Run ends, so open calls can return their results. If it dies before that, it is not
+// restarted.
 func (p *Process) End() { p.end.Do(func() { close(p.ending) }) }
 
 func (p *Process) ended() bool {
@@ -95,14 +93,14 @@ func (p *Process) ended() bool {
 	}
 }
 
-// round runs the driver once and waits after its end; it gives the next wait.
+// round runs the driver until it exits, waits for the backoff, and returns the next backoff.
 func (p *Process) round(ctx context.Context, wait time.Duration) (next time.Duration) {
 	began := time.Now()
 	err := p.once(ctx)
 	if ctx.Err() != nil {
 		return wait
 	}
-	if time.Since(began) >= goodWhile {
+	if time.Since(began) >= stableRun {
 		wait = firstPause
 	}
 	p.set(nil, 0, err.Error())
@@ -114,7 +112,7 @@ func (p *Process) round(ctx context.Context, wait time.Duration) (next time.Dura
 	return min(2*wait, lastPause)
 }
 
-// once launches the driver and waits for its end; it always gives an error.
+// once starts the driver and waits until it exits. It always returns an error.
 func (p *Process) once(ctx context.Context) error {
 	if len(p.config.Command) == 0 {
 		return errdefs.Errorf(errdefs.ErrInvalid, "no command for the driver")
@@ -212,7 +210,7 @@ func (p *Process) WaitUp(ctx context.Context) error {
 	}
 }
 
-// up gives the driver that runs.
+// up returns the connection to the running driver.
 func (p *Process) up() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -248,8 +246,8 @@ func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 // 107 characters that it may have.
 const longestFolder = 70
 
-// socketFolder makes the folder for the plugin's socket. The agent's own is
-// emptied: what lies there is a dead plugin's.
+// socketFolder creates the folder for the plugin's socket. It empties the agent's folder, which may hold the socket
+// of a dead plugin.
 func (p *Process) socketFolder() (string, error) {
 	if dir := p.config.Sockets; dir != "" && len(dir) <= longestFolder {
 		if err := os.RemoveAll(dir); err != nil {

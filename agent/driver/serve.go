@@ -13,9 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// lifeline is the file descriptor of a pipe whose other end only the agent holds:
-// it reads as ended when the agent is gone, however it went. go-plugin itself
-// leaves a plugin running when its parent is killed.
+// lifeline is the file descriptor of a pipe whose other end only the agent holds, so a read returns EOF once the
+// agent has exited. go-plugin itself leaves a plugin running when its parent is killed.
 const lifeline = 3
 
 // lifelineVar tells a plugin that it has a lifeline.
@@ -45,9 +44,8 @@ func Serve(d Driver) {
 	})
 }
 
-// PluginLog is the log of a plugin process: the lines on stderr are such that the
-// agent logs them again as they are, with level and pairs. It must be made before
-// Serve, which takes stderr over.
+// PluginLog returns the logger of a plugin process. The agent copies its lines into its own log, with their level and
+// attributes. Call it before Serve, which takes over stderr.
 func PluginLog() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{
 		Level: slog.LevelDebug,

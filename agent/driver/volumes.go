@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Volumes has further changing calls that a driver may lack. They are not in Optional, so that a driver which defines all
+// Volumes has further mutating calls that a driver may lack. They are not in Optional, so that a driver which defines all
 // of that keeps working.
 type Volumes interface {
 	// AllowContent adds a content type to those that a storage allows, and removes none. If the storage allows it

@@ -46,7 +46,7 @@ type Request struct {
 	Staying []string
 	// Thin has the storages on which a disk takes room only as it is written, by slot.
 	Thin map[string]Storage
-	// Progress is told what a move does next.
+	// Progress is called before each phase of a move.
 	Progress func(text string)
 }
 

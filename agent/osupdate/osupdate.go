@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Updater are this host and its guests.
+// Updater updates and reboots this host and its guests.
 type Updater struct {
 	name   string // the host's
 	host   *host.Host

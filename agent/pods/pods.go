@@ -33,7 +33,7 @@ type Shell interface {
 type Member struct {
 	Shell    Shell
 	Progress func(text string)
-	// Warn is told of each container that did not end in good order.
+	// Warn is called for each container that did not stop gracefully.
 	Warn func(text string)
 }
 

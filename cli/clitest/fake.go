@@ -62,7 +62,7 @@ type Fake struct {
 	Fleet    *controllerv1.StatusResponse
 	Silent   bool                       // the k3s API, at the end of a run
 	Applied  *controllerv1.ApplyRequest // the last one
-	Rash     bool                       // it begins what --yes does not stand for
+	Rash     bool                       // it starts steps that --yes does not confirm
 	OnRevoke func()                     // called before a certificate is taken back; may be nil
 	Kept     []*controllerv1.RunRecord
 	Events   []*homelabv1.Event
@@ -270,7 +270,7 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 		}
 		add(start, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Text: s.GetId() + ": " + s.GetReason()})
 		if how.wait != "" {
-			for range 2 { // a wait is told again while it lasts
+			for range 2 { // a wait is reported again while it lasts
 				add(start.Add(how.d/2), &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Text: how.wait, Limit: durationpb.New(2 * how.d)})
 			}
 		}

@@ -92,7 +92,7 @@ func (f *Fake) revokes(holder string) []string {
 	return serials
 }
 
-// ListAudit tells one refused call, and what was asked for in a second one.
+// ListAudit returns one refused call, and a second entry that echoes the request.
 func (f *Fake) ListAudit(_ context.Context, req *controllerv1.ListAuditRequest) (*controllerv1.ListAuditResponse, error) {
 	return &controllerv1.ListAuditResponse{Entries: []*controllerv1.AuditEntry{
 		{

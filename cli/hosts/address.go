@@ -11,7 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// parseIP returns the zero address for a text that is none.
+// parseIP returns the zero address for an invalid text.
 func parseIP(text string) netip.Addr {
 	ip, _ := netip.ParseAddr(text)
 	return ip

@@ -34,7 +34,7 @@ type answers struct {
 	runsErr    error
 }
 
-// ask collects as much as the controller tells.
+// ask collects the answers that the controller gives.
 func ask(ctx context.Context, env *command.Env) (a answers) {
 	if _, _, a.statusErr = env.Credentials(); a.statusErr != nil {
 		return a

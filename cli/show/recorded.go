@@ -8,9 +8,9 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// NewRecordedStory returns the RunState for a run that is read from its record. That has no plan, so the RunState learns the steps
+// NewRecordedRunState returns the RunState for a run that is read from its record. That has no plan, so the RunState learns the steps
 // and the notes from the events.
-func NewRecordedStory() *RunState {
+func NewRecordedRunState() *RunState {
 	s := NewRunState(nil)
 	s.recorded = true
 	return s

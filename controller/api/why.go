@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Why returns the story of one guest, and its current status.
+// Why returns the event log of one guest, and its current status.
 func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*controllerv1.WhyResponse, error) {
 	limit := int(req.GetLimit())
 	if limit <= 0 {
@@ -36,7 +36,7 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 			}
 		}
 	}
-	// The story is read after the observation, which may have added to it.
+	// The event log is read after the observation, which may have added to it.
 	story, err := s.Fleet.Store.GuestEvents.Latest(ctx, name, limit)
 	if err != nil {
 		return nil, err

@@ -1,5 +1,5 @@
-// Package choose completes a request with what only the network can tell. It asks the hosts which addresses are in use and
-// which release a channel of k3s has, and calls the pure package resolve until a short Spec has all its choices.
+// Package choose completes a short Spec. It asks the hosts which addresses are in use and which release a channel of
+// k3s has, and calls the pure package resolve until no key is open.
 package choose
 
 import (

@@ -13,7 +13,7 @@ import (
 )
 
 // disks prepares the steps that move disks out of a guest's VM and back. A holder VM has the data disks during a
-// recreation. A keeper VM has an old system disk, for hlctl guests undo.
+// recreation. A rollback-disk VM has an old system disk, for hlctl guests undo.
 type disks struct {
 	run    *run
 	guests *guestRecords
@@ -40,7 +40,7 @@ func (d *disks) fillHolder(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	return nil
 }
 
-// fillRollbackDiskVM adds the keeper VM of the guest's present or an earlier system disk.
+// fillRollbackDiskVM adds the rollback-disk VM of the guest's present or an earlier system disk.
 func (d *disks) fillRollbackDiskVM(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	if action.Of(s.GetAction()).Check != action.MayDestroy { // in a destroy, DataDisks names the disks that were moved before
 		req.DataDisks = []*homelabv1.Disk{{Slot: s.GetKept().GetSlot(), Storage: s.GetKept().GetStorage(), SizeBytes: s.GetKept().GetSizeBytes()}}
@@ -56,7 +56,7 @@ func (d *disks) fillRollbackDiskVM(s *homelabv1.Step, req *agentv1.RunRequest) e
 	return nil
 }
 
-// fillRename adds the old and the new identity of a holder or keeper VM.
+// fillRename adds the old and the new identity of a holder or rollback-disk VM.
 func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.run.HolderVM(s), s.GetWas(), s.GetGuest())
 	if req.GetHolder() == nil {

@@ -60,7 +60,7 @@ func (j *journal) add(e *homelabv1.Event) {
 	j.toStore.Put(e)
 }
 
-// write stores a batch of events, and adds them to the stories of their guests.
+// write stores a batch of events, and adds them to the event logs of their guests.
 func (j *journal) write(events []*homelabv1.Event) {
 	if err := j.fleet.Store.Events.Append(context.Background(), j.run, j.written, j.by, events); err != nil {
 		j.fleet.Log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
@@ -76,7 +76,7 @@ func (j *journal) write(events []*homelabv1.Event) {
 	for guest, events := range byGuest {
 		writes.Go(func() {
 			for _, e := range events {
-				// Each run repeats a note until something changes. The story needs it only once.
+				// Each run repeats a note until something changes. The event log needs it only once.
 				if entry, _ := guestEvent(e); entry.Kind != e.GetNote() || !j.lastEventIs(guest, entry) {
 					j.appendGuestEvent(guest, entry)
 				}
@@ -97,7 +97,7 @@ func (j *journal) lastEventIs(guest string, e store.GuestEvent) bool {
 	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && last[0].Text == e.Text
 }
 
-// guestEvent converts an event into an entry of its guest's story. Only the end of a step, and a note that the guest was
+// guestEvent converts an event into an entry of its guest's event log. Only the end of a step, and a note that the guest was
 // skipped or refused, belong there. For other events ok is false.
 func guestEvent(e *homelabv1.Event) (entry store.GuestEvent, ok bool) {
 	entry = store.GuestEvent{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}

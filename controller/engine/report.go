@@ -39,7 +39,7 @@ func (r *run) reportPlan(p *homelabv1.Plan) {
 	}
 }
 
-// addPlanToGuestEvents writes into the story of each guest what is planned for it, and why.
+// addPlanToGuestEvents writes into the event log of each guest what is planned for it, and why.
 func (r *run) addPlanToGuestEvents(p *homelabv1.Plan) {
 	reasons := make(map[string]string)
 	words := make(map[string][]string)

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 )
 
-// The values of Kind and State in the entries of a guest's story. Other states describe the guest's health.
+// The values of Kind and State in the entries of a guest's event log. Other states describe the guest's health.
 const (
 	kindSeen    = "seen"
 	KindPlanned = "planned"
@@ -23,7 +23,7 @@ const (
 	StateResumed = "resumed"
 )
 
-// reported is the last state that a guest's story shows.
+// reported is the last state that a guest's event log shows.
 type reported struct {
 	state  string
 	parked bool
@@ -46,7 +46,7 @@ func stateOf(c assess.Condition) (state, text string) {
 	return state, text
 }
 
-// reportState adds an entry to a guest's story when its health changes, and when it becomes parked.
+// reportState adds an entry to a guest's event log when its health changes, and when it becomes parked.
 func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	state, text := stateOf(g.Condition)
 	f.Tracker.mu.Lock()
@@ -56,7 +56,7 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	if known && last == now {
 		return nil
 	}
-	// A run of another controller may be working on the guest, and then writes its story.
+	// A run of another controller may be working on the guest, and then writes its event log.
 	holder, held, err := f.Store.RunLock.Holder(ctx)
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	return nil
 }
 
-// lastReported returns the last state that a story shows.
+// lastReported returns the last state that an event log shows.
 func lastReported(story []store.GuestEvent) reported {
 	var t reported
 	for _, e := range story {

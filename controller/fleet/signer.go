@@ -30,7 +30,7 @@ func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
 	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
 }
 
-// Renamed returns the identities of a holder or keeper VM before and after its guest gets a new name. Both are nil if
+// Renamed returns the identities of a holder or rollback-disk VM before and after its guest gets a new name. Both are nil if
 // the VM does not keep disks of the guest that was called was.
 func (s Signer) Renamed(vm *homelabv1.VirtualMachine, was, name string) (before, after *homelabv1.Identity) {
 	m, err := mark.Parse(vm.GetMark())

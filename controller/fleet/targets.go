@@ -119,7 +119,7 @@ func (f *Fleet) imageRate(host string) (rate int64) {
 	return rate
 }
 
-// lowerRate returns the stricter of two limits, of which 0 is none.
+// lowerRate returns the stricter of two limits. Zero means unlimited.
 func lowerRate(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return a + b

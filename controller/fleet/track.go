@@ -62,7 +62,7 @@ func (f *Fleet) AnyUnhealthy() bool {
 	return slices.ContainsFunc(all, func(one *specs.Spec) bool { return f.Tracker.unhealthy[one.ID] })
 }
 
-// MarkResumed notes that a guest is no longer parked, so that its story reports the next parking.
+// MarkResumed notes that a guest is no longer parked, so that its event log reports the next parking.
 func (t *Tracker) MarkResumed(guest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,7 +126,7 @@ func sameSignals(a, b assess.History) bool {
 }
 
 // TrackGuests adds the observations in w to the guests' histories. With keep, it stores the histories, and updates
-// the guests' records and stories. Without keep, it changes only w, which suits a Spec that is not applied.
+// the guests' records and event logs. Without keep, it changes only w, which suits a Spec that is not applied.
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have
@@ -156,7 +156,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	f.Tracker.mu.Unlock()
 	for _, g := range states {
 		if f.Busy(g.Name) {
-			continue // the steps of the run write the guest's story
+			continue // the steps of the run write the guest's event log
 		}
 		var well func(*records.Guest) error
 		if g.Condition.Health == assess.Healthy {

@@ -1,6 +1,5 @@
-// Package fleettest is a fleet for the tests of a controller: a root with certificates in
-// files, agents that are served over gRPC with mutual TLS, and a gossip that knows them. What
-// the agents do, beyond adopting the trust that they get, each test adds.
+// Package fleettest fakes a fleet for the tests of a controller: a root CA with certificate files, agents that serve
+// gRPC with mutual TLS, and gossip. The agents only accept updates of trust. Each test adds the other calls.
 package fleettest
 
 import (

@@ -15,7 +15,7 @@ import (
 // StepInput holds what only the caller knows, or can draw at random, when a step begins.
 type StepInput struct {
 	Now time.Time
-	// UUID is for a VM that the step creates: the guest's, a holder or a keeper. All attempts of a create pass the same one.
+	// UUID is for a VM that the step creates: the guest's, a holder or a rollback-disk VM. All attempts of a create pass the same one.
 	UUID string
 	// NewMAC returns an address that nothing has.
 	NewMAC func() string
@@ -169,7 +169,7 @@ func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 	})
 }
 
-// ObservedRollbackDiskVM returns the keeper VM that a step names. It refuses a VM that keeps no disk of the step's guest.
+// ObservedRollbackDiskVM returns the rollback-disk VM that a step names. It refuses a VM that keeps no disk of the step's guest.
 func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) {
 	vm := r.HolderVM(s)
 	m, err := mark.Parse(vm.GetMark())

@@ -91,10 +91,10 @@ func (r *Run) VM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// HolderVM is VM for the holder or keeper that a step names.
+// HolderVM is VM for the holder or rollback-disk VM that a step names.
 func (r *Run) HolderVM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// RenamesHolder reports whether a step renames a holder or keeper VM.
+// RenamesHolder reports whether a step renames a holder or rollback-disk VM.
 func RenamesHolder(s *homelabv1.Step) bool { return s.GetWas() != "" && s.GetHolderVmid() != 0 }

@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// keepGuestEvents is how many entries of one guest's story are kept.
+// keepGuestEvents is how many entries of one guest's event log are kept.
 const keepGuestEvents = 200
 
-// GuestEvent is one line of a guest's story.
+// GuestEvent is one line of a guest's event log.
 type GuestEvent struct {
 	At time.Time `json:"at"`
 	// Kind is seen, planned, done, failed, skipped, refused or parked.
@@ -35,10 +35,10 @@ func guestEventKey(guest string, n int64) string {
 	return fmt.Sprintf("%s%012d", guestEventPrefix(guest), n)
 }
 
-// GuestEventTable holds the story of each guest, which hlctl why prints.
+// GuestEventTable holds the event log of each guest, which hlctl why prints.
 type GuestEventTable struct{ db *db }
 
-// Append adds an entry to a guest's story, and drops the oldest entries.
+// Append adds an entry to a guest's event log, and drops the oldest entries.
 func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent) error {
 	data, err := json.Marshal(e)
 	if err != nil {
@@ -69,7 +69,7 @@ func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent)
 	return errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps writing the history of %s", guest)
 }
 
-// Latest returns the last limit entries of a guest's story, oldest first. With a limit of 0, it returns all
+// Latest returns the last limit entries of a guest's event log, oldest first. With a limit of 0, it returns all
 // entries.
 func (t GuestEventTable) Latest(ctx context.Context, guest string, limit int) ([]GuestEvent, error) {
 	entries, err := listJSON[GuestEvent](ctx, t.db, guestEventPrefix(guest))

@@ -1,5 +1,5 @@
 // Package watch observes the hosts and the guests of all Specs in the background, and publishes their status. After each
-// check it lets the engine do what nobody has to ask for: finish a goal, heal, place snippets and take snapshots.
+// check it lets the reconciler start due work: finish a goal, heal, place snippets and take snapshots.
 package watch
 
 import (

@@ -151,7 +151,7 @@ const (
 	shortly = time.Minute
 	// later is longer than a backup, or a reboot by kured, usually takes.
 	later = 30 * time.Minute
-	// WithItsRun is for a problem that the notification of a run has told.
+	// WithItsRun is for a problem that the notification of a run has reported.
 	WithItsRun time.Duration = math.MaxInt64
 )
 

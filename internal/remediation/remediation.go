@@ -25,7 +25,7 @@ const (
 	KindManual  = homelabv1.WayKind_WAY_KIND_MANUAL
 )
 
-// Way is one way out. The message WayOut explains its fields. The zero Way is none.
+// Way is one way out. The message WayOut explains its fields. The zero value means that there is no way out.
 type Way struct {
 	Kind             homelabv1.WayKind
 	Purpose, Because string

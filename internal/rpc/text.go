@@ -17,16 +17,16 @@ import (
 // a guest manipulate the user's terminal. Bytes fields are unchanged.
 func SanitizeText(m proto.Message) { rewriteTexts(m.ProtoReflect(), isPlain, plain) }
 
-// rewriteTexts replaces each string s in a message with mend(s), unless well(s) is true.
-func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(string) string) {
+// rewriteTexts replaces each string s in a message with rewrite(s), unless keep(s) is true.
+func rewriteTexts(m protoreflect.Message, keep func(string) bool, rewrite func(string) string) {
 	value := func(f protoreflect.FieldDescriptor, v protoreflect.Value) (fixed protoreflect.Value, changed bool) {
 		switch f.Kind() {
 		case protoreflect.StringKind:
-			if s := v.String(); !well(s) {
-				return protoreflect.ValueOfString(mend(s)), true
+			if s := v.String(); !keep(s) {
+				return protoreflect.ValueOfString(rewrite(s)), true
 			}
 		case protoreflect.MessageKind, protoreflect.GroupKind:
-			rewriteTexts(v.Message(), well, mend) // modifies the message in place
+			rewriteTexts(v.Message(), keep, rewrite) // modifies the message in place
 		default:
 		}
 		return v, false
@@ -40,7 +40,7 @@ func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(stri
 				if fixed, changed := value(f.MapValue(), v); changed {
 					all.Set(k, fixed)
 				}
-				if f.MapKey().Kind() == protoreflect.StringKind && !well(k.String()) {
+				if f.MapKey().Kind() == protoreflect.StringKind && !keep(k.String()) {
 					bad = append(bad, k)
 				}
 				return true
@@ -48,7 +48,7 @@ func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(stri
 			for _, k := range bad {
 				v := all.Get(k)
 				all.Clear(k)
-				all.Set(protoreflect.ValueOfString(mend(k.String())).MapKey(), v)
+				all.Set(protoreflect.ValueOfString(rewrite(k.String())).MapKey(), v)
 			}
 		case f.IsList():
 			list := v.List()

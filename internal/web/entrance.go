@@ -14,7 +14,7 @@ type LoginPage struct {
 
 var entrance = newRenderer()
 
-// ShowLoginPage writes an LoginPage page with the given status code.
+// ShowLoginPage writes a LoginPage with the given status code.
 func ShowLoginPage(w http.ResponseWriter, code int, e LoginPage) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)

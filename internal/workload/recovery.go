@@ -89,7 +89,7 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 		}
 	}
 	nodeAway := slices.ContainsFunc(w.GetNodes(), func(name string) bool { return c.node(name) != nil && !c.node(name).open() })
-	// A StatefulSet creates no further pod while one is Pending, so one homeless pod can stand for several.
+	// A StatefulSet creates no further pod while one is Pending, so one unschedulable pod can hold back several.
 	onlyHomeless := len(homeless) >= missing || (len(homeless) > 0 && len(failing) == 0)
 	switch {
 	case nodeAway && len(homeless) >= missing:

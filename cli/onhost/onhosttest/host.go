@@ -1,6 +1,6 @@
-// Package onhosttest is a Proxmox VE host for tests, as far as what of ours is on it goes:
-// package, services, files and journal. It behaves: what one program changes the next one
-// finds. Our daemons it does not run; it says as whom and how they would be seen.
+// Package onhosttest fakes our installation on a Proxmox VE host: the package, its services, files and journal. The
+// fake keeps state between commands. It does not run our daemons, but reports the identity and state that they would
+// have.
 package onhosttest
 
 import (

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 )
 
-// program plays one, under the lock.
+// program runs one fake program. The caller holds the lock.
 func (h *Host) program(line string, argv []string, input string) (string, error) {
 	last := argv[len(argv)-1]
 	switch {

@@ -1,5 +1,4 @@
-// Package remotetest is a host for tests, as far as root's shell is concerned: an SSH
-// server whose programs a Go function plays.
+// Package remotetest fakes the root shell of a host: an SSH server that passes commands to a Go function.
 package remotetest
 
 import (
@@ -29,7 +28,7 @@ type Command struct {
 // Server is the host's sshd. Its fields may be changed under Lock.
 type Server struct {
 	*sshtest.Server
-	// Run plays a program and gives its exit code. `id -u` is answered without it.
+	// Run handles a command and returns its exit code. `id -u` is answered without it.
 	Run func(Command) int
 	// UID is who one is there; 0 unless it is changed.
 	UID string
@@ -145,7 +144,7 @@ func words(line string) ([]string, error) {
 // NewKey makes an ed25519 key.
 func NewKey(t testing.TB) ssh.Signer { return sshtest.NewKey(t) }
 
-// Line is a key as it stands in files.
+// Line formats a key as in authorized_keys.
 func Line(key ssh.PublicKey) string { return sshtest.Line(key) }
 
 // Print is a key's fingerprint.

@@ -18,11 +18,11 @@ type Symptom struct {
 	Volumes []cluster.Volume `json:"volumes,omitempty"`
 }
 
-// History holds the latest sighting of each signal of one guest. SignalWell stays when other signals
+// History holds the latest symptom of each signal of one guest. SignalWell stays when other signals
 // appear, so its Last is the time at which the guest was last healthy.
 type History []Symptom
 
-// of returns the sighting of a signal for the VM with that uuid.
+// of returns the symptom of a signal for the VM with that uuid.
 func (h History) of(s Signal, uuid string) (Symptom, bool) {
 	i := slices.IndexFunc(h, func(x Symptom) bool { return x.Signal == s && x.UUID == uuid })
 	if i < 0 {
@@ -35,7 +35,7 @@ func (h History) of(s Signal, uuid string) (Symptom, bool) {
 const maxGap = 90 * time.Second
 
 // Track returns the histories of the Spec's guests, with the current observation added. A signal that
-// could not be checked keeps its sighting. A VM that has left the Spec, or awaits its rename, keeps the list of its folders.
+// could not be checked keeps its symptom. A VM that has left the Spec, or awaits its rename, keeps the list of its folders.
 func (st *State) Track() map[string]History {
 	all := map[string]History{}
 	for _, g := range st.Guests {

@@ -62,7 +62,7 @@ const (
 	sshMachine     = "machine"
 )
 
-// allSignals are the faults that sense looks for. They keep their sightings while the guest cannot be observed.
+// allSignals are the faults that sense looks for. They keep their symptoms while the guest cannot be observed.
 var allSignals = []Signal{
 	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalSilent, SignalK3sDown, SignalNotReady,
 	SignalLockedOut, SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,

@@ -67,7 +67,7 @@ func (st *State) VolumesOn(g *Guest) []cluster.Volume {
 	return append(volumes, withoutClaims(st.volumeFolders(g), volumes)...)
 }
 
-// volumes returns a copy of the sighting's list.
+// volumes returns a copy of the symptom's list.
 func (s Symptom) volumes() (all []cluster.Volume) {
 	if len(s.Volumes) > 0 {
 		return slices.Clone(s.Volumes)

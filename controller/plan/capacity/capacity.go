@@ -1,4 +1,4 @@
-// Package capacity keeps the one account of the hosts' memory and storage. Placement and the planner both take from it,
+// Package capacity accounts for the hosts' memory and storage. Placement and the planner both take from it,
 // so the planner accepts what placement has chosen. It knows no guests: its callers say what each one needs. The package is pure.
 package capacity
 

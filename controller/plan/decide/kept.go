@@ -76,7 +76,7 @@ func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk
 	if vmid == 0 {
 		return nil, p.NoFreeVMID()
 	}
-	// The expiry is part of the name in the keeper's mark, and orders the disks of a guest, so no two have the same.
+	// The expiry is part of the name in the rollback-disk VM's mark, and orders the disks of a guest, so no two have the same.
 	until := p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))
 	for slices.ContainsFunc(p.KeptOf(g.Name), func(k assess.KeptDisk) bool { return k.Until.Unix() == until.Unix() }) {
 		until = until.Add(time.Second)

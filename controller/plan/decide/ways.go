@@ -24,7 +24,7 @@ func ToWake(purpose string, g *assess.Guest) remediation.Way {
 	return remediation.Restart.To(purpose, g.Name)
 }
 
-// toSeeWhy returns the way to a guest's story.
+// toSeeWhy returns the way to a guest's event log.
 func toSeeWhy(g *assess.Guest) remediation.Way { return remediation.Why.To("to see why", g.Name) }
 
 // toUndo returns the way out of an interrupted command that has left a guest without its system disk.

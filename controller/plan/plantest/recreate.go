@@ -257,7 +257,7 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// keep moves a VM's system disk to a new keeper VM.
+// keep moves a VM's system disk to a new rollback-disk VM.
 func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
 	name := w.Memory[vm.Guest].RollbackDiskVM.Name
 	uuid := w.Memory[vm.Guest].RollbackDiskVM.UUID
