@@ -106,14 +106,6 @@ func (w Identity) check(hostname, machineID string) error {
 // Conn returns the SSH connection, or nil if the shell uses the guest agent.
 func (s *Shell) Conn() *Conn { return s.conn }
 
-// Transport returns "ssh" or "guest agent", for messages.
-func (s *Shell) Transport() string {
-	if s.conn != nil {
-		return "ssh"
-	}
-	return "guest agent"
-}
-
 // SSHError returns why SSH is not used, or nil if it is.
 func (s *Shell) SSHError() error { return s.sshErr }
 

@@ -255,9 +255,6 @@ func shorter(err error, patience time.Duration) error {
 	return errors.New(strings.TrimPrefix(text, "handshake failed: "))
 }
 
-// Address returns the host:port at which the guest was reached.
-func (c *Conn) Address() string { return c.address }
-
 // sudo returns the prefix for running a command as root. It is empty for a root login, because such
 // a machine may have no sudo.
 func (c *Conn) sudo() string {

@@ -234,8 +234,8 @@ func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sh.Transport() != "guest agent" || sh.SSHError() == nil || sh.Conn() != nil {
-		t.Errorf("way %s, ssh %v", sh.Transport(), sh.SSHError())
+	if sh.SSHError() == nil || sh.Conn() != nil {
+		t.Errorf("connection %v, ssh %v", sh.Conn(), sh.SSHError())
 	}
 	if _, err := sh.Run(t.Context(), "x", bytes.NewReader(make([]byte, 2<<20))); !errors.Is(err, errdefs.ErrUnsupported) {
 		t.Errorf("2 MiB through the guest agent: %v", err)
@@ -265,8 +265,8 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if sh.Transport() != "guest agent" || !errors.Is(sh.SSHError(), errdefs.ErrDenied) {
-			t.Errorf("way %s, ssh %v", sh.Transport(), sh.SSHError())
+		if sh.Conn() != nil || !errors.Is(sh.SSHError(), errdefs.ErrDenied) {
+			t.Errorf("connection %v, ssh %v", sh.Conn(), sh.SSHError())
 		}
 		for _, who := range []guest.Identity{{Hostname: "k3s-2"}, {MachineID: "other"}} {
 			if _, err := guest.Open(t.Context(), target, a, nil, who); !errors.Is(err, errdefs.ErrDenied) || !strings.Contains(err.Error(), "another machine") {

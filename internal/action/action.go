@@ -103,9 +103,6 @@ type Info struct {
 	Load  Load
 	// NeedsHolder marks actions whose step names a holder: a VM that only stores disks.
 	NeedsHolder bool
-	// WritesManifests marks actions that write the Spec's manifests to a server. k3s then deletes
-	// the objects that were removed from the manifests.
-	WritesManifests bool
 	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
 	// Limit is the step's time limit. ExtraTime, if set, is added to it.
@@ -193,7 +190,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
-		Check: MayStop, Disruptive: true, StopsK3s: true, WritesManifests: true, Limit: 5 * Slack,
+		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{

@@ -32,16 +32,11 @@ type Node struct {
 	MachineID   string
 	Version     string // kubelet version, such as v1.35.0+k3s1
 	Server      bool   // from the control-plane label, never from the ROLES column
-	Etcd        bool   // from the etcd label
 	EtcdName    string // etcd member name, from an annotation; "" if it has none
-	EtcdAddress string // etcd member address
-	EtcdRemoved string // name of the Node's removed etcd member
 	InternalIP  string
 	Hostname    string
 	Cordoned    bool
-	CordonedBy  string // the cordon's field manager; empty if not recorded
-	Deleting    bool   // deleted and held by a finalizer
-	Created     time.Time
+	CordonedBy  string   // the cordon's field manager; empty if not recorded
 	Labels      []string // key=value, sorted
 	Taints      []string // key=value:effect or key:effect, sorted
 	// LabelsByHand are the keys of the labels that were set with kubectl.
@@ -75,8 +70,6 @@ func ParseNodes(data []byte) ([]Node, error) {
 			Metadata struct {
 				Name        string            `json:"name"`
 				UID         string            `json:"uid"`
-				Created     time.Time         `json:"creationTimestamp"`
-				Deleted     *time.Time        `json:"deletionTimestamp"`
 				Labels      map[string]string `json:"labels"`
 				Annotations map[string]string `json:"annotations"`
 				Managed     managedFields     `json:"managedFields"`
@@ -124,14 +117,12 @@ func ParseNodes(data []byte) ([]Node, error) {
 		labels := item.Metadata.Labels
 		annotations := item.Metadata.Annotations
 		n := Node{
-			Name: item.Metadata.Name, UID: item.Metadata.UID, Created: item.Metadata.Created,
+			Name: item.Metadata.Name, UID: item.Metadata.UID,
 			Ready: Unknown, ReadyReason: "it has no Ready condition",
 			Version: item.Status.Info.Kubelet, Cordoned: item.Spec.Unschedulable, CordonedBy: item.Metadata.Managed.cordonedBy(),
 			BootID: item.Status.Info.BootID, MachineID: item.Status.Info.MachineID,
-			Deleting: item.Metadata.Deleted != nil,
-			Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster), Etcd: isSet(labels, labelEtcd),
-			EtcdName: annotations[etcdAnnotation+"node-name"], EtcdAddress: annotations[etcdAnnotation+"node-address"],
-			EtcdRemoved: annotations[etcdAnnotation+"removed-node-name"],
+			Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
+			EtcdName: annotations[etcdAnnotation+"node-name"],
 		}
 		for _, c := range item.Status.Conditions {
 			if c.Type != "Ready" {

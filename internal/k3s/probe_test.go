@@ -259,12 +259,11 @@ func TestNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []Node{
-		{Name: "k3s-1", UID: "1a", Ready: True, ReadyReason: "KubeletReady: kubelet is posting ready status", Version: "v1.33.1+k3s1", Server: true, Created: time.Date(2026, 11, 1, 9, 0, 0, 0, time.UTC),
+		{Name: "k3s-1", UID: "1a", Ready: True, ReadyReason: "KubeletReady: kubelet is posting ready status", Version: "v1.33.1+k3s1", Server: true,
 			Labels: []string{"node-role.kubernetes.io/master=true"}},
-		{Name: "k3s-2", UID: "2b", Ready: Unknown, ReadyReason: "NodeStatusUnknown: Kubelet stopped posting node status.", Silent: true, Version: "v1.35.0+k3s1", Server: true, Etcd: true,
-			EtcdName: "k3s-2-0a1b2c3d", EtcdAddress: "192.168.4.212", EtcdRemoved: "k3s-2-ffffffff", InternalIP: "192.168.4.212", Hostname: "k3s-2", Cordoned: true, Deleting: true,
-			Created: time.Date(2026, 11, 1, 10, 0, 0, 0, time.UTC),
-			Labels:  []string{"node-role.kubernetes.io/control-plane=true", "node-role.kubernetes.io/etcd=true"}},
+		{Name: "k3s-2", UID: "2b", Ready: Unknown, ReadyReason: "NodeStatusUnknown: Kubelet stopped posting node status.", Silent: true, Version: "v1.35.0+k3s1", Server: true,
+			EtcdName: "k3s-2-0a1b2c3d", InternalIP: "192.168.4.212", Hostname: "k3s-2", Cordoned: true,
+			Labels: []string{"node-role.kubernetes.io/control-plane=true", "node-role.kubernetes.io/etcd=true"}},
 		{Name: "k3s-3", Ready: False, ReadyReason: "KubeletNotReady"},
 		{Name: "k3s-4", Ready: Unknown, ReadyReason: "it has no Ready condition", Labels: []string{"node-role.kubernetes.io/etcd=false"}},
 	}

@@ -70,7 +70,7 @@ func TestTheNodesOfRealClustersAreRead(t *testing.T) {
 		var got []string
 		for _, n := range nodes {
 			got = append(got, n.Name+" "+n.InternalIP+" "+n.EtcdName)
-			if member := n.EtcdName != ""; n.Ready != True || n.Version != "v1.36.3+k3s1" || n.Server != member || n.Etcd != member {
+			if member := n.EtcdName != ""; n.Ready != True || n.Version != "v1.36.3+k3s1" || n.Server != member {
 				t.Errorf("%s: %+v", name, n)
 			}
 		}

@@ -30,10 +30,7 @@ func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 		for i := range f {
 			f[i] = strings.TrimSpace(f[i])
 		}
-		switch {
-		case len(f) > 3 && f[0] == "pool" && slices.Contains(list(f[3]), id):
-			pool = f[1]
-		case len(f) > 4 && f[0] == "acl" && strings.Trim(f[2], "/") == "vms/"+id:
+		if len(f) > 4 && f[0] == "acl" && strings.Trim(f[2], "/") == "vms/"+id {
 			p := Permission{Propagate: parseBool(f[1]), Roles: list(f[4])}
 			for _, who := range list(f[3]) {
 				if group, ok := strings.CutPrefix(who, "@"); ok {
@@ -47,7 +44,8 @@ func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 			permissions = append(permissions, p)
 		}
 	}
-	return pool, permissions
+	_, pools := Pools(text)
+	return pools[vmid], permissions
 }
 
 // Pools returns the resource pools in user.cfg, and the pool of each VMID that is in one.

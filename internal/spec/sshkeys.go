@@ -79,29 +79,6 @@ func (r *guestReader) sshKeys(m *mapping, g *Guest) {
 	}
 }
 
-// UnreadFiles returns a fault for each SSH key file that was not inlined. Callers must not plan a
-// Spec that has any, because the controller cannot read the author's files.
-func (s *Spec) UnreadFiles() Faults {
-	var faults Faults
-	seen := map[Fault]bool{}
-	for _, name := range s.GuestNames() {
-		for _, file := range s.Guests[name].KeyFiles {
-			path := "guests." + name + ".sshKeys"
-			if !s.Guests[name].Own["sshKeys"] {
-				path = "defaults.sshKeys"
-			}
-			line, column := s.Line(path)
-			f := Fault{File: s.File, Line: line, Column: column, Path: path, Message: "the key file " + file + " was not read"}
-			if !seen[f] {
-				seen[f] = true
-				faults = append(faults, f)
-			}
-		}
-	}
-	faults.sort()
-	return faults
-}
-
 func (in *inliner) keysOf(n *yaml.Node, path string) {
 	_, list := child(n, "sshKeys")
 	if list == nil || list.Kind != yaml.SequenceNode {

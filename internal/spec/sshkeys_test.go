@@ -122,8 +122,8 @@ func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 // The example, with its key inlined, has a key; without, it says which file.
 func TestTheExampleGetsItsKey(t *testing.T) {
 	s := example(t)
-	unread := s.UnreadFiles()
-	if len(unread) != 1 || unread[0].Path != "defaults.sshKeys" || !strings.Contains(unread[0].Message, "~/.ssh/id_ed25519.pub") || unread[0].Line == 0 {
+	unread := s.Guests[s.GuestNames()[0]].KeyFiles
+	if len(unread) != 1 || unread[0] != "~/.ssh/id_ed25519.pub" {
 		t.Error(unread)
 	}
 	inlined, missing, _, faults := InlineFiles("homelab.yaml", exampleText(t), disk(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
@@ -134,8 +134,8 @@ func TestTheExampleGetsItsKey(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	if len(s.UnreadFiles()) > 0 {
-		t.Error(s.UnreadFiles())
+	if unread := s.Guests[s.GuestNames()[0]].KeyFiles; len(unread) > 0 {
+		t.Error(unread)
 	}
 	for _, name := range s.GuestNames() {
 		if diff := cmp.Diff([]string{laptop}, s.Guests[name].SSHKeys); diff != "" {

@@ -162,12 +162,10 @@ func alike(t *testing.T, list []byte) []k3s.Node {
 	for i := range nodes {
 		n := &nodes[i]
 		n.EtcdName = regexp.MustCompile(`[0-9a-f]{8}$`).ReplaceAllString(n.EtcdName, "RANDOM")
-		n.EtcdAddress = strings.ReplaceAll(n.EtcdAddress, n.InternalIP, "ITS OWN")
 		n.Labels = slices.DeleteFunc(n.Labels, func(l string) bool { return l == "rack=a" || strings.Contains(l, "/arch=") })
 		n.UID = ""
 		n.Version = ""
 		n.InternalIP = ""
-		n.Created = time.Time{}
 		if n.Heartbeat.IsZero() || n.BootID == "" || n.MachineID == "" {
 			t.Errorf("%s: heartbeat %v, boot id %q, machine id %q", n.Name, n.Heartbeat, n.BootID, n.MachineID)
 		}

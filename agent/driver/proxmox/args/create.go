@@ -32,11 +32,8 @@ func CloudInitSlot(hw *homelabv1.Hardware) string {
 	return fmt.Sprintf("scsi%d", n)
 }
 
-// Sizes in bytes of the small volumes that Proxmox allocates during a create.
-const (
-	CloudInitBytes = 4 << 20
-	EFIBytes       = 4 << 20
-)
+// CloudInitBytes is the size of the cloud-init volume that Proxmox allocates during a create.
+const CloudInitBytes = 4 << 20
 
 var (
 	diskSlot   = regexp.MustCompile(`^(scsi([0-9]|[12][0-9]|30)|virtio([0-9]|1[0-5])|sata[0-5])$`)
