@@ -51,7 +51,7 @@ if Proxmox would lose its own under HA. If it is interrupted, run it again.` + o
 // showDrained tells the user that the host can be switched off, and how to continue afterwards.
 func showDrained(ctx context.Context, env *command.Env, host string) {
 	status, _ := env.Status(ctx, false, false) // without it, the advice is that for one Spec
-	fmt.Fprintf(env.Out, "\nYou can switch off or reboot %s now. hlctl does not do that.\n", host)
+	fmt.Fprintf(env.Out, "\nYou can switch off or reboot %s now.\n", host)
 	if status.GetSpecState().GetOneOfSeveral() {
 		fmt.Fprintf(env.Out, "To start the guests of all Specs again: hlctl hosts undrain %s\n", host)
 	} else {
