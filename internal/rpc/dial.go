@@ -36,9 +36,11 @@ const (
 	maxMessage = 64 << 20
 	// window is the flow control window of a stream, in bytes. Image transfers share the connection
 	// with all other calls, and with gRPC's default of 64 KiB they would stall after each message.
-	// bufferBytes holds a few TLS records.
-	window      = 4 << 20
-	bufferBytes = 128 << 10
+	window = 4 << 20
+	// writeBufferBytes holds a few TLS records. A connection has that buffer only while it writes.
+	writeBufferBytes = 128 << 10
+	// readBufferBytes holds one TLS record, which is the most that a read returns. Every open connection has that buffer.
+	readBufferBytes = 16 << 10
 	// defaultKeepaliveTimeout is how long a peer can leave a ping unanswered while a call is open.
 	defaultKeepaliveTimeout = 5 * time.Second
 )
@@ -96,7 +98,7 @@ func Dial(t Target) (*grpc.ClientConn, error) {
 		// gRPC's keepalive detects a dead peer while no call is open. The pinger covers open calls.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(window),
-		grpc.WithReadBufferSize(bufferBytes), grpc.WithWriteBufferSize(bufferBytes),
+		grpc.WithReadBufferSize(readBufferBytes), grpc.WithWriteBufferSize(writeBufferBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage), grpc.ForceCodecV2(newCodec())),
 		grpc.WithChainUnaryInterceptor(c.unary),
 		grpc.WithChainStreamInterceptor(c.stream),

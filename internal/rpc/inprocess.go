@@ -56,7 +56,7 @@ func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 // NewInProcessServer registers the services and serves them until Close. It ignores cfg.Address and
 // cfg.Grace.
 func NewInProcessServer(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *InProcessServer {
-	s := &InProcessServer{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(bufferBytes)}
+	s := &InProcessServer{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(writeBufferBytes)}
 	for _, r := range register {
 		r(s.grpc)
 	}

@@ -102,7 +102,7 @@ func newServer(cfg ServerConfig, creds credentials.TransportCredentials) *grpc.S
 		// MinTime is half of Dial's ping interval, so that gRPC never treats those pings as abuse.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window),
-		grpc.ReadBufferSize(bufferBytes), grpc.WriteBufferSize(bufferBytes),
+		grpc.ReadBufferSize(readBufferBytes), grpc.WriteBufferSize(writeBufferBytes),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage), grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxHeaderListSize(maxHeader), grpc.InTapHandle(door.handle),
 		grpc.ChainUnaryInterceptor(unary), grpc.ChainStreamInterceptor(stream),
