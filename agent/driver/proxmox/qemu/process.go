@@ -65,9 +65,9 @@ const (
 	// silenceAge replaces probeAge if QEMU did not answer. It may only have been busy for a moment,
 	// or serving pvestatd.
 	silenceAge = time.Second
-	// agentStart is the time after a VM's start in which its guest agent cannot answer yet. Until
-	// bootTime the agent may come up at any moment, so it is probed more often.
-	agentStart = time.Second
+	// agentStart is the time after a VM's start in which its guest agent cannot answer yet. It outlasts
+	// qm start. Until bootTime the agent may come up at any moment, so it is probed more often.
+	agentStart = 2 * time.Second
 	bootTime   = 5 * time.Minute
 )
 
