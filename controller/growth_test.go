@@ -5,7 +5,10 @@ package controller
 import (
 	"bytes"
 	"fmt"
+	"os/exec"
+	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +21,7 @@ import (
 )
 
 // TestBenchGrowth prints how a controller fares with more and more hosts, each with ten guests. Time and memory may
-// grow no faster than the hosts, with some room for noise.
+// grow no faster than the hosts, with some room for noise. The memory for the largest fleet is also compared with the baseline's.
 func TestBenchGrowth(t *testing.T) {
 	fmt.Println("hosts guests   first apply   second apply (CPU)   status (CPU)   answer   controller's memory")
 	var before fare
@@ -32,6 +35,29 @@ func TestBenchGrowth(t *testing.T) {
 		}
 		before = f
 	}
+	now := before.memory / (1 << 20)
+	then := baselineMiB(t)
+	t.Logf("memory for 5,000 guests: %.0f MiB, %.2f times the %.0f MiB of %s (bound %.1f)", now, now/then, then, plantest.Baseline, plantest.MaxRatio)
+	if now/then > plantest.MaxRatio {
+		t.Error("more memory than the bound")
+	}
+}
+
+// baselineMiB runs the baseline's version of TestBenchGrowth, and returns its memory for 5,000 guests.
+func baselineMiB(t *testing.T) float64 {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), plantest.BuildBaseline(t, "controller"), "-test.run", "^TestGrowth$")
+	cmd.Env = append(cmd.Environ(), "BENCH=1")
+	out, err := cmd.CombinedOutput() // on a busy machine it may miss its own bound of time, but still prints the row
+	row := regexp.MustCompile(`(?m)^ +500 +5000 .* (\d+) MiB$`).FindSubmatch(out)
+	if row == nil {
+		t.Fatalf("the baseline prints no memory: %v\n%s", err, out)
+	}
+	mib, err := strconv.ParseFloat(string(row[1]), 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return mib
 }
 
 // fare is what a fleet of one size costs.

@@ -4,8 +4,6 @@ package plan_test
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
@@ -14,12 +12,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/plantest"
-)
-
-// The planner may take mostTimes the CPU time that it took at the commit baseline.
-const (
-	baseline  = "a7c18d1"
-	mostTimes = 1.1
 )
 
 func BenchmarkMake(b *testing.B) {
@@ -46,7 +38,7 @@ func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := buildBaseline(t)
+	old := plantest.BuildBaseline(t, "controller/plan")
 	timeNow := func() time.Duration { return loggedTime(t, self, "TestBenchALargePlan") }
 	timeThen := func() time.Duration { return loggedTime(t, old, "TestALargeFleetIsPlannedInTime") }
 	var ratios []float64
@@ -57,14 +49,14 @@ func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
 		} else {
 			then, now = timeThen(), timeNow()
 		}
-		t.Logf("%v, and %v at %s", now.Round(time.Millisecond), then.Round(time.Millisecond), baseline)
+		t.Logf("%v, and %v at %s", now.Round(time.Millisecond), then.Round(time.Millisecond), plantest.Baseline)
 		ratios = append(ratios, float64(now)/float64(then))
 	}
 	slices.Sort(ratios)
 	median := ratios[rounds/2]
 	t.Logf("plan of 1,000 hosts with 10,000 guests, %d times: median %.2f times the CPU time of %s (bound %.1f), %.2f to %.2f",
-		rounds, median, baseline, mostTimes, ratios[0], ratios[rounds-1])
-	if median > mostTimes {
+		rounds, median, plantest.Baseline, plantest.MaxRatio, ratios[0], ratios[rounds-1])
+	if median > plantest.MaxRatio {
 		t.Error("slower than the bound")
 	}
 }
@@ -90,7 +82,7 @@ func TestBenchALargePlan(t *testing.T) {
 // loggedTime runs one test of a test binary, and returns the time that it logs.
 func loggedTime(t *testing.T, binary, test string) time.Duration {
 	t.Helper()
-	out := output(t, "env", "BENCH=", binary, "-test.v", "-test.run", "^"+test+"$") // with BENCH, the baseline has a time limit
+	out := plantest.Output(t, "env", "BENCH=", binary, "-test.v", "-test.run", "^"+test+"$") // with BENCH, the baseline has a time limit
 	logged := regexp.MustCompile(`bench_test\.go:\d+: (\S+), `).FindStringSubmatch(out)
 	if logged == nil {
 		t.Fatalf("%s logs no time:\n%s", test, out)
@@ -100,25 +92,4 @@ func loggedTime(t *testing.T, binary, test string) time.Duration {
 		t.Fatal(err)
 	}
 	return took
-}
-
-// buildBaseline returns this package's test binary of the commit baseline. It needs a clone with history.
-func buildBaseline(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	archive := filepath.Join(dir, "source.tar")
-	binary := filepath.Join(dir, "plan.test")
-	output(t, "git", "-C", "../..", "archive", "--output", archive, baseline)
-	output(t, "tar", "-xf", archive, "-C", dir)
-	output(t, "go", "test", "-C", dir, "-trimpath", "-tags", "grpcnotrace", "-vet=off", "-c", "-o", binary, "./controller/plan")
-	return binary
-}
-
-func output(t *testing.T, program string, args ...string) string {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
-	}
-	return string(out)
 }
