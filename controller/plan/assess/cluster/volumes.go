@@ -20,6 +20,7 @@ type Volume struct {
 // no server listed the volumes in its way.
 type localVolumes struct {
 	listed map[string][]Volume
+	paths  map[string]bool // of all listed volumes
 	// ofNodes comes from older agents, which know no paths, and no volumes of a Node that is gone.
 	ofNodes map[string][]Volume
 	// claims has those of all bound volumes, by the volume's name.
@@ -33,10 +34,13 @@ func (l *localVolumes) add(view *homelabv1.NodesView) {
 	}
 	if view.GetListsLocalVolumes() && l.listed == nil {
 		l.listed = map[string][]Volume{}
+		l.paths = map[string]bool{}
 	}
 	for _, v := range view.GetLocalVolumes() {
 		if l.listed != nil {
-			l.listed[v.GetNode()] = append(l.listed[v.GetNode()], volumeOf(v))
+			volume := volumeOf(v)
+			l.listed[v.GetNode()] = append(l.listed[v.GetNode()], volume)
+			l.paths[volume.Path] = true
 		}
 	}
 	if len(view.GetClaims()) > len(l.claims) {
@@ -114,11 +118,4 @@ func (c *State) PinnedVolumes() (all []PinnedVolume) {
 }
 
 // Binds reports whether a volume on any Node has that path.
-func (c *State) Binds(folder string) bool {
-	for _, volumes := range c.volumes.listed {
-		if slices.ContainsFunc(volumes, func(v Volume) bool { return v.Path == folder }) {
-			return true
-		}
-	}
-	return false
-}
+func (c *State) Binds(folder string) bool { return c.volumes.paths[folder] }
