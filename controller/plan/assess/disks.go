@@ -140,8 +140,11 @@ func (ds Disks) Expected() []string {
 // Lacking returns the slots of the data disks that the VM had, and that the Spec still gives it, but that it does not have now.
 func (ds Disks) Lacking() []string {
 	g := ds.g
+	if len(g.Record.DataDisks) == 0 {
+		return nil
+	}
 	unknown := !fact.IsYes(g.VM.GetReadable()) || g.Record.UUID != g.VM.GetUuid()
-	if len(g.Record.DataDisks) == 0 || unknown || g.HadNoData() {
+	if unknown || g.HadNoData() {
 		return nil
 	}
 	return slices.DeleteFunc(ds.Expected(), func(slot string) bool {

@@ -1,7 +1,6 @@
 package change
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -78,17 +77,15 @@ func searchDomains(sp *spec.Spec, g *spec.Guest) []string {
 // DiffGuestSettings lists the differences between the wanted in-guest settings (GuestSettings) and the recorded ones. It
 // returns nil if nothing is recorded.
 func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
-	if got == nil || maps.Equal(got, want) {
+	if got == nil {
 		return nil
 	}
 	var l list
-	all := maps.Clone(got)
-	maps.Copy(all, want)
-	for _, setting := range slices.Sorted(maps.Keys(all)) {
+	for _, setting := range differingKeys(want, got) {
 		from := got[setting]
 		to := want[setting]
 		switch {
-		case from == to, strings.HasSuffix(setting, ".ip") && to == "": // its interface was removed
+		case strings.HasSuffix(setting, ".ip") && to == "": // its interface was removed
 		case setting == "k3s.labels": // compared with the Node instead
 		case setting == SSHKeys:
 			l.keys(lines(from), lines(to))
@@ -101,6 +98,23 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 		}
 	}
 	return l.changes
+}
+
+// differingKeys returns the keys whose values differ, sorted. A missing key counts as an empty value.
+func differingKeys(a, b map[string]string) []string {
+	var keys []string
+	for key, value := range a {
+		if b[key] != value {
+			keys = append(keys, key)
+		}
+	}
+	for key, value := range b {
+		if _, ok := a[key]; !ok && value != "" {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // Sent returns the value to record for an in-guest setting while the result of its change is unknown. A

@@ -162,7 +162,10 @@ func lostSlots(g *assess.Guest) []string {
 
 // refuseLostDisks says that a guest's VM lacks data disks, which it does not get again as empty ones.
 func refuseLostDisks(p *planner, g *assess.Guest) {
-	if g.Blocked.Blocks() || p.has(g, Create, Recreate) || p.blockedAt(g, Recreate).Blocks() || !covers(p, g) {
+	if g.Blocked.Blocks() || len(g.Disks().Lacking()) == 0 {
+		return
+	}
+	if p.has(g, Create, Recreate) || p.blockedAt(g, Recreate).Blocks() || !covers(p, g) {
 		return
 	}
 	for _, slot := range lostSlots(g) {

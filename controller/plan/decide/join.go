@@ -183,7 +183,7 @@ func hasOldClusterData(g *assess.Guest) bool {
 // servers are missing. It reports whether it did either.
 func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
-	case !g.Record.Joined, p.leftAlone(g) && !p.acts(g), !p.started(g) && !g.Responds(), mayStart(p, g).Blocks():
+	case !g.Record.Joined, p.leftAlone(g) && !p.acts(g), !g.Responds() && !p.started(g), mayStart(p, g).Blocks():
 		return false
 	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
 		return false // decideJoin reports it

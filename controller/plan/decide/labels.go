@@ -57,7 +57,7 @@ func labelNode(p *planner, g *assess.Guest, cause Cause) {
 
 // getsNewNode reports whether the plan registers a new Node for the guest.
 func getsNewNode(p *planner, g *assess.Guest) bool {
-	return p.joins(g) && (!g.HasJoined() || p.has(g, Recreate, Remove))
+	return (!g.HasJoined() || p.has(g, Recreate, Remove)) && p.joins(g)
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {

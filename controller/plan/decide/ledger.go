@@ -22,6 +22,10 @@ type ledger struct {
 	shared  map[string]*Decision // fetches, templates and their rollbacks, which several guests may need
 	demoted string               // a voter that the plan recreates as something else
 
+	// kinds and anyBlocked sum up byGuest. Most rules ask each guest for something rare, and these save that lookup.
+	kinds      []Kind
+	anyBlocked bool
+
 	deletedVoters []*Decision // the deletions of an apply that take a voter out of etcd
 	stuckVoter    string      // a dead voter whose deletion is blocked
 }
@@ -40,7 +44,7 @@ func newLedger(st *assess.State) *ledger {
 }
 
 // add passes a decision through the policy, and records it unless the policy omits it. The rule that made the
-// decision may complete it through the returned pointer.
+// decision may complete it through the returned pointer, but must not change its Kind or Blocked.
 func (l *ledger) add(d Decision) *Decision { return l.admit(&d) }
 
 // admit is add for a decision that was prepared earlier.
@@ -59,8 +63,15 @@ func (l *ledger) admit(d *Decision) *Decision {
 
 func (l *ledger) record(d *Decision) *Decision {
 	l.result.Decisions = append(l.result.Decisions, d)
-	if d.Guest != nil {
-		l.byGuest[d.Guest.Name] = append(l.byGuest[d.Guest.Name], d)
+	if d.Guest == nil {
+		return d
+	}
+	l.byGuest[d.Guest.Name] = append(l.byGuest[d.Guest.Name], d)
+	if d.Blocked.Blocks() {
+		l.anyBlocked = true
+	}
+	if !slices.Contains(l.kinds, d.Kind) {
+		l.kinds = append(l.kinds, d.Kind)
 	}
 	return d
 }
@@ -121,6 +132,9 @@ func (l *ledger) acts(g *assess.Guest) bool {
 
 // has reports whether the plan has a decision of one of the kinds for the guest.
 func (l *ledger) has(g *assess.Guest, kinds ...Kind) bool {
+	if !slices.ContainsFunc(l.kinds, func(k Kind) bool { return slices.Contains(kinds, k) }) {
+		return false
+	}
 	return l.last(g, func(d *Decision) bool { return slices.Contains(kinds, d.Kind) }) != nil
 }
 
@@ -165,7 +179,7 @@ func (l *ledger) renames(holder *homelabv1.VirtualMachine) bool {
 
 // leftAlone reports whether any decision for the guest is blocked.
 func (l *ledger) leftAlone(g *assess.Guest) bool {
-	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })
+	return l.anyBlocked && slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })
 }
 
 // blockedAt returns why a decision of that kind is blocked for the guest, or the zero Reason.

@@ -53,25 +53,28 @@ func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 	}
 	waitsFor := make([]int, len(entries))
 	dependents := make([][]int, len(entries))
-	ready := &indexHeap{}
+	taken := make([]bool, len(entries))
+	sorted := make([]*homelabv1.Step, 0, len(entries))
+	ready := &indexHeap{} // it has no entry after i, so it stays small
 	for i, e := range entries {
 		for _, id := range e.step.GetAfter() {
-			waitsFor[i]++
-			before := index[added[id]]
-			dependents[before] = append(dependents[before], i)
+			if before := index[added[id]]; !taken[before] {
+				waitsFor[i]++
+				dependents[before] = append(dependents[before], i)
+			}
 		}
 		if waitsFor[i] == 0 {
-			ready.Push(i) // ascending, so already a heap
+			heap.Push(ready, i)
 		}
-	}
-	sorted := make([]*homelabv1.Step, 0, len(entries))
-	for ready.Len() > 0 {
-		i := heap.Pop(ready).(int)
-		sorted = append(sorted, entries[i].step)
-		for _, d := range dependents[i] {
-			waitsFor[d]--
-			if waitsFor[d] == 0 {
-				heap.Push(ready, d)
+		for ready.Len() > 0 {
+			next := heap.Pop(ready).(int)
+			taken[next] = true
+			sorted = append(sorted, entries[next].step)
+			for _, d := range dependents[next] {
+				waitsFor[d]--
+				if waitsFor[d] == 0 {
+					heap.Push(ready, d)
+				}
 			}
 		}
 	}

@@ -98,9 +98,10 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 	}
 	chains := make(map[*decide.Decision]*chain, len(tasks))
 	for _, t := range tasks {
-		chains[t.Decision] = &chain{Task: t, builder: b, guest: t.Guest}
-		recipes[t.Kind](chains[t.Decision])
-		markPodEnd(chains[t.Decision])
+		c := &chain{Task: t, builder: b, guest: t.Guest}
+		chains[t.Decision] = c
+		recipes[t.Kind](c)
+		markPodEnd(c)
 	}
 	for _, t := range tasks {
 		if len(t.After) == 0 {
