@@ -36,7 +36,8 @@ func TestBenchGrowth(t *testing.T) {
 		before = f
 	}
 	now := before.memory / (1 << 20)
-	then := baselineMiB(t)
+	const documented = 177 // MiB; a single reading of the baseline can be three times that, which would let anything pass
+	then := min(baselineMiB(t), documented)
 	t.Logf("memory for 5,000 guests: %.0f MiB, %.2f times the %.0f MiB of %s (bound %.1f)", now, now/then, then, plantest.Baseline, plantest.MaxRatio)
 	if now/then > plantest.MaxRatio {
 		t.Error("more memory than the bound")
