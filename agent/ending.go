@@ -36,11 +36,11 @@ func awaitDriver(ctx context.Context, d observer) bool {
 }
 
 // unlessEnding returns a child of ctx that is also canceled when the agent shuts down.
-func (f *runningSteps) unlessEnding(ctx context.Context) (context.Context, func()) {
+func (s *runningSteps) unlessEnding(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
-		case <-f.ending:
+		case <-s.ending:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -49,9 +49,9 @@ func (f *runningSteps) unlessEnding(ctx context.Context) (context.Context, func(
 }
 
 // shuttingDown reports whether the agent is shutting down.
-func (f *runningSteps) shuttingDown() bool {
+func (s *runningSteps) shuttingDown() bool {
 	select {
-	case <-f.ending:
+	case <-s.ending:
 		return true
 	default:
 		return false

@@ -67,28 +67,28 @@ func newRunningSteps(host string, log *slog.Logger) *runningSteps {
 //
 // This loop also feeds the watchdog. It never blocks on a step, so a hung qm does not get the agent
 // killed.
-func (f *runningSteps) run(ctx context.Context) error {
+func (s *runningSteps) run(ctx context.Context) error {
 	var steps sync.WaitGroup
-	defer close(f.over)
-	beat, stop := f.supervisor.WatchdogTicks()
+	defer close(s.over)
+	beat, stop := s.supervisor.WatchdogTicks()
 	defer stop()
-	begun := f.begun
+	begun := s.begun
 	ends := ctx.Done()
 	done := make(chan struct{})
 	for {
 		select {
 		case <-ends:
-			close(f.ending)
+			close(s.ending)
 			begun = nil
 			ends = nil
 			go func() { steps.Wait(); close(done) }()
 		case <-done:
 			return nil
 		case r := <-begun:
-			steps.Go(func() { r.execute(ctx, f.host, f.log, f.called) })
+			steps.Go(func() { r.execute(ctx, s.host, s.log, s.called) })
 		case <-beat:
-			f.list() // takes the locks, so that a deadlock also stops the watchdog
-			f.supervisor.FeedWatchdog()
+			s.list() // takes the locks, so that a deadlock also stops the watchdog
+			s.supervisor.FeedWatchdog()
 		}
 	}
 }
@@ -96,49 +96,49 @@ func (f *runningSteps) run(ctx context.Context) error {
 // begin starts a step under key. It returns ErrBusy while another step holds the key. During
 // shutdown, begin waits for the last step to end before it returns ErrUnavailable. Otherwise the
 // controller would retry at once, and give up before the agent has restarted.
-func (f *runningSteps) begin(ctx context.Context, key string, r *runningStep) error {
+func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) error {
 	r.since = time.Now()
 	r.changed = make(chan struct{})
-	f.mu.Lock()
-	if other := f.byKey[key]; other != nil {
-		f.mu.Unlock()
+	s.mu.Lock()
+	if other := s.byKey[key]; other != nil {
+		s.mu.Unlock()
 		phase := other.doing()
 		return errdefs.Errorf(errdefs.ErrBusy, "step %s of run %d has been running for %s (%s)", other.step.GetId(), other.run,
 			time.Since(other.since).Round(time.Second), cmp.Or(phase, "just begun"))
 	}
-	f.byKey[key] = r
-	f.mu.Unlock()
+	s.byKey[key] = r
+	s.mu.Unlock()
 	handle := r.handle
 	r.handle = func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
 		// Release the key before the result is reported: the controller may send the next step at
 		// once.
-		defer f.drop(key)
+		defer s.drop(key)
 		return handle(ctx, e)
 	}
 	select {
-	case f.begun <- r:
+	case s.begun <- r:
 		return nil
-	case <-f.over:
-		f.drop(key)
+	case <-s.over:
+		s.drop(key)
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the agent is ending")
 	case <-ctx.Done():
-		f.drop(key)
+		s.drop(key)
 		return ctx.Err()
 	}
 }
 
-func (f *runningSteps) drop(key string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.byKey, key)
+func (s *runningSteps) drop(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byKey, key)
 }
 
 // list returns the running steps, sorted by id.
-func (f *runningSteps) list() []*homelabv1.StepInFlight {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	out := make([]*homelabv1.StepInFlight, 0, len(f.byKey))
-	for _, r := range f.byKey {
+func (s *runningSteps) list() []*homelabv1.StepInFlight {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := make([]*homelabv1.StepInFlight, 0, len(s.byKey))
+	for _, r := range s.byKey {
 		out = append(out, &homelabv1.StepInFlight{
 			Step: r.step.GetId(), Guest: r.step.GetGuest(), Run: r.run, Since: timestamppb.New(r.since), Phase: r.doing(),
 		})
@@ -148,10 +148,10 @@ func (f *runningSteps) list() []*homelabv1.StepInFlight {
 }
 
 // stepOnVM returns the id of a running step that works on the VM, if there is one.
-func (f *runningSteps) stepOnVM(vmid int32) (step string, yes bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, r := range f.byKey {
+func (s *runningSteps) stepOnVM(vmid int32) (step string, yes bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.byKey {
 		if r.step.GetVmid() == vmid || r.step.GetHolderVmid() == vmid {
 			return r.step.GetId(), true
 		}

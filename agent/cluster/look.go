@@ -40,8 +40,8 @@ type Inspector struct {
 // ExtraBootTime returns how much longer than its boot timeout the guest may take. The boot step
 // waits that long. The controller gets the value too, so that it does not reset a guest that may
 // still be booting.
-func (l *Inspector) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
-	return longerBoot(want, cpu, l.memory.get(want.GetIdentity()).boot)
+func (i *Inspector) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
+	return longerBoot(want, cpu, i.memory.get(want.GetIdentity()).boot)
 }
 
 // lookMargin is how long before the caller's deadline an inspection ends, so that one unresponsive
@@ -58,14 +58,14 @@ func lookTime(ctx context.Context, check time.Duration) time.Duration {
 }
 
 // Unseen returns a GuestLook in which everything is unknown, for the given reason.
-func (l *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
-	look := l.begin(req, vm)
+func (i *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
+	look := i.begin(req, vm)
 	look.Ssh = fact.Unknown(reason)
 	return unseen(look, req, reason)
 }
 
-func (l *Inspector) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
-	return &homelabv1.GuestLook{Identity: req.GetWant().GetIdentity(), At: timestamppb.New(l.Now()), GuestAgent: vm.GetGuestAgent()}
+func (i *Inspector) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+	return &homelabv1.GuestLook{Identity: req.GetWant().GetIdentity(), At: timestamppb.New(i.Now()), GuestAgent: vm.GetGuestAgent()}
 }
 
 // unseen marks all facts from inside the guest as unknown.
@@ -85,20 +85,20 @@ func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *ho
 
 // Inspect inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. Each script through the guest
 // agent starts a process on the host, so Inspect asks it only to distinguish an outdated record from another machine.
-func (l *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+func (i *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
-	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, l.memory.get(want.GetIdentity()).limit()))
+	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, i.memory.get(want.GetIdentity()).limit()))
 	defer cancel()
-	t, err := l.Guests.Target(want, vm)
+	t, err := i.Guests.Target(want, vm)
 	if err != nil {
-		return l.Unseen(req, vm, err.Error())
+		return i.Unseen(req, vm, err.Error())
 	}
-	seen := l.overSSH(ctx, req, vm, t)
+	seen := i.overSSH(ctx, req, vm, t)
 	if req.GetCluster() {
-		seen.K3S.EtcdDisk = l.etcdDisks.get(diskKey(vm), l.Now())
+		seen.K3S.EtcdDisk = i.etcdDisks.get(diskKey(vm), i.Now())
 	}
 	doubt := slices.Contains([]string{string(guest.NoHostKey), string(guest.WrongHostKey), anotherMachine}, seen.GetSshWhy())
-	if agent := l.Guests.Agent(vm); doubt && agent != nil && want.GetTakesBack() {
+	if agent := i.Guests.Agent(vm); doubt && agent != nil && want.GetTakesBack() {
 		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
 			seen.Differs = system.Differences(want, t)
 		}
@@ -106,13 +106,13 @@ func (l *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *h
 	return seen
 }
 
-func (l *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
+func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
 	want := req.GetWant()
-	seen := l.begin(req, vm)
-	known := l.memory.get(want.GetIdentity())
+	seen := i.begin(req, vm)
+	known := i.memory.get(want.GetIdentity())
 	t.HandshakeTimeout = known.limit()
 	connect, connected := context.WithTimeout(ctx, known.limit())
-	sh, err := l.logins.open(connect, want.GetIdentity(), t)
+	sh, err := i.logins.open(connect, want.GetIdentity(), t)
 	connected()
 	seen.Ssh = sshFact(err)
 	if err != nil {
@@ -184,7 +184,7 @@ func (l *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	if known.cloudInit != nil {
 		p.CloudInit = k3s.Reading[k3s.CloudInit]{Known: true, Value: *known.cloudInit}
 	}
-	l.memory.change(want.GetIdentity(), func(m *remembered) {
+	i.memory.change(want.GetIdentity(), func(m *remembered) {
 		m.took(max(k3sTook, systemTook)) // excludes the Node check: a hung API is not a slow guest
 		m.manifests = placed
 		if p.CloudInit.Known && p.CloudInit.Value.Done() {
@@ -192,8 +192,8 @@ func (l *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		}
 	})
 	fillLook(seen, want, p)
-	if fact.IsYes(seen.GetBooted()) && l.Packages != nil {
-		seen.Packages = l.Packages(want, p.BootID, sh)
+	if fact.IsYes(seen.GetBooted()) && i.Packages != nil {
+		seen.Packages = i.Packages(want, p.BootID, sh)
 	}
 	seen.InstallsGuestAgent = p.GuestAgent.Pending
 	if said := p.GuestAgent.Failure; said != "" {
@@ -220,7 +220,7 @@ func (l *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		seen.K3S.ServingNames = names
 		seen.K3S.Manifests = manifests
 		if p.ServerData.Value {
-			l.etcdDisks.refresh(ctx, diskKey(vm), sh.Conn().DialContext, l.Now())
+			i.etcdDisks.refresh(ctx, diskKey(vm), sh.Conn().DialContext, i.Now())
 		}
 	}
 	return seen

@@ -234,17 +234,17 @@ type stallGuard struct {
 	limit  time.Duration
 }
 
-func (w *stallGuard) start() {
-	stalled := errdefs.Errorf(errdefs.ErrUnavailable, "it sent nothing for %s", w.limit)
-	w.timer = time.AfterFunc(w.limit, func() { w.cancel(stalled) })
+func (g *stallGuard) start() {
+	stalled := errdefs.Errorf(errdefs.ErrUnavailable, "it sent nothing for %s", g.limit)
+	g.timer = time.AfterFunc(g.limit, func() { g.cancel(stalled) })
 }
 
-func (w *stallGuard) Read(p []byte) (int, error) {
-	w.timer.Reset(w.limit)
-	n, err := w.body.Read(p)
-	w.timer.Stop()
+func (g *stallGuard) Read(p []byte) (int, error) {
+	g.timer.Reset(g.limit)
+	n, err := g.body.Read(p)
+	g.timer.Stop()
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, errdefs.ErrRefused) { // with ErrRefused, a peer withdraws the data it sent
-		if cause := context.Cause(w.ctx); cause != nil {
+		if cause := context.Cause(g.ctx); cause != nil {
 			err = cause
 		}
 		// This also hides io.ErrUnexpectedEOF, so that a cut connection is not mistaken for the end
@@ -254,10 +254,10 @@ func (w *stallGuard) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (w *stallGuard) Close() error {
-	w.timer.Stop()
-	err := w.body.Close()
-	w.cancel(nil)
+func (g *stallGuard) Close() error {
+	g.timer.Stop()
+	err := g.body.Close()
+	g.cancel(nil)
 	return err
 }
 

@@ -29,7 +29,7 @@ const (
 
 // Inspect reads the machines in parallel. Packages that cannot be read are unknown. It returns an error if it cannot
 // tell what depends on the host, because an empty list would allow a reboot.
-func (ms *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
+func (u *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-answerMargin))
@@ -42,12 +42,12 @@ func (ms *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*a
 		err    error
 	)
 	for i, want := range req.GetGuests() {
-		all.Go(func() { guests[i] = ms.inspectPackages(ctx, ms.guest(want), req.GetRefresh()) })
+		all.Go(func() { guests[i] = u.inspectPackages(ctx, u.guest(want), req.GetRefresh()) })
 	}
 	if req.GetHost() {
-		resp.Host, _, err = ms.inspectHost(ctx)
+		resp.Host, _, err = u.inspectHost(ctx)
 		if err == nil && req.GetHostPackages() {
-			resp.Host.Packages = ms.inspectPackages(ctx, ms.thisHost(), req.GetRefresh())
+			resp.Host.Packages = u.inspectPackages(ctx, u.thisHost(), req.GetRefresh())
 		}
 	}
 	all.Wait()
@@ -60,7 +60,7 @@ func (ms *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*a
 	return resp, nil
 }
 
-func (ms *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool) *homelabv1.Packages {
+func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool) *homelabv1.Packages {
 	defer m.shell.close()
 	var (
 		lists packages.Refresh
@@ -68,14 +68,14 @@ func (ms *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool
 		err   error
 	)
 	if refresh {
-		lists, err = ms.refresh(ctx, m)
+		lists, err = u.refresh(ctx, m)
 	}
 	if err == nil {
-		r, err = ms.read(ctx, m, false)
+		r, err = u.read(ctx, m, false)
 	}
 	if err != nil {
 		reason, _, _ := strings.Cut(err.Error(), "\n")
-		return &homelabv1.Packages{Known: fact.Unknown(reason), At: timestamppb.New(ms.now())}
+		return &homelabv1.Packages{Known: fact.Unknown(reason), At: timestamppb.New(u.now())}
 	}
 	if lists.Failure != "" {
 		// The other lists are new. An update would mix them with the old ones of this repository.
@@ -85,15 +85,15 @@ func (ms *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool
 }
 
 // refresh downloads a machine's lists of packages, unless they are new.
-func (ms *Updater) refresh(ctx context.Context, m *machine) (packages.Refresh, error) {
+func (u *Updater) refresh(ctx context.Context, m *machine) (packages.Refresh, error) {
 	for began := time.Now(); ; {
-		out, err := m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, ms.cache.recentRefresh(m.key, time.Now())))
+		out, err := m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
 		if err != nil {
 			return packages.Refresh{}, err
 		}
 		lists, err := packages.ParseRefresh(out)
 		if lists.Repositories != "" || lists.Failure != "" {
-			ms.cache.setRefresh(m.key, lists.Repositories, time.Now())
+			u.cache.setRefresh(m.key, lists.Repositories, time.Now())
 		}
 		tryAgain := lists.Locked && time.Since(began) < lockPatience
 		if !tryAgain || !sleep.For(ctx, 2*time.Second) {
@@ -103,7 +103,7 @@ func (ms *Updater) refresh(ctx context.Context, m *machine) (packages.Refresh, e
 }
 
 // read simulates an update, and stores the result for observations.
-func (ms *Updater) read(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
+func (u *Updater) read(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
 	began := time.Now()
 	stamp := m.stamp()
 	out, err := m.run(ctx, scriptLimit, packages.ReadScript(withSpace))
@@ -114,13 +114,13 @@ func (ms *Updater) read(ctx context.Context, m *machine, withSpace bool) (packag
 	if err != nil {
 		return r, err
 	}
-	r.Packages.At = timestamppb.New(ms.now())
-	ms.cache.put(m.key, r, stamp, began)
+	r.Packages.At = timestamppb.New(u.now())
+	u.cache.put(m.key, r, stamp, began)
 	return r, nil
 }
 
-func (ms *Updater) readHost(ctx context.Context) (packages.Host, error) {
-	out, err := ms.thisHost().run(ctx, scriptLimit, packages.HostScript())
+func (u *Updater) readHost(ctx context.Context) (packages.Host, error) {
+	out, err := u.thisHost().run(ctx, scriptLimit, packages.HostScript())
 	if err != nil {
 		return packages.Host{}, err
 	}
@@ -128,27 +128,27 @@ func (ms *Updater) readHost(ctx context.Context) (packages.Host, error) {
 }
 
 // inspectHost returns all but the packages.
-func (ms *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, packages.Host, error) {
-	h, err := ms.readHost(ctx)
+func (u *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, packages.Host, error) {
+	h, err := u.readHost(ctx)
 	if err != nil {
-		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
+		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", u.name, err)
 	}
-	in, err := ms.host.Dependents()
+	in, err := u.host.Dependents()
 	if err == nil {
-		err = ms.host.AddNeighbours(ctx, in)
+		err = u.host.AddNeighbours(ctx, in)
 	}
 	if err != nil {
-		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", ms.name, err)
+		return nil, h, errdefs.Errorf(errdefs.ErrUnavailable, "inspect host %s: %w", u.name, err)
 	}
 	in.MissingModules = h.MissingModules
-	if ms.host.HasCorosync() {
+	if u.host.HasCorosync() {
 		in.Votes = h.Votes
 	}
 	switch {
-	case ms.host.BacksUp():
+	case u.host.BacksUp():
 		in.Busy = "a backup runs on it, and a reboot would abort that; wait for its end"
 	case h.Unfinished:
-		in.Busy = "an installation of packages on it is unfinished; " + remediation.Update.To("to finish that", ms.name).String()
+		in.Busy = "an installation of packages on it is unfinished; " + remediation.Update.To("to finish that", u.name).String()
 	case h.Inhibitor != "":
 		in.Busy = h.Inhibitor + " blocks its shutdown; to see why, run there: systemd-inhibit --list"
 	}

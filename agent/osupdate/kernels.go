@@ -12,7 +12,7 @@ import (
 )
 
 // removeKernels removes those of the plan's kernels that the machine does not need now, and no other package.
-func (ms *Updater) removeKernels(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
+func (u *Updater) removeKernels(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
 	if _, err := m.await(ctx, e); err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (ms *Updater) removeKernels(ctx context.Context, m *machine, confirmed *hom
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "its kernels have changed meanwhile")
 	}
 	failure := m.runJob(ctx, packages.Remove, &homelabv1.Packages{Manager: "apt", Removals: found.Packages}, e)
-	_, _ = ms.read(ctx, m, false) // only for observations
+	_, _ = u.read(ctx, m, false) // only for observations
 	if failure != nil {
 		return nil, failure
 	}

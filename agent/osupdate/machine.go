@@ -38,18 +38,18 @@ type shell interface {
 	close()
 }
 
-func (ms *Updater) thisHost() *machine {
+func (u *Updater) thisHost() *machine {
 	return &machine{
-		name: ms.name, key: "host", program: step.CallHost, shell: hostShell(ms.host.Path("bin/sh")),
-		stamp: ms.host.PackageStamp, ready: func() error { return host.Ready(ms.host.Observe(ms.now())) },
+		name: u.name, key: "host", program: step.CallHost, shell: hostShell(u.host.Path("bin/sh")),
+		stamp: u.host.PackageStamp, ready: func() error { return host.Ready(u.host.Observe(u.now())) },
 	}
 }
 
-func (ms *Updater) guest(want *homelabv1.GuestWant) *machine {
+func (u *Updater) guest(want *homelabv1.GuestWant) *machine {
 	id := want.GetIdentity()
 	return &machine{
 		name: id.GetGuest(), key: fmt.Sprint(id.GetUuid(), "/", id.GetGeneration()), program: step.CallGuest, proxy: want.GetProxy(),
-		shell: &guestShell{guests: ms.guests, want: want}, stamp: func() string { return "" }, ready: func() error { return nil },
+		shell: &guestShell{guests: u.guests, want: want}, stamp: func() string { return "" }, ready: func() error { return nil },
 	}
 }
 

@@ -30,25 +30,25 @@ func New(name string, h *host.Host, guests *guest.Finder, now func() time.Time) 
 }
 
 // Handlers returns the handler for each action.
-func (ms *Updater) Handlers() map[homelabv1.Action]step.Handler {
+func (u *Updater) Handlers() map[homelabv1.Action]step.Handler {
 	type work func(context.Context, *machine, *homelabv1.Packages, step.Emit) (*agentv1.StepResult, error)
 	on := func(open func(*homelabv1.GuestWant) *machine, do work) step.Handler {
 		return func(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 			m := open(req.GetWant())
 			defer m.shell.close()
-			defer ms.cache.occupy(m.key)()
+			defer u.cache.occupy(m.key)()
 			return do(ctx, m, req.GetStep().GetPackages(), e)
 		}
 	}
-	thisHost := func(*homelabv1.GuestWant) *machine { return ms.thisHost() }
+	thisHost := func(*homelabv1.GuestWant) *machine { return u.thisHost() }
 	return map[homelabv1.Action]step.Handler{
-		homelabv1.Action_ACTION_DOWNLOAD:      on(ms.guest, ms.download),
-		homelabv1.Action_ACTION_INSTALL:       on(ms.guest, ms.install),
-		homelabv1.Action_ACTION_HOST_DOWNLOAD: on(thisHost, ms.download),
-		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, ms.install),
-		homelabv1.Action_ACTION_REBOOT:        ms.reboot,
+		homelabv1.Action_ACTION_DOWNLOAD:      on(u.guest, u.download),
+		homelabv1.Action_ACTION_INSTALL:       on(u.guest, u.install),
+		homelabv1.Action_ACTION_HOST_DOWNLOAD: on(thisHost, u.download),
+		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, u.install),
+		homelabv1.Action_ACTION_REBOOT:        u.reboot,
 
-		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(ms.guest, ms.removeKernels),
-		homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: on(thisHost, ms.removeKernels),
+		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(u.guest, u.removeKernels),
+		homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: on(thisHost, u.removeKernels),
 	}
 }

@@ -16,9 +16,9 @@ import (
 )
 
 // reboot begins the host's reboot, and returns before the host goes down.
-func (ms *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+func (u *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ending := req.GetStep().GetBootId()
-	current := ms.host.BootID()
+	current := u.host.BootID()
 	switch {
 	case ending == "":
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the step names no boot")
@@ -27,7 +27,7 @@ func (ms *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.E
 	case current != ending:
 		return step.Done(false, "it has rebooted already"), nil
 	}
-	in, h, err := ms.inspectHost(ctx)
+	in, h, err := u.inspectHost(ctx)
 	if h.Rebooting { // pve-cluster may have stopped already
 		return step.Done(false, "its reboot has begun already"), nil
 	}
@@ -37,14 +37,14 @@ func (ms *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if why := h.ModuleAdvice(); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
 	}
-	switch allowed := mayReboot(ms.name, in); {
+	switch allowed := mayReboot(u.name, in); {
 	case fact.IsNo(allowed):
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", allowed.GetReason())
 	case fact.IsUnknown(allowed):
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s", allowed.GetReason())
 	}
 	err = e.Call(step.CallHost, []string{"reboot"}, func() (int, error) {
-		_, err := ms.thisHost().run(ctx, scriptLimit, packages.RebootScript())
+		_, err := u.thisHost().run(ctx, scriptLimit, packages.RebootScript())
 		return 0, err
 	})
 	if err != nil {

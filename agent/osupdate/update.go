@@ -19,12 +19,12 @@ import (
 
 // prepare waits for the job of an earlier attempt, and returns it. It then reads the machine, and refuses an update
 // that goes beyond what the plan has named. If the earlier job has failed, the next one reports the cause.
-func (ms *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (packages.Reading, packages.Job, error) {
+func (u *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (packages.Reading, packages.Job, error) {
 	earlier, err := m.await(ctx, e)
 	if err != nil {
 		return packages.Reading{}, earlier, err
 	}
-	r, err := ms.read(ctx, m, true)
+	r, err := u.read(ctx, m, true)
 	if err != nil {
 		return r, earlier, err
 	}
@@ -34,8 +34,8 @@ func (ms *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1
 	return r, earlier, nil
 }
 
-func (ms *Updater) download(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
-	r, _, err := ms.prepare(ctx, m, confirmed, e)
+func (u *Updater) download(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
+	r, _, err := u.prepare(ctx, m, confirmed, e)
 	if err != nil {
 		return nil, err
 	}
@@ -46,14 +46,14 @@ func (ms *Updater) download(ctx context.Context, m *machine, confirmed *homelabv
 		return step.Done(false, "dpkg was interrupted, so the installation repairs that first, and then downloads"), nil
 	}
 	if err := m.runJob(ctx, packages.Download, r.Packages, e); err != nil {
-		ms.cache.setRefresh(m.key, "", time.Now()) // the lists may name files that are gone
+		u.cache.setRefresh(m.key, "", time.Now()) // the lists may name files that are gone
 		return nil, err
 	}
 	return step.Done(true, "downloaded %s", updates(int(r.Packages.GetUpdates()))), nil
 }
 
-func (ms *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
-	r, earlier, err := ms.prepare(ctx, m, confirmed, e)
+func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
+	r, earlier, err := u.prepare(ctx, m, confirmed, e)
 	if err != nil {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func (ms *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1
 	}
 	if r.Pending() {
 		before := r.Packages
-		ms.cache.forget(m.key, time.Now())
+		u.cache.forget(m.key, time.Now())
 		err := m.runJob(ctx, packages.Install, before, e)
-		ms.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile
+		u.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile
 		if err != nil {
-			return nil, ms.explain(ctx, m, err)
+			return nil, u.explain(ctx, m, err)
 		}
-		if r, err = ms.read(ctx, m, false); err != nil {
+		if r, err = u.read(ctx, m, false); err != nil {
 			return nil, err
 		}
 		if r.Packages.GetUnfinished() && fact.IsNo(r.Packages.GetKnown()) {
@@ -105,11 +105,11 @@ func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Pack
 }
 
 // explain adds to the failure of an installation what modules have to do with it.
-func (ms *Updater) explain(ctx context.Context, m *machine, failure error) error {
+func (u *Updater) explain(ctx context.Context, m *machine, failure error) error {
 	if errdefs.KindOf(failure) != "" || errors.Is(failure, errInterrupted) || ctx.Err() != nil {
 		return failure
 	}
-	r, err := ms.read(ctx, m, false)
+	r, err := u.read(ctx, m, false)
 	advice := cmp.Or(r.FailedBuild, r.Packages.GetBootObstacle())
 	if err != nil || advice == "" {
 		return failure

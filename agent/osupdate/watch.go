@@ -9,46 +9,46 @@ import (
 )
 
 // OfHost returns the host's packages for an observation, or nil. It starts no process, and does not wait.
-func (ms *Updater) OfHost(bootID string) *homelabv1.Packages {
-	return ms.cached(ms.thisHost(), bootID)
+func (u *Updater) OfHost(bootID string) *homelabv1.Packages {
+	return u.cached(u.thisHost(), bootID)
 }
 
 // OfGuest is OfHost for a guest. Watch reads it over sh, the SSH connection of the observation.
-func (ms *Updater) OfGuest(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
-	m := ms.guest(want)
+func (u *Updater) OfGuest(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
+	m := u.guest(want)
 	m.shell = borrowedShell{sh}
-	return ms.cached(m, bootID)
+	return u.cached(m, bootID)
 }
 
-func (ms *Updater) cached(m *machine, bootID string) *homelabv1.Packages {
+func (u *Updater) cached(m *machine, bootID string) *homelabv1.Packages {
 	if bootID == "" {
 		return nil
 	}
-	p, due := ms.cache.get(m.key, bootID, m.stamp(), time.Now())
+	p, due := u.cache.get(m.key, bootID, m.stamp(), time.Now())
 	if due {
 		select {
-		case ms.due <- m:
+		case u.due <- m:
 		default:
-			ms.cache.release(m.key, time.Time{})
+			u.cache.release(m.key, time.Time{})
 		}
 	}
 	return p
 }
 
 // Watch reads the packages that observations found outdated, one machine at a time, until ctx ends.
-func (ms *Updater) Watch(ctx context.Context) error {
+func (u *Updater) Watch(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case m := <-ms.due:
+		case m := <-u.due:
 			began := time.Now()
-			_, err := ms.read(ctx, m, false)
+			_, err := u.read(ctx, m, false)
 			pause := restFactor * time.Since(began)
 			if err != nil {
 				pause = retryPause // an Inspect reports the cause
 			}
-			ms.cache.release(m.key, time.Now().Add(pause))
+			u.cache.release(m.key, time.Now().Add(pause))
 		}
 	}
 }

@@ -23,14 +23,14 @@ var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
 var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
 
 // misuse returns the message for a usage error of a command.
-func (g Suggestions) misuse(cmd *cobra.Command, text string) string {
+func (s Suggestions) misuse(cmd *cobra.Command, text string) string {
 	help := []string{cmd.CommandPath() + " --help"}
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		word := strings.ToLower(m[1])
 		if cmd.Name() == "guests" && specVerbs.MatchString(word) {
 			return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
 		}
-		if meant := g.meant(cmd, word); len(meant) > 0 {
+		if meant := s.meant(cmd, word); len(meant) > 0 {
 			text += "; did you mean " + strings.Join(meant, " or ") + "?"
 		} else if named := commandsNamed(cmd, word); len(named) > 0 {
 			// These delete. Their group's help shows them among the gentler ways.
@@ -45,13 +45,13 @@ func (g Suggestions) misuse(cmd *cobra.Command, text string) string {
 
 // meant returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
 // says so, or is one slip away from it and means nothing else.
-func (g Suggestions) meant(cmd *cobra.Command, word string) []string {
-	lines := g.otherWordFor(strings.TrimSpace(pathOf(cmd) + " " + word))
+func (s Suggestions) meant(cmd *cobra.Command, word string) []string {
+	lines := s.otherWordFor(strings.TrimSpace(pathOf(cmd) + " " + word))
 	if len(lines) == 0 {
-		lines = g.sameWord(cmd, word)
+		lines = s.sameWord(cmd, word)
 	}
 	if len(lines) == 0 {
-		lines = g.nearWord(cmd, word)
+		lines = s.nearWord(cmd, word)
 	}
 	for i, line := range lines {
 		lines[i] = cmd.Root().Name() + " " + line
@@ -62,8 +62,8 @@ func (g Suggestions) meant(cmd *cobra.Command, word string) []string {
 	return lines
 }
 
-func (g Suggestions) otherWordFor(typed string) (lines []string) {
-	for line, words := range g.OtherWords {
+func (s Suggestions) otherWordFor(typed string) (lines []string) {
+	for line, words := range s.OtherWords {
 		if slices.Contains(words, typed) {
 			lines = append(lines, line)
 		}
@@ -74,39 +74,39 @@ func (g Suggestions) otherWordFor(typed string) (lines []string) {
 
 // sameWord returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
 // that changes would change something else than the user has named.
-func (g Suggestions) sameWord(cmd *cobra.Command, word string) []string {
+func (s Suggestions) sameWord(cmd *cobra.Command, word string) []string {
 	named := commandsNamed(cmd, word)
 	if i := slices.IndexFunc(named, func(c *cobra.Command) bool { return c.Parent() == cmd }); i >= 0 {
 		named = named[i : i+1] // it was typed with capitals
 	}
-	if below := among(named, slices.Concat(g.Reading, g.Changing)); len(below) > 0 {
+	if below := among(named, slices.Concat(s.Reading, s.Changing)); len(below) > 0 {
 		return below
 	}
-	lines := slices.DeleteFunc(g.otherWordFor(word), func(line string) bool { return !slices.Contains(g.Reading, line) })
+	lines := slices.DeleteFunc(s.otherWordFor(word), func(line string) bool { return !slices.Contains(s.Reading, line) })
 	if len(lines) > 0 {
 		return lines
 	}
-	return among(commandsNamed(cmd.Root(), word), g.Reading)
+	return among(commandsNamed(cmd.Root(), word), s.Reading)
 }
 
 // nearWord returns the subcommands that are spelled most like the word.
-func (g Suggestions) nearWord(cmd *cobra.Command, word string) []string {
-	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(g.otherWordFor(word)) > 0
-	beginsReading := slices.ContainsFunc(g.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
+func (s Suggestions) nearWord(cmd *cobra.Command, word string) []string {
+	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(s.otherWordFor(word)) > 0
+	beginsReading := slices.ContainsFunc(s.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
 	for slips := range min(3, len(word)) {
 		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return distance(word, c.Name()) != slips })
-		if reading := among(near, g.Reading); len(reading) > 0 {
+		if reading := among(near, s.Reading); len(reading) > 0 {
 			return reading
 		}
 		if len(near) > 0 && slips <= 1 {
 			if meansOther || beginsReading {
 				break
 			}
-			return among(near, g.Changing)
+			return among(near, s.Changing)
 		}
 	}
 	begun := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !strings.HasPrefix(c.Name(), word) })
-	return among(begun, g.Reading)
+	return among(begun, s.Reading)
 }
 
 // among returns the paths of those commands that are in a list.

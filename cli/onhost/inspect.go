@@ -83,23 +83,23 @@ func (r Root) WrongArchitecture(ctx context.Context) (string, error) {
 	return "its architecture is " + arch + ", the package is for amd64", nil
 }
 
-func (s *Inspection) inspectInstallation(ctx context.Context, r Root) error {
+func (i *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 	out, err := r.Query(ctx, "hostname", "-I")
 	if err != nil {
 		return err
 	}
 	for _, word := range strings.Fields(out) {
 		if ip, err := netip.ParseAddr(word); err == nil && !ip.IsLinkLocalUnicast() {
-			s.Addresses = append(s.Addresses, ip)
+			i.Addresses = append(i.Addresses, ip)
 		}
 	}
-	if s.Installed, s.Broken, err = r.Package(ctx); err != nil {
+	if i.Installed, i.Broken, err = r.Package(ctx); err != nil {
 		return err
 	}
-	if s.Agent, err = r.UnitState(ctx, AgentService); err != nil {
+	if i.Agent, err = r.UnitState(ctx, AgentService); err != nil {
 		return err
 	}
-	if s.Controller, err = r.UnitState(ctx, ControllerService); err != nil {
+	if i.Controller, err = r.UnitState(ctx, ControllerService); err != nil {
 		return err
 	}
 	text, err := r.ReadFile(ctx, AgentConfig)
@@ -107,11 +107,11 @@ func (s *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 		return err
 	}
 	// Read only what is needed here. The agent reports other faults of the file.
-	if err := yaml.Unmarshal([]byte(text), &s.Config); err != nil {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", AgentConfig, s.Hostname, err)
+	if err := yaml.Unmarshal([]byte(text), &i.Config); err != nil {
+		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", AgentConfig, i.Hostname, err)
 	}
-	if s.Config.Cert != "" {
-		file := s.Config.Cert
+	if i.Config.Cert != "" {
+		file := i.Config.Cert
 		if !path.IsAbs(file) {
 			file = path.Join(path.Dir(AgentConfig), file)
 		}
@@ -119,17 +119,17 @@ func (s *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 		if err != nil {
 			return err
 		}
-		s.Cert, s.ID = CertificateIn(pem)
+		i.Cert, i.ID = CertificateIn(pem)
 	}
 	if text, err = r.ReadFile(ctx, ControllerConfig); err != nil {
 		return err
 	}
 	var controller struct{ Name, Advertise string }
 	if err := yaml.Unmarshal([]byte(text), &controller); err != nil {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", ControllerConfig, s.Hostname, err)
+		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", ControllerConfig, i.Hostname, err)
 	}
-	s.ControllerName = controller.Name
-	s.ControllerAddress = controller.Advertise
+	i.ControllerName = controller.Name
+	i.ControllerAddress = controller.Advertise
 	return nil
 }
 

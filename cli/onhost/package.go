@@ -86,50 +86,50 @@ func wantedOf(built map[string]string, from debug.Module, dir, checksum string) 
 
 // Read returns the package. It refuses a file with another checksum. If it must build the package, which takes
 // minutes, it calls announce first. Further calls return the same result.
-func (w *PackageRef) Read(ctx context.Context, announce func(text string)) (Package, error) {
-	if w.file == nil && w.failed == nil {
+func (p *PackageRef) Read(ctx context.Context, announce func(text string)) (Package, error) {
+	if p.file == nil && p.failed == nil {
 		var data []byte
-		if w.source != nil {
-			data, w.failed = w.source.cachedOrBuilt(ctx, announce)
+		if p.source != nil {
+			data, p.failed = p.source.cachedOrBuilt(ctx, announce)
 		} else {
-			data, w.failed = w.findByName()
+			data, p.failed = p.findByName()
 		}
-		w.file = &Package{w.Version, data}
+		p.file = &Package{p.Version, data}
 	}
-	if w.failed != nil {
-		return Package{}, w.failed
+	if p.failed != nil {
+		return Package{}, p.failed
 	}
-	return *w.file, nil
+	return *p.file, nil
 }
 
 // findByName reads the package that was built with this hlctl.
-func (w *PackageRef) findByName() ([]byte, error) {
+func (p *PackageRef) findByName() ([]byte, error) {
 	const restore = "install hlctl again: from its archive or .deb, or with make install"
-	dirs := []string{w.dir}
-	if w.dir == "" {
+	dirs := []string{p.dir}
+	if p.dir == "" {
 		dirs = usualPlaces()
 	}
 	for _, dir := range dirs {
-		data, err := readPackage(filepath.Join(dir, w.name))
+		data, err := readPackage(filepath.Join(dir, p.name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		if sum := SHA256(data); sum != w.sum {
+		if sum := SHA256(data); sum != p.sum {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is not the package that belongs to this hlctl\n  its SHA-256 is %s, not %s\n  %s",
-				filepath.Join(dir, w.name), sum, w.sum, restore)
+				filepath.Join(dir, p.name), sum, p.sum, restore)
 		}
 		return data, nil
 	}
 	return nil, errdefs.Errorf(errdefs.ErrNotFound, "the package %s is not in %s\n  it comes with hlctl; if you moved hlctl, copy the package next to it\n  or %s",
-		w.name, strings.Join(dirs, " or "), restore)
+		p.name, strings.Join(dirs, " or "), restore)
 }
 
 // findBySum searches the folder for the package with the checksum.
-func (w *PackageRef) findBySum() error {
-	entries, err := os.ReadDir(w.dir)
+func (p *PackageRef) findBySum() error {
+	entries, err := os.ReadDir(p.dir)
 	if err != nil {
 		return err
 	}
@@ -139,23 +139,23 @@ func (w *PackageRef) findBySum() error {
 		if m == nil {
 			continue
 		}
-		data, err := readPackage(filepath.Join(w.dir, e.Name()))
+		data, err := readPackage(filepath.Join(p.dir, e.Name()))
 		if err != nil {
 			return err
 		}
 		sum := SHA256(data)
-		if sum == w.sum {
-			w.name = e.Name()
-			w.Version = m[1]
-			w.file = &Package{m[1], data}
+		if sum == p.sum {
+			p.name = e.Name()
+			p.Version = m[1]
+			p.file = &Package{m[1], data}
 			return nil
 		}
 		others = append(others, e.Name()+" has "+sum)
 	}
 	if len(others) == 0 {
-		return errdefs.Errorf(errdefs.ErrNotFound, "%s has no homelab_VERSION_amd64.deb", w.dir)
+		return errdefs.Errorf(errdefs.ErrNotFound, "%s has no homelab_VERSION_amd64.deb", p.dir)
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "no package in %s has the checksum %s: %s", w.dir, w.sum, strings.Join(others, ", "))
+	return errdefs.Errorf(errdefs.ErrRefused, "no package in %s has the checksum %s: %s", p.dir, p.sum, strings.Join(others, ", "))
 }
 
 // usualPlaces returns the folder of hlctl, and SharedPackages.

@@ -205,18 +205,18 @@ type Throttle struct {
 const throttleInterval = 10 * time.Second
 
 // Begin notes that a line of the step is printed now.
-func (p *Throttle) Begin(e *homelabv1.Event) {
-	if p.last == nil {
-		p.last = map[string]time.Time{}
+func (t *Throttle) Begin(e *homelabv1.Event) {
+	if t.last == nil {
+		t.last = map[string]time.Time{}
 	}
-	p.last[e.GetStep()] = terminal.Time(e.GetTime())
+	t.last[e.GetStep()] = terminal.Time(e.GetTime())
 }
 
 // Left returns how long it is from an event until its step may print another progress line.
-func (p *Throttle) Left(e *homelabv1.Event) time.Duration { return p.leftOf(throttleInterval, e) }
+func (t *Throttle) Left(e *homelabv1.Event) time.Duration { return t.leftOf(throttleInterval, e) }
 
-func (p *Throttle) leftOf(interval time.Duration, e *homelabv1.Event) time.Duration {
-	return interval - min(interval, terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]))
+func (t *Throttle) leftOf(interval time.Duration, e *homelabv1.Event) time.Duration {
+	return interval - min(interval, terminal.Time(e.GetTime()).Sub(t.last[e.GetStep()]))
 }
 
 // Summary implements View.

@@ -36,27 +36,27 @@ func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
 }
 
 // View returns the view of a part. It prints lines on a terminal too, because a live display leaves no trace of earlier parts.
-func (u *Maintenance) View(part *RunState) View {
-	lines := u.printer.newLines(part)
-	lines.whole = u.whole
+func (m *Maintenance) View(part *RunState) View {
+	lines := m.printer.newLines(part)
+	lines.whole = m.whole
 	return lines
 }
 
 // Add records a part that has ended. sum is nil if the part was cut off: then only what it has done counts.
-func (u *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
+func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 	succeeded := sum.GetContinues() || (sum != nil && ApplyExit(sum) == nil)
-	if succeeded && u.rebooting != nil {
-		u.rebooted[u.rebooting] = true
-		u.rebooting = nil
+	if succeeded && m.rebooting != nil {
+		m.rebooted[m.rebooting] = true
+		m.rebooting = nil
 	}
-	whole := u.whole
+	whole := m.whole
 	for _, key := range part.order {
 		g := part.guests[key]
 		machine := whole.at(g.Guest, g.host)
 		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), downloads)...)
 		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || stepOf(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
-			u.rebooting = machine
-			u.rebooted[machine] = false // an interrupted part is repeated
+			m.rebooting = machine
+			m.rebooted[machine] = false // an interrupted part is repeated
 		}
 		if sum == nil {
 			continue
@@ -80,48 +80,48 @@ func (u *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 }
 
 // Report prints the result of each machine, and the totals. sum is that of the part that gives the exit code.
-func (u *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Override, took time.Duration) {
-	u.reported = true
-	u.wordResults()
+func (m *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Override, took time.Duration) {
+	m.reported = true
+	m.wordResults()
 	if ApplyExit(sum) != nil && !sum.GetContinues() {
-		u.noteUnfinished()
+		m.noteUnfinished()
 	}
 	total := proto.CloneOf(sum)
 	total.Continues = false
 	total.Overrides = overrides
-	total.Unchanged = int32(CountNotes(u.whole.Shown).Unchanged + u.dropUntouched())
-	if len(u.whole.order) > 0 {
-		fmt.Fprintln(u.printer.Out)
+	total.Unchanged = int32(CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
+	if len(m.whole.order) > 0 {
+		fmt.Fprintln(m.printer.Out)
 	}
-	u.printer.report(u.whole, total, took)
+	m.printer.report(m.whole, total, took)
 }
 
 // ReportSoFar prints what was done, for a command whose end was not seen. After Report, it prints nothing.
-func (u *Maintenance) ReportSoFar(overrides []*homelabv1.Override) {
-	if u.reported {
+func (m *Maintenance) ReportSoFar(overrides []*homelabv1.Override) {
+	if m.reported {
 		return
 	}
-	u.wordResults()
-	u.dropUntouched()
-	if len(u.whole.order) > 0 {
-		fmt.Fprint(u.printer.Out, "\nSo far:\n")
+	m.wordResults()
+	m.dropUntouched()
+	if len(m.whole.order) > 0 {
+		fmt.Fprint(m.printer.Out, "\nSo far:\n")
 	}
-	u.printer.ShowWarnings(u.whole)
-	u.printer.showOverrides(&homelabv1.Summary{Overrides: overrides})
-	u.printer.reportGuests(u.whole)
-	u.printer.showRunNotes(u.whole)
+	m.printer.ShowWarnings(m.whole)
+	m.printer.showOverrides(&homelabv1.Summary{Overrides: overrides})
+	m.printer.reportGuests(m.whole)
+	m.printer.showRunNotes(m.whole)
 }
 
-func (u *Maintenance) wordResults() {
-	for _, g := range u.whole.guests {
+func (m *Maintenance) wordResults() {
+	for _, g := range m.whole.guests {
 		var words []string
 		if slices.ContainsFunc(g.Done, installs) {
 			words = append(words, installing.Did)
 		}
 		switch {
-		case u.rebooted[g]:
+		case m.rebooted[g]:
 			words = append(words, "rebooted")
-		case g == u.rebooting:
+		case g == m.rebooting:
 			words = append(words, "told to reboot")
 		case g.leftStopped():
 			words = append(words, action.Of(homelabv1.Action_ACTION_STOP).Done)
@@ -133,8 +133,8 @@ func (u *Maintenance) wordResults() {
 }
 
 // noteUnfinished keeps the machines that an early end has left from counting as done.
-func (u *Maintenance) noteUnfinished() {
-	for _, g := range u.whole.guests {
+func (m *Maintenance) noteUnfinished() {
+	for _, g := range m.whole.guests {
 		switch {
 		case g.failed != "" || g.note != "":
 		case g.untouched():
@@ -148,21 +148,21 @@ func (u *Maintenance) noteUnfinished() {
 }
 
 // dropUntouched removes the machines of which nothing is to be said, and returns their number.
-func (u *Maintenance) dropUntouched() int {
-	whole := u.whole
+func (m *Maintenance) dropUntouched() int {
+	whole := m.whole
 	before := len(whole.guests)
 	maps.DeleteFunc(whole.guests, func(_ string, g *Progress) bool { return g.untouched() })
 	whole.order = slices.DeleteFunc(whole.order, func(key string) bool { return whole.guests[key] == nil })
 	return before - len(whole.guests)
 }
 
-func (g *Progress) untouched() bool { return len(g.Done) == 0 && g.result+g.failed+g.note == "" }
+func (p *Progress) untouched() bool { return len(p.Done) == 0 && p.result+p.failed+p.note == "" }
 
 // signsOfLife are the actions that succeed only for a guest that runs.
 var signsOfLife = of(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_VERIFY)
 
 // leftStopped reports whether a guest was stopped, and was not seen running after that.
-func (g *Progress) leftStopped() bool {
-	stop := slices.Index(g.Done, homelabv1.Action_ACTION_STOP)
-	return stop >= 0 && !slices.ContainsFunc(g.Done[stop:], func(a homelabv1.Action) bool { return slices.Contains(signsOfLife, a) })
+func (p *Progress) leftStopped() bool {
+	stop := slices.Index(p.Done, homelabv1.Action_ACTION_STOP)
+	return stop >= 0 && !slices.ContainsFunc(p.Done[stop:], func(a homelabv1.Action) bool { return slices.Contains(signsOfLife, a) })
 }

@@ -206,8 +206,8 @@ func (s *RunState) entry(key string, empty Progress) *Progress {
 }
 
 // name returns the label of g's line.
-func (g *Progress) name() string {
-	return cmp.Or(g.image, subjectName(g.Guest, g.host, g.Steps))
+func (p *Progress) name() string {
+	return cmp.Or(p.image, subjectName(p.Guest, p.host, p.Steps))
 }
 
 // concerned returns the Progress that an event belongs to, or nil.
@@ -303,13 +303,13 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 }
 
 // ended records the end of a step. The phase becomes that of a step that still runs.
-func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
-	g.phase = ""
-	g.text = ""
-	g.end = at
-	g.working = slices.DeleteFunc(g.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
-	if n := len(g.working); n > 0 {
-		g.phase = wordsOf(g.working[n-1]).ColumnPhase()
+func (p *Progress) ended(step *homelabv1.Step, at time.Time) {
+	p.phase = ""
+	p.text = ""
+	p.end = at
+	p.working = slices.DeleteFunc(p.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
+	if n := len(p.working); n > 0 {
+		p.phase = wordsOf(p.working[n-1]).ColumnPhase()
 	}
 }
 
@@ -365,9 +365,9 @@ func (s *RunState) Begun() bool {
 
 // longestSteps lists the two steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
 // returns "" if a single step took nearly all of it.
-func (g *Progress) longestSteps() string {
-	total := g.end.Sub(g.begun)
-	long := slices.DeleteFunc(slices.Clone(g.stepTimes), func(l stepTime) bool { return l.d < max(time.Second, total/10) })
+func (p *Progress) longestSteps() string {
+	total := p.end.Sub(p.begun)
+	long := slices.DeleteFunc(slices.Clone(p.stepTimes), func(l stepTime) bool { return l.d < max(time.Second, total/10) })
 	slices.SortStableFunc(long, func(a, b stepTime) int { return cmp.Compare(b.d, a.d) })
 	long = long[:min(2, len(long))]
 	slices.SortStableFunc(long, func(a, b stepTime) int { return a.end.Compare(b.end) })
@@ -457,46 +457,46 @@ func (s *RunState) waitsFor(g *Progress) string {
 }
 
 // Effects describes in a word or two what was done to a guest, or returns "".
-func (g *Progress) Effects() string {
-	if g.result != "" {
-		return g.result
+func (p *Progress) Effects() string {
+	if p.result != "" {
+		return p.result
 	}
 	word := ""
 	minor := true
 	for _, d := range planwords.All {
-		made := creation.In(g.Done)
+		made := creation.In(p.Done)
 		namedBelow := d == newCluster || d == joining || d == changing
-		if namedBelow || (d == rollback && made) || !d.In(g.Done) {
+		if namedBelow || (d == rollback && made) || !d.In(p.Done) {
 			continue
 		}
 		word = d.Did
 		minor = d.Minor
-		if whole := planwords.OfSteps(g.Steps); (whole == planwords.Rename || whole == planwords.TakeBack) && slices.Equal(d.Needs, planwords.Rename.Needs) {
+		if whole := planwords.OfSteps(p.Steps); (whole == planwords.Rename || whole == planwords.TakeBack) && slices.Equal(d.Needs, planwords.Rename.Needs) {
 			word = whole.Did
 		}
-		if d == updating && !g.restarts() && !changing.In(g.Done) {
+		if d == updating && !p.restarts() && !changing.In(p.Done) {
 			word = changing.Did // a label or a manifest
 		}
-		if d == planwords.Delete && planwords.OfSteps(g.Steps) != planwords.Delete {
+		if d == planwords.Delete && planwords.OfSteps(p.Steps) != planwords.Delete {
 			word = "destroyed" // a recreation was planned, but only the old VM is gone
 		}
 		break
 	}
-	if newCluster.In(g.Done) {
+	if newCluster.In(p.Done) {
 		return strings.TrimPrefix(word+", new cluster", ", ")
 	}
 	var all []string
-	if changing.In(g.Done) {
+	if changing.In(p.Done) {
 		all = append(all, changing.Did)
 	}
 	// A member that only restarts or migrates never left the cluster.
-	joined := joining.In(g.Done) && word != "rejoined" && !g.restarts()
+	joined := joining.In(p.Done) && word != "rejoined" && !p.restarts()
 	if word != "" && !(minor && (joined || len(all) > 0)) {
 		all = append(all, word)
 	}
-	if installing.In(g.Done) && planwords.Restart.In(g.Done) {
+	if installing.In(p.Done) && planwords.Restart.In(p.Done) {
 		all = append(all, planwords.Restart.Did)
-	} else if installing.In(g.Done) && slices.Contains(g.Done, homelabv1.Action_ACTION_STOP) {
+	} else if installing.In(p.Done) && slices.Contains(p.Done, homelabv1.Action_ACTION_STOP) {
 		all = append(all, action.Of(homelabv1.Action_ACTION_STOP).Done)
 	}
 	if joined {
@@ -506,30 +506,30 @@ func (g *Progress) Effects() string {
 }
 
 // restarts reports whether the guest restarts for new settings, or migrates.
-func (g *Progress) restarts() bool {
-	return slices.ContainsFunc(g.Steps, staysMember)
+func (p *Progress) restarts() bool {
+	return slices.ContainsFunc(p.Steps, staysMember)
 }
 
 // outcome returns a guest's result in a word or two, its colour, and the reason for anything that was not done.
-func (g *Progress) outcome() (word, colour, text string) {
-	effects := g.Effects()
+func (p *Progress) outcome() (word, colour, text string) {
+	effects := p.Effects()
 	switch {
-	case g.failed != "" && effects == "destroyed":
-		return "failed", terminal.Red, g.failed + "\nits VM is deleted and not recreated yet; to continue, run the same command again"
-	case g.failed != "":
-		return "failed", terminal.Red, g.failed
-	case g.note != "" && effects != "":
-		return effects, terminal.Yellow, g.note + ": " + g.noteText
-	case g.note == "refused":
-		return "refused", terminal.Red, g.noteText
-	case g.note != "":
-		return g.note, terminal.Yellow, g.noteText
+	case p.failed != "" && effects == "destroyed":
+		return "failed", terminal.Red, p.failed + "\nits VM is deleted and not recreated yet; to continue, run the same command again"
+	case p.failed != "":
+		return "failed", terminal.Red, p.failed
+	case p.note != "" && effects != "":
+		return effects, terminal.Yellow, p.note + ": " + p.noteText
+	case p.note == "refused":
+		return "refused", terminal.Red, p.noteText
+	case p.note != "":
+		return p.note, terminal.Yellow, p.noteText
 	case effects == "":
 		return "done", terminal.Green, ""
-	case effects == planwords.Delete.Did && losesData(g.Steps):
+	case effects == planwords.Delete.Did && losesData(p.Steps):
 		return effects, terminal.Green, "with its data disks"
-	case effects == planwords.Delete.Did && g.kept != "":
-		return effects, terminal.Green, g.kept
+	case effects == planwords.Delete.Did && p.kept != "":
+		return effects, terminal.Green, p.kept
 	}
 	return effects, terminal.Green, ""
 }

@@ -83,7 +83,7 @@ func (s Stored) OfOthers(sp *spec.Spec) map[string]bool {
 }
 
 // sweeps reports whether the request deletes guests or disks that neither it nor the Spec names.
-func (r PlanOptions) sweeps() bool { return r.Prune || r.Op.Is(assess.OpDestroy) }
+func (o PlanOptions) sweeps() bool { return o.Prune || o.Op.Is(assess.OpDestroy) }
 
 // GuestsKeptIn returns the guests whose disks were last seen in a VM. host may be empty for any host.
 func (f *Fleet) GuestsKeptIn(host string, vmid int32) (guests []string) {

@@ -75,17 +75,17 @@ type stageBuilder struct {
 	rebooting map[string]bool // by host
 }
 
-func (a *stageBuilder) stage(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.MaintenanceStage) Stage {
-	u.Despite = a.Despite
-	if len(a.specs) > 1 {
+func (b *stageBuilder) stage(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.MaintenanceStage) Stage {
+	u.Despite = b.Despite
+	if len(b.specs) > 1 {
 		u.Title += " (Spec " + st.Spec.Name + ")"
 	}
-	return Stage{st.Spec, &assess.Operation{Kind: kind, Host: host, Guests: guests, Everyone: a.Everyone, Maintenance: &u}}
+	return Stage{st.Spec, &assess.Operation{Kind: kind, Host: host, Guests: guests, Everyone: b.Everyone, Maintenance: &u}}
 }
 
 // asked returns the guests of a Spec that are to be updated, and that match.
-func (a *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (names []string) {
-	for _, name := range a.Guests {
+func (b *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (names []string) {
+	for _, name := range b.Guests {
 		if st.Spec.Guests[name] != nil && match(st.Guest(name)) {
 			names = append(names, name)
 		}
@@ -94,16 +94,16 @@ func (a *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (
 }
 
 // guestParts returns a part for the guests of each Spec whose hosts stay on. Beside other work, it leaves out a Spec that has none.
-func (a *stageBuilder) guestParts(hostsHaveWork bool) []Stage {
+func (b *stageBuilder) guestParts(hostsHaveWork bool) []Stage {
 	var all, working []Stage
-	for _, st := range a.specs {
-		guests := a.asked(st, func(g *assess.Guest) bool { return !a.rebooting[g.Want.Host] })
+	for _, st := range b.specs {
+		guests := b.asked(st, func(g *assess.Guest) bool { return !b.rebooting[g.Want.Host] })
 		if len(guests) == 0 {
 			continue
 		}
-		part := a.stage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
+		part := b.stage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
 		all = append(all, part)
-		if slices.ContainsFunc(guests, func(name string) bool { return !a.isDone(st.Guest(name)) }) {
+		if slices.ContainsFunc(guests, func(name string) bool { return !b.isDone(st.Guest(name)) }) {
 			working = append(working, part)
 		}
 	}
@@ -114,29 +114,29 @@ func (a *stageBuilder) guestParts(hostsHaveWork bool) []Stage {
 }
 
 // isDone reports whether a guest is known to need nothing.
-func (a *stageBuilder) isDone(g *assess.Guest) bool {
-	pk := a.inspected.Guests[g.Name]
+func (b *stageBuilder) isDone(g *assess.Guest) bool {
+	pk := b.inspected.Guests[g.Name]
 	return g.Want.Standby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
 }
 
 // hostParts returns the parts for a host, or none if it is known to need nothing.
-func (a *stageBuilder) hostParts(host string) []Stage {
-	pk := a.inspected.Hosts[host].GetPackages()
-	users := a.specsOn(host)
+func (b *stageBuilder) hostParts(host string) []Stage {
+	pk := b.inspected.Hosts[host].GetPackages()
+	users := b.specsOn(host)
 	var installs []string
-	if !a.Reboots && (assess.HasUpdates(pk) || !fact.IsYes(pk.GetKnown())) {
+	if !b.Reboots && (assess.HasUpdates(pk) || !fact.IsYes(pk.GetKnown())) {
 		installs = []string{host}
 	}
 	why := assess.WhyAnotherKernel(pk)
 	switch {
-	case a.Reboots:
+	case b.Reboots:
 		why = "you asked for it"
-	case (why == "" || a.NoRestart) && installs == nil:
+	case (why == "" || b.NoRestart) && installs == nil:
 		return nil
-	case why == "" || a.NoRestart:
-		return []Stage{a.stage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
+	case why == "" || b.NoRestart:
+		return []Stage{b.stage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
 	}
-	a.rebooting[host] = true
+	b.rebooting[host] = true
 	var down, up, checks []Stage
 	for i, st := range users {
 		h := st.Fleet.Hosts[host]
@@ -145,12 +145,12 @@ func (a *stageBuilder) hostParts(host string) []Stage {
 		if last {
 			_, reboot.StayOff = decide.UnmanagedGuests(st, h)
 		}
-		guests := a.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
+		guests := b.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
 		title := downTitle(host, installs != nil, last)
-		down = append(down, a.stage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
-		up = append(up, a.stage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
+		down = append(down, b.stage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
+		up = append(up, b.stage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
 		if running := runningOn(st, host); len(running) > 0 || last {
-			checks = append(checks, a.stage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
+			checks = append(checks, b.stage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
 		}
 		installs = nil
 	}
@@ -170,8 +170,8 @@ func downTitle(host string, installs, reboots bool) string {
 }
 
 // specsOn returns the Specs that have guests on a host, or else one that uses it.
-func (a *stageBuilder) specsOn(host string) []*assess.State {
-	all := slices.DeleteFunc(slices.Clone(a.specs), func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
+func (b *stageBuilder) specsOn(host string) []*assess.State {
+	all := slices.DeleteFunc(slices.Clone(b.specs), func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
 	used := slices.DeleteFunc(slices.Clone(all), func(st *assess.State) bool {
 		return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool { return g.Want.Host == host && g.VM != nil })
 	})
@@ -193,32 +193,32 @@ func runningOn(st *assess.State, host string) (names []string) {
 }
 
 // downloads returns a part for each Spec whose machines have something to download.
-func (a *stageBuilder) downloads() (parts []Stage) {
-	for _, st := range a.specs {
-		guests := a.asked(st, func(g *assess.Guest) bool { return assess.HasUpdates(a.inspected.Guests[g.Name]) })
-		hosts := slices.DeleteFunc(slices.Clone(a.Hosts), func(host string) bool {
-			return !assess.HasUpdates(a.inspected.Hosts[host].GetPackages()) || a.specsOn(host)[0] != st
+func (b *stageBuilder) downloads() (parts []Stage) {
+	for _, st := range b.specs {
+		guests := b.asked(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
+		hosts := slices.DeleteFunc(slices.Clone(b.Hosts), func(host string) bool {
+			return !assess.HasUpdates(b.inspected.Hosts[host].GetPackages()) || b.specsOn(host)[0] != st
 		})
 		if len(guests)+len(hosts) > 0 {
-			parts = append(parts, a.stage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
+			parts = append(parts, b.stage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
 		}
 	}
 	return parts
 }
 
 // hasRemark reports whether a host without updates is not up to date either.
-func (a *stageBuilder) hasRemark(host string) bool {
-	pk := a.inspected.Hosts[host].GetPackages()
+func (b *stageBuilder) hasRemark(host string) bool {
+	pk := b.inspected.Hosts[host].GetPackages()
 	return len(pk.GetNotOffered()) > 0 || pk.GetOldKernel() != ""
 }
 
 // kernelRemovals returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
 // second update does nothing.
-func (a *stageBuilder) kernelRemovals() (parts []Stage) {
-	if a.NoRestart {
+func (b *stageBuilder) kernelRemovals() (parts []Stage) {
+	if b.NoRestart {
 		return nil
 	}
-	for _, st := range a.specs {
+	for _, st := range b.specs {
 		kernels := map[records.Machine][]string{}
 		add := func(machine records.Machine, pk *homelabv1.Packages) {
 			updated := fact.IsYes(pk.GetKnown()) && (assess.HasUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
@@ -226,16 +226,16 @@ func (a *stageBuilder) kernelRemovals() (parts []Stage) {
 				kernels[machine] = pk.GetUnneededKernels()
 			}
 		}
-		for _, name := range a.asked(st, func(g *assess.Guest) bool { return !a.isDone(g) }) {
-			add(records.GuestMachine(name), a.inspected.Guests[name])
+		for _, name := range b.asked(st, func(g *assess.Guest) bool { return !b.isDone(g) }) {
+			add(records.GuestMachine(name), b.inspected.Guests[name])
 		}
-		for _, host := range a.Hosts {
-			if a.specsOn(host)[0] == st {
-				add(records.HostMachine(host), a.inspected.Hosts[host].GetPackages())
+		for _, host := range b.Hosts {
+			if b.specsOn(host)[0] == st {
+				add(records.HostMachine(host), b.inspected.Hosts[host].GetPackages())
 			}
 		}
 		if len(kernels) > 0 {
-			parts = append(parts, a.stage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
+			parts = append(parts, b.stage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
 		}
 	}
 	return parts

@@ -67,13 +67,13 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 }
 
 // stop ends the context that Detach returned for id, and reports whether there was one.
-func (g *cancelRegistry) stop(id string) (wasRunning bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if stop := g.running[id]; stop != nil {
+func (r *cancelRegistry) stop(id string) (wasRunning bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if stop := r.running[id]; stop != nil {
 		stop(nil)
 		return true
 	}
-	g.earlyStops = append(g.earlyStops[max(0, len(g.earlyStops)-maxEarlyStops+1):], id)
+	r.earlyStops = append(r.earlyStops[max(0, len(r.earlyStops)-maxEarlyStops+1):], id)
 	return false
 }

@@ -37,26 +37,26 @@ func AtNextBoot(pk *homelabv1.Packages) PackageSet {
 }
 
 // IsZero reports whether the update brings nothing.
-func (u PackageSet) IsZero() bool { return len(u.Versions) == 0 && u.Kernel == "" }
+func (s PackageSet) IsZero() bool { return len(s.Versions) == 0 && s.Kernel == "" }
 
 // And returns the update together with a later one.
-func (u PackageSet) And(later PackageSet) PackageSet {
-	versions := slices.Concat(u.Versions, later.Versions)
+func (s PackageSet) And(later PackageSet) PackageSet {
+	versions := slices.Concat(s.Versions, later.Versions)
 	slices.Sort(versions)
-	return PackageSet{Versions: slices.Compact(versions), Kernel: cmp.Or(later.Kernel, u.Kernel)}
+	return PackageSet{Versions: slices.Compact(versions), Kernel: cmp.Or(later.Kernel, s.Kernel)}
 }
 
 // Shared returns the part of the update that the other one brings too.
-func (u PackageSet) Shared(other PackageSet) (shared PackageSet) {
-	if u.Kernel == other.Kernel {
-		shared.Kernel = u.Kernel
+func (s PackageSet) Shared(other PackageSet) (shared PackageSet) {
+	if s.Kernel == other.Kernel {
+		shared.Kernel = s.Kernel
 	}
 	theirs := map[string][]string{}
 	for _, entry := range other.Versions {
 		name, version, _ := strings.Cut(entry, "=")
 		theirs[name] = append(theirs[name], version)
 	}
-	for _, entry := range u.Versions {
+	for _, entry := range s.Versions {
 		name, version, _ := strings.Cut(entry, "=")
 		if slices.ContainsFunc(theirs[name], func(v string) bool { return v == version || v == "" || version == "" }) {
 			shared.Versions = append(shared.Versions, entry)
@@ -66,13 +66,13 @@ func (u PackageSet) Shared(other PackageSet) (shared PackageSet) {
 }
 
 // String names the kernel, and the first few other packages.
-func (u PackageSet) String() string {
+func (s PackageSet) String() string {
 	var names []string
-	if u.Kernel != "" {
-		names = append(names, "kernel "+u.Kernel)
+	if s.Kernel != "" {
+		names = append(names, "kernel "+s.Kernel)
 	}
-	for _, entry := range u.Versions {
-		if u.Kernel == "" || !strings.Contains(entry, u.Kernel) {
+	for _, entry := range s.Versions {
+		if s.Kernel == "" || !strings.Contains(entry, s.Kernel) {
 			names = append(names, strings.Replace(entry, "=", " ", 1))
 		}
 	}
@@ -80,12 +80,12 @@ func (u PackageSet) String() string {
 }
 
 // kernelRuns reports whether a machine runs the update's kernel, or a newer one.
-func (u PackageSet) kernelRuns(pk *homelabv1.Packages) bool {
+func (s PackageSet) kernelRuns(pk *homelabv1.Packages) bool {
 	switch {
-	case u.Kernel == "":
+	case s.Kernel == "":
 		return true
 	case pk.GetRunningKernel() == "": // an older agent
-		return pk.GetOldKernel() == "" && pk.GetKernel() != u.Kernel && !pk.GetKernelPinned()
+		return pk.GetOldKernel() == "" && pk.GetKernel() != s.Kernel && !pk.GetKernelPinned()
 	}
-	return packages.CompareKernels(pk.GetRunningKernel(), u.Kernel) >= 0
+	return packages.CompareKernels(pk.GetRunningKernel(), s.Kernel) >= 0
 }

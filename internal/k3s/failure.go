@@ -232,20 +232,20 @@ func (f Failure) Error() string {
 // WaysOut implements remediation.Error.
 func (f Failure) WaysOut() []remediation.Way { return []remediation.Way{f.Next} }
 
-func (w FailureContext) fillArgs(way remediation.Way) remediation.Way {
+func (c FailureContext) fillArgs(way remediation.Way) remediation.Way {
 	way.Args = slices.Clone(way.Args)
 	for i, arg := range way.Args {
-		way.Args[i] = w.fill(arg)
+		way.Args[i] = c.fill(arg)
 	}
 	return way
 }
 
-func (w FailureContext) fill(s string) string {
-	server := w.Server
+func (c FailureContext) fill(s string) string {
+	server := c.Server
 	if server == "" {
 		server = "SERVER"
 	}
-	return strings.NewReplacer("{guest}", w.Guest, "{node}", w.Node, "{server}", server).Replace(s)
+	return strings.NewReplacer("{guest}", c.Guest, "{node}", c.Node, "{server}", server).Replace(s)
 }
 
 // clip shortens a line to 300 characters, and masks tokens in it.

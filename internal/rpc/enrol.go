@@ -102,38 +102,38 @@ type connLimiter struct {
 	all  int
 }
 
-func (g *connLimiter) Accept() (net.Conn, error) {
+func (l *connLimiter) Accept() (net.Conn, error) {
 	for {
-		conn, err := g.Listener.Accept()
+		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if source := hostOf(conn.RemoteAddr()); g.acquire(source) {
-			return &limitedConn{Conn: conn, release: sync.OnceFunc(func() { g.release(source) })}, nil
+		if source := hostOf(conn.RemoteAddr()); l.acquire(source) {
+			return &limitedConn{Conn: conn, release: sync.OnceFunc(func() { l.release(source) })}, nil
 		}
 		_ = conn.Close()
-		g.onReject(hostOf(conn.RemoteAddr()))
+		l.onReject(hostOf(conn.RemoteAddr()))
 	}
 }
 
-func (g *connLimiter) acquire(source string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.all >= enrolConnections || g.open[source] >= enrolPerSource {
+func (l *connLimiter) acquire(source string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.all >= enrolConnections || l.open[source] >= enrolPerSource {
 		return false
 	}
-	g.open[source]++
-	g.all++
+	l.open[source]++
+	l.all++
 	return true
 }
 
-func (g *connLimiter) release(source string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.all--
-	g.open[source]--
-	if g.open[source] == 0 {
-		delete(g.open, source)
+func (l *connLimiter) release(source string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all--
+	l.open[source]--
+	if l.open[source] == 0 {
+		delete(l.open, source)
 	}
 }
 

@@ -99,61 +99,61 @@ func parseSelection(values url.Values) (selection, error) {
 }
 
 // query is the inverse of parseSelection.
-func (a selection) query() url.Values {
-	q := url.Values{"do": {a.Do}, string(a.target): a.Names}
-	if a.SpecName != "" {
-		q.Set("spec", a.SpecName)
+func (s selection) query() url.Values {
+	q := url.Values{"do": {s.Do}, string(s.target): s.Names}
+	if s.SpecName != "" {
+		q.Set("spec", s.SpecName)
 	}
-	if a.Migrate {
+	if s.Migrate {
 		q.Set("migrate", "on")
 	}
-	if a.WithoutQuorum {
+	if s.WithoutQuorum {
 		q.Set("without-quorum", "on")
 	}
 	return q
 }
 
 // request returns the operation for the controller, or nil to apply the Spec.
-func (a selection) request() *controllerv1.Operation {
-	op := &controllerv1.Operation{Kind: a.kind, Newest: a.kind == controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
+func (s selection) request() *controllerv1.Operation {
+	op := &controllerv1.Operation{Kind: s.kind, Newest: s.kind == controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
 	switch {
-	case a.kind == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED:
+	case s.kind == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED:
 		return nil
-	case len(a.Names) > 1:
-		op.Guests = a.Names
-	case a.target == ofGuests:
-		op.Guest = a.Names[0]
-	case a.target == ofHost:
-		op.Host = a.Names[0]
-		op.Migrate = a.Migrate
-		op.WithoutQuorum = a.WithoutQuorum
-	case a.target == ofSnapshot:
-		op.Snapshot = a.Names[0]
+	case len(s.Names) > 1:
+		op.Guests = s.Names
+	case s.target == ofGuests:
+		op.Guest = s.Names[0]
+	case s.target == ofHost:
+		op.Host = s.Names[0]
+		op.Migrate = s.Migrate
+		op.WithoutQuorum = s.WithoutQuorum
+	case s.target == ofSnapshot:
+		op.Snapshot = s.Names[0]
 	}
 	return op
 }
 
 // Target lists the names of the targets.
-func (a selection) Target() string { return human.Abbreviate(a.Names, 4) }
+func (s selection) Target() string { return human.Abbreviate(s.Names, 4) }
 
 // Back returns the page from which the operation is offered.
-func (a selection) Back() string {
+func (s selection) Back() string {
 	switch {
-	case len(a.Names) != 1:
+	case len(s.Names) != 1:
 		return "/"
-	case a.target == ofGuests:
-		return guestPage(a.Names[0])
-	case a.target == ofHost:
-		return hostPage(a.Names[0])
+	case s.target == ofGuests:
+		return guestPage(s.Names[0])
+	case s.target == ofHost:
+		return hostPage(s.Names[0])
 	}
-	return forSpec("/snapshots", a.SpecName)
+	return forSpec("/snapshots", s.SpecName)
 }
 
-func (a selection) text() string {
-	if a.target == ofFleet {
-		return a.title
+func (s selection) text() string {
+	if s.target == ofFleet {
+		return s.title
 	}
-	return fmt.Sprintf(a.title, a.Target())
+	return fmt.Sprintf(s.title, s.Target())
 }
 
 // proposal is a plan, with the request that it answers.

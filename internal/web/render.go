@@ -83,31 +83,31 @@ func staticVersion() string {
 }
 
 // main renders the content of a page without its frame.
-func (p *renderer) main(f frame) ([]byte, error) {
+func (r *renderer) main(f frame) ([]byte, error) {
 	var out bytes.Buffer
 	name := f.Page
 	if f.Error != "" {
 		name = "error"
 	}
-	err := p.all.ExecuteTemplate(&out, name, f)
+	err := r.all.ExecuteTemplate(&out, name, f)
 	return out.Bytes(), err
 }
 
 // summary renders the part above the content.
-func (p *renderer) summary(s summary) ([]byte, error) {
+func (r *renderer) summary(s summary) ([]byte, error) {
 	var out bytes.Buffer
-	err := p.all.ExecuteTemplate(&out, "summary", s)
+	err := r.all.ExecuteTemplate(&out, "summary", s)
 	return out.Bytes(), err
 }
 
 // whole renders a page with its frame.
-func (p *renderer) whole(f frame) ([]byte, error) {
-	content, err := p.main(f)
+func (r *renderer) whole(f frame) ([]byte, error) {
+	content, err := r.main(f)
 	if err != nil {
 		return nil, err
 	}
 	var out bytes.Buffer
-	err = p.all.ExecuteTemplate(&out, "frame", struct {
+	err = r.all.ExecuteTemplate(&out, "frame", struct {
 		frame
 		Main template.HTML
 	}{f, template.HTML(content)}) // our own templates escaped it

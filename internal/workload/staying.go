@@ -48,29 +48,29 @@ func (c *Cluster) RemainingPods(node string, earlier *Cluster) (s RemainingPods)
 }
 
 // Pods returns all of them.
-func (s RemainingPods) Pods() []string { return slices.Concat(s.Kept, s.Ending, s.Others) }
+func (p RemainingPods) Pods() []string { return slices.Concat(p.Kept, p.Ending, p.Others) }
 
 // String says in one line which pods stay, and why.
-func (s RemainingPods) String() string {
+func (p RemainingPods) String() string {
 	var parts []string
-	if len(s.Kept) > 0 {
-		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", few(s.Budgets), few(s.Kept)))
+	if len(p.Kept) > 0 {
+		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", few(p.Budgets), few(p.Kept)))
 	}
-	if len(s.Ending) > 0 {
-		parts = append(parts, "still terminating: "+few(s.Ending))
+	if len(p.Ending) > 0 {
+		parts = append(parts, "still terminating: "+few(p.Ending))
 	}
-	if len(s.Others) > 0 {
-		parts = append(parts, "not evicted: "+few(s.Others))
+	if len(p.Others) > 0 {
+		parts = append(parts, "not evicted: "+few(p.Others))
 	}
 	return strings.Join(parts, "; ")
 }
 
 // Advice returns a further line that says how to look at the first budget, or "" if none keeps a pod.
-func (s RemainingPods) Advice() string {
-	if len(s.Budgets) == 0 {
+func (p RemainingPods) Advice() string {
+	if len(p.Budgets) == 0 {
 		return ""
 	}
-	namespace, name, _ := strings.Cut(s.Budgets[0], "/")
+	namespace, name, _ := strings.Cut(p.Budgets[0], "/")
 	return fmt.Sprintf("\nto see what it allows: kubectl -n %s describe pdb %s", namespace, name)
 }
 

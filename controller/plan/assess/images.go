@@ -89,8 +89,8 @@ func (im *Images) ForNew(name string) *ImageChoice { return cmp.Or(im.gone[name]
 
 // Present returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
 // unless the Spec sets it.
-func (w Desired) Present(i *spec.Image) records.Image {
-	known, ok := w.Images[i.Name]
+func (d Desired) Present(i *spec.Image) records.Image {
+	known, ok := d.Images[i.Name]
 	switch {
 	case i.SHA256 != "" && known.SHA256 != i.SHA256:
 		return records.Image{SHA256: i.SHA256, Verification: homelabv1.Verification_VERIFICATION_SPEC}

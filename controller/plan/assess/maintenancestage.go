@@ -49,12 +49,12 @@ type UnmanagedGuest struct {
 	Container bool   `json:"container,omitempty"`
 }
 
-func (b UnmanagedGuest) String() string {
+func (g UnmanagedGuest) String() string {
 	kind := "VM"
-	if b.Container {
+	if g.Container {
 		kind = "container"
 	}
-	return fmt.Sprintf("%s %d%s", kind, b.VMID, InBrackets(b.Name))
+	return fmt.Sprintf("%s %d%s", kind, g.VMID, InBrackets(g.Name))
 }
 
 // Reboot returns the reboot that the operation is a part of, or nil. op may be nil.

@@ -21,19 +21,19 @@ type UnusableData struct {
 }
 
 // Text returns the reason.
-func (s UnusableData) Text() string {
-	if s.Proven || s.Overwritten {
-		return s.Why
+func (d UnusableData) Text() string {
+	if d.Proven || d.Overwritten {
+		return d.Why
 	}
-	return s.Why + ", and no record says which is newer"
+	return d.Why + ", and no record says which is newer"
 }
 
 // Ways returns the ways out if a person must decide.
-func (s UnusableData) Ways(guest string) []remediation.Way {
+func (d UnusableData) Ways(guest string) []remediation.Way {
 	switch {
-	case s.Overwritten:
+	case d.Overwritten:
 		return []remediation.Way{remediation.RestoreSome("to restore all servers")}
-	case s.Proven:
+	case d.Proven:
 		return nil
 	}
 	return []remediation.Way{remediation.Rejoin.To("to set its data aside and join it", guest)}

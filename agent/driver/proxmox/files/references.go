@@ -91,16 +91,16 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*pveparse.
 
 // Has reports whether any configuration references the volume: by its id, by its longer name as a
 // linked clone, through another storage with the same folder, pool or volume group, or by its path.
-func (n *References) Has(volid string) bool {
-	if n.volumes[volid] || NamedAs(n.volumes, volid) || n.atPath(volid) {
+func (r *References) Has(volid string) bool {
+	if r.volumes[volid] || NamedAs(r.volumes, volid) || r.atPath(volid) {
 		return true
 	}
 	here, name, _ := strings.Cut(volid, ":")
-	for other := range n.storages {
-		if other == here || !samePlace(n.storages[here], n.storages[other]) {
+	for other := range r.storages {
+		if other == here || !samePlace(r.storages[here], r.storages[other]) {
 			continue
 		}
-		if same := other + ":" + name; n.volumes[same] || NamedAs(n.volumes, same) {
+		if same := other + ":" + name; r.volumes[same] || NamedAs(r.volumes, same) {
 			return true
 		}
 	}
@@ -108,16 +108,16 @@ func (n *References) Has(volid string) bool {
 }
 
 // atPath reports whether a configuration references the volume's file or device by path.
-func (n *References) atPath(volid string) bool {
+func (r *References) atPath(volid string) bool {
 	storage, name, _ := strings.Cut(volid, ":")
-	s := n.storages[storage]
+	s := r.storages[storage]
 	base, _ := Folder(s)
 	if base == "" {
 		return false
 	}
 	mapper := func(s string) string { return strings.ReplaceAll(s, "-", "--") }
-	byMapper := s.VG != "" && n.paths["/dev/mapper/"+mapper(s.VG)+"-"+mapper(name)]
-	return n.paths[filepath.Join(base, name)] || byMapper
+	byMapper := s.VG != "" && r.paths["/dev/mapper/"+mapper(s.VG)+"-"+mapper(name)]
+	return r.paths[filepath.Join(base, name)] || byMapper
 }
 
 // samePlace reports whether two storages may contain the same volumes. If it cannot compare their

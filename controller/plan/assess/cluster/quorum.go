@@ -72,25 +72,25 @@ type Removal struct {
 }
 
 // Any reports whether the guest has a Node or an etcd member.
-func (l Removal) Any() bool { return l.Node != nil || l.Member != nil }
+func (r Removal) Any() bool { return r.Node != nil || r.Member != nil }
 
 // Votes reports whether the guest is a voter.
-func (l Removal) Votes() bool { return l.Member != nil && !l.Member.GetLearner() }
+func (r Removal) Votes() bool { return r.Member != nil && !r.Member.GetLearner() }
 
 // Dead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
 // as alive, unless the kubelet is known to be silent.
-func (l Removal) Dead() bool {
-	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || blocker.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
-	return silent && (l.Member == nil || fact.IsNo(l.Member.GetHealthy()))
+func (r Removal) Dead() bool {
+	silent := r.Node == nil || r.old || fact.IsNo(r.Node.GetReady()) || blocker.CauseOf(r.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+	return silent && (r.Member == nil || fact.IsNo(r.Member.GetHealthy()))
 }
 
 // What names the objects to remove, for messages.
-func (l Removal) What() string {
+func (r Removal) What() string {
 	var words []string
-	if l.Member != nil {
+	if r.Member != nil {
 		words = append(words, "etcd member")
 	}
-	if l.Node != nil {
+	if r.Node != nil {
 		words = append(words, "Node", "node password")
 	}
 	switch len(words) {
