@@ -1,6 +1,7 @@
 package image
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -190,13 +191,9 @@ func writeSparse(to *os.File, data []byte, at int64) error {
 	return nil
 }
 
+// zero reports whether all bytes are 0. Comparing b with itself, one byte further on, is much faster than a loop.
 func zero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])
 }
 
 // freeIn returns the free bytes on a folder's file system. Fetches use it as a limit, so that an
