@@ -91,7 +91,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	if o := c.apply(t.Context(), without, "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
-	if o := c.operate(t, undo, "k3s-1"); !strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "put guests.k3s-1 back, then: hlctl apply") {
+	if o := c.operate(t, undo, "k3s-1"); !strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "count of guests.k3s to 1 if it has one, or put guests.k3s-1 back, then: hlctl apply") {
 		t.Errorf("without a guest: %v %s", o.err, o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
 	}
 	o := c.apply(t.Context(), alone(), "", true)

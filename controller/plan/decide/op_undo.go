@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is
@@ -85,7 +86,11 @@ func heldForUndo(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 
 // notInSpecForUndo refuses to give an old system disk to a guest that the Spec lacks.
 func notInSpecForUndo(guest string) blocker.Reason {
-	return blocker.Refused("it is not in the Spec").With(remediation.Edit("guests."+guest, "", "put guests."+guest+" back").Then(remediation.Apply).Then(remediation.Undo, guest))
+	edit := "put guests." + guest + " back"
+	if entry, number, ok := spec.Numbered(guest); ok {
+		edit = fmt.Sprintf("raise the count of guests.%s to %d if it has one, or %s", entry, number, edit)
+	}
+	return blocker.Refused("it is not in the Spec").With(remediation.Edit("guests."+guest, "", edit).Then(remediation.Apply).Then(remediation.Undo, guest))
 }
 
 // mayUndo returns why a guest cannot get its earlier system disk back.
