@@ -106,10 +106,10 @@ func buildGoneText(c *assess.ImageChoice) string {
 // buildTemplate creates or completes the template that a guest needs, once for all guests that can be cloned from it.
 func buildTemplate(p *planner, g *assess.Guest, c *assess.ImageChoice) *Decision {
 	key := assess.TemplateKey(g, c)
-	shared := p.Images.SharedTemplateKey(g, c)
 	if d := p.shared[key]; d != nil {
 		return d
 	}
+	shared := p.Images.SharedTemplateKey(g, c)
 	if d := p.shared[shared]; d != nil && !p.Images.TemplateBegun(g, c.SHA256) {
 		d.Reason = "new guests are cloned from it, on all hosts that share its storage"
 		return d

@@ -30,6 +30,9 @@ func resumesMove(p *planner, g *assess.Guest) bool {
 // takes such a move back.
 func withInterruptedMoves(g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
 	moving := g.Disks().Moving()
+	if len(moving) == 0 {
+		return changes
+	}
 	for _, slot := range slices.Sorted(maps.Keys(moving)) {
 		if setting := diskslot.MountSetting(slot); !slices.Contains(SettingsOf(changes), setting) {
 			changes = append(changes, &homelabv1.Change{Setting: setting, From: moving[slot], Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})

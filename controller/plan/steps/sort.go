@@ -55,7 +55,17 @@ func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 	dependents := make([][]int, len(entries))
 	taken := make([]bool, len(entries))
 	sorted := make([]*homelabv1.Step, 0, len(entries))
-	ready := &indexHeap{} // it has no entry after i, so it stays small
+	ready := &indexHeap{} // only for steps that had to wait, so it stays small
+	take := func(next int) {
+		taken[next] = true
+		sorted = append(sorted, entries[next].step)
+		for _, d := range dependents[next] {
+			waitsFor[d]--
+			if waitsFor[d] == 0 {
+				heap.Push(ready, d)
+			}
+		}
+	}
 	for i, e := range entries {
 		for _, id := range e.step.GetAfter() {
 			if before := index[added[id]]; !taken[before] {
@@ -64,18 +74,10 @@ func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 			}
 		}
 		if waitsFor[i] == 0 {
-			heap.Push(ready, i)
+			take(i)
 		}
 		for ready.Len() > 0 {
-			next := heap.Pop(ready).(int)
-			taken[next] = true
-			sorted = append(sorted, entries[next].step)
-			for _, d := range dependents[next] {
-				waitsFor[d]--
-				if waitsFor[d] == 0 {
-					heap.Push(ready, d)
-				}
-			}
+			take(heap.Pop(ready).(int))
 		}
 	}
 	return sorted
