@@ -205,7 +205,7 @@ func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 	}
 }
 
-// A sighting goes on while somebody looks, begins again after a gap and with
+// A symptom goes on while somebody looks, begins again after a gap and with
 // another VM, and what cannot be seen is neither there nor gone.
 func TestHistoryTellsSinceWhen(t *testing.T) {
 	w := threeServers(t)
@@ -236,7 +236,7 @@ func TestHistoryTellsSinceWhen(t *testing.T) {
 	w.Hosts["pve2"].Off = true
 	w.Now = w.Now.Add(30 * time.Second)
 	if at := since(track()); !at.Equal(began) {
-		t.Errorf("a silent host took the sighting away: %s", at)
+		t.Errorf("a silent host took the symptom away: %s", at)
 	}
 	w.Hosts["pve2"].Off = false
 	w.Now = w.Now.Add(time.Hour) // nobody looked

@@ -100,16 +100,16 @@ func All(st *assess.State) Result {
 type planner struct {
 	*assess.State
 	*ledger
-	capacity  *assess.Capacity
-	runningAt func() map[string][]string // State.RunningAt, which few plans need
-	overlap   func() string              // State.ClusterOverlap
-	holdups   func() []holdup            // findHoldups
-	holds     func() []hold              // findHolds
+	capacity     *assess.Capacity
+	runningAt    func() map[string][]string // State.RunningAt, which few plans need
+	overlap      func() string              // State.ClusterOverlap
+	blockedGates func() []blockedGate       // findBlockedGates
+	holds        func() []hold              // findHolds
 }
 
 func newPlanner(st *assess.State) *planner {
 	p := &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
-	p.holdups = sync.OnceValue(func() []holdup { return findHoldups(p) })
+	p.blockedGates = sync.OnceValue(func() []blockedGate { return findBlockedGates(p) })
 	p.holds = sync.OnceValue(func() []hold { return findHolds(p) })
 	return p
 }

@@ -116,15 +116,15 @@ func mayPassGate(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// holdup is a guest whose checks are due, and cannot run in this plan.
-type holdup struct {
+// blockedGate is a guest whose checks are due, and cannot run in this plan.
+type blockedGate struct {
 	guest string
 	why   blocker.Reason
 }
 
 // awaitOthers returns why the gate stays shut because of another guest than the named one.
 func awaitOthers(p *planner, guest string) blocker.Reason {
-	for _, h := range p.holdups() {
+	for _, h := range p.blockedGates() {
 		if h.guest != guest {
 			return h.why
 		}
@@ -132,10 +132,10 @@ func awaitOthers(p *planner, guest string) blocker.Reason {
 	return blocker.Reason{}
 }
 
-func findHoldups(p *planner) (all []holdup) {
+func findBlockedGates(p *planner) (all []blockedGate) {
 	for _, g := range p.Guests {
 		if v := whyUnchecked(p, g); v.Blocks() {
-			all = append(all, holdup{g.Name, v.As(blocker.Skipped)})
+			all = append(all, blockedGate{g.Name, v.As(blocker.Skipped)})
 		}
 	}
 	return all
