@@ -4,6 +4,7 @@ package e2e
 
 import (
 	_ "embed"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -353,9 +355,9 @@ func TestVotesComeFromRealCorosync(t *testing.T) {
 	s := newSiteForUpdates(t, 2)
 	a := s.machines[0].startAgent()
 	other := s.machines[1]
-	awaitVotes := func(total, needed int32) {
+	awaitVotes := func(total, needed, qdevice int32) {
 		t.Helper()
-		want := &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: total, Needed: needed}
+		want := &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: total, Needed: needed, Qdevice: qdevice}
 		s.eventually(time.Minute, want.String(), func() (bool, string) {
 			resp, err := a.client.Inspect(t.Context(), &agentv1.InspectRequest{Host: true})
 			return proto.Equal(resp.GetHost().GetVotes(), want), fmt.Sprint(resp, err)
@@ -368,12 +370,15 @@ func TestVotesComeFromRealCorosync(t *testing.T) {
 		m.root("cat >/etc/corosync/corosync.conf && systemctl restart corosync", fmt.Sprintf(corosyncConf, quorum))
 	}
 	a.root("printf 'vm: 100\\n\\tstate started\\n' >/etc/pve/ha/resources.cfg")
-	a.reboot().mustBeRefused(t, "it is not known whether the other hosts keep their quorum")
+	unknown := a.reboot() // the controller asks again, so it is no refusal
+	if !errors.Is(unknown.err, errdefs.ErrUnavailable) || unknown.changes > 0 || !strings.Contains(unknown.err.Error(), "keep their quorum") {
+		t.Fatal("want no reboot while the votes are unknown")
+	}
 
 	start(a.machine, "")
-	awaitVotes(1, 2)
+	awaitVotes(1, 2, 0)
 	start(other, "")
-	awaitVotes(2, 2)
+	awaitVotes(2, 2, 0)
 	a.reboot().mustBeRefused(t, "the other hosts have 1 of the 2 votes that a quorum needs")
 
 	restartBoth := func(quorum string) {
@@ -382,11 +387,11 @@ func TestVotesComeFromRealCorosync(t *testing.T) {
 		start(other, quorum)
 	}
 	restartBoth("two_node: 1")
-	awaitVotes(2, 1)
+	awaitVotes(2, 1, 0)
 
 	restartBoth("device {\nmodel: net\nvotes: 1\nnet {\ntls: off\nalgorithm: ffsplit\nhost: " + other.address + "\n}\n}")
 	other.root("systemd-run -q corosync-qnetd -f -s off && systemctl start corosync-qdevice")
 	a.root("systemctl start corosync-qdevice")
-	awaitVotes(3, 2)
+	awaitVotes(3, 2, 1)
 	a.reboot().mustSay(t, 1, "its reboot begins")
 }
