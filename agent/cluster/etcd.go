@@ -225,7 +225,8 @@ func statusOf(st *clientv3.StatusResponse) memberStatus {
 	return s
 }
 
-// ask reads the status of one member at its client addresses.
+// ask reads the status of one member at its client addresses. Another member's answer does not count: a restored server
+// keeps its address and its certificates. A member without a name stands for whoever has the address.
 func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) memberStatus {
 	if len(member.ClientURLs) == 0 {
 		return memberStatus{healthy: fact.No("it has not started")}
@@ -242,6 +243,8 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 		switch {
 		case err != nil:
 			last = err
+		case member.Name != "" && st.Header.GetMemberId() != member.ID:
+			return memberStatus{healthy: fact.Nof("another member, %x, answers at its address", st.Header.GetMemberId())}
 		case st.Leader == 0:
 			return memberStatus{healthy: fact.No("it knows no leader"), answers: true, leaderless: true}
 		default:

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -32,7 +33,7 @@ func (e *electing) Status(context.Context, *etcdserverpb.StatusRequest) (*etcdse
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.once.Do(func() { close(e.asked) })
-	return &etcdserverpb.StatusResponse{Header: new(etcdserverpb.ResponseHeader), Leader: e.leader}, nil
+	return &etcdserverpb.StatusResponse{Header: &etcdserverpb.ResponseHeader{MemberId: 1}, Leader: e.leader}, nil
 }
 
 func (e *electing) MemberList(ctx context.Context, req *etcdserverpb.MemberListRequest) (*etcdserverpb.MemberListResponse, error) {
@@ -55,8 +56,8 @@ type fakeEtcd interface {
 	etcdserverpb.ClusterServer
 }
 
-// mustBeHealthy checks the view of the only member, k3s-1, through its own server.
-func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fakeEtcd) {
+// healthOf returns the health of the only member, k3s-1, through its own server.
+func healthOf(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fakeEtcd) *homelabv1.Fact {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -78,8 +79,26 @@ func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fa
 	m := &etcdMember{client: client, name: "k3s-1"}
 	defer m.close()
 	v := m.view(t.Context())
-	if !fact.IsYes(v.GetKnown()) || len(v.GetMembers()) != 1 || !fact.IsYes(v.GetMembers()[0].GetHealthy()) {
-		t.Errorf("%v", v)
+	if !fact.IsYes(v.GetKnown()) || len(v.GetMembers()) != 1 {
+		t.Fatalf("%v", v)
+	}
+	return v.GetMembers()[0].GetHealthy()
+}
+
+func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fakeEtcd) {
+	t.Helper()
+	if health := healthOf(t, newEtcd); !fact.IsYes(health) {
+		t.Errorf("%v", health)
+	}
+}
+
+func TestAnotherMemberAtTheSameAddressDoesNotCount(t *testing.T) {
+	health := healthOf(t, func(members []*etcdserverpb.Member) fakeEtcd {
+		members[0].ID = 2
+		return &electing{asked: make(chan struct{}), members: members, leader: 1}
+	})
+	if !fact.IsNo(health) {
+		t.Errorf("%v", health)
 	}
 }
 

@@ -42,8 +42,26 @@ func TestServersWithOldDataJoinAgain(t *testing.T) {
 // Without records, nothing says which of two clusters counts. A person chooses.
 func TestAPersonChoosesOneOfTwoClusters(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{standalone: true})
-	spec := l.hasty(l.spec)
+	l, spec := newSplitLab(t)
+	l.mustDo(0, "k3s", "rejoin", "k3s-2")
+	l.mustBeOneCluster(spec, 3)
+}
+
+// The restored server answers at the address of its member in the old cluster.
+func TestAPersonChoosesTheOldOfTwoClusters(t *testing.T) {
+	begin(t)
+	l, spec := newSplitLab(t)
+	l.mustDo(0, "k3s", "rejoin", "k3s-1")
+	l.mustBeHealthy(names(3)...)
+	l.awaitStatus("3 servers (1 may fail)")
+	l.mustChangeNothing(spec)
+}
+
+// newSplitLab returns a lab without records, in which k3s-1 has a restored cluster, and the others have the old one.
+func newSplitLab(t *testing.T) (l *lab, spec string) {
+	t.Helper()
+	l = newLab(t, options{standalone: true})
+	spec = l.hasty(l.spec)
 	l.missRestore(spec, "k3s-2", "k3s-3")
 	l.eventually(time.Minute, "the old cluster answers", func() (bool, string) {
 		r := l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "nodes")
@@ -56,8 +74,7 @@ func TestAPersonChoosesOneOfTwoClusters(t *testing.T) {
 		return strings.Contains(a.told(), "to keep that of k3s-1: hlctl k3s rejoin k3s-2"), a.told()
 	})
 	l.awaitStatus("The cluster is split", "hlctl k3s rejoin k3s-1")
-	l.mustDo(0, "k3s", "rejoin", "k3s-2")
-	l.mustBeOneCluster(spec, 3)
+	return l, spec
 }
 
 // missRestore creates the cluster, and restores it while the hosts of some guests are off. Then those hosts boot.
