@@ -141,7 +141,7 @@ all_packages := go list ./controller ./lab/pve ./agent/driver/proxmox ./agent ./
 sequential := ./controller/plan/... ./controller/resolve ./internal/spec ./internal/cloudinit/... ./internal/pveparse
 
 test: $(GOTESTSUM)
-	@echo "The tests take two and a half minutes on 2 cores, and longer if Go must compile first. Longer ones: make e2e"
+	@echo "The tests take about three minutes on 2 cores, and longer if Go must compile first. Longer ones: make e2e"
 	@$(call unit_tests,test,$(all_packages),-skip '$(long)')
 
 test-race: export CGO_ENABLED := 1
