@@ -106,10 +106,6 @@ func measureGrowth(t *testing.T, hosts int) (got fare) {
 	}
 	got.status, got.statusCPU, got.answer = time.Since(start), plantest.ProcessorTime(t)-used, float64(proto.Size(status))
 	with := heap()
-	for range 10 { // a backup follows an apply, and holds a copy of the state for a while
-		time.Sleep(time.Second)
-		with = min(with, heap())
-	}
 	c.kill()
 	c.Controller = nil
 	got.memory = max(with-heap(), 0)
