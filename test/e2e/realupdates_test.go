@@ -370,8 +370,9 @@ func TestVotesComeFromRealCorosync(t *testing.T) {
 		m.root("cat >/etc/corosync/corosync.conf && systemctl restart corosync", fmt.Sprintf(corosyncConf, quorum))
 	}
 	a.root("printf 'vm: 100\\n\\tstate started\\n' >/etc/pve/ha/resources.cfg")
-	unknown := a.reboot() // the controller asks again, so it is no refusal
-	if !errors.Is(unknown.err, errdefs.ErrUnavailable) || unknown.changes > 0 || !strings.Contains(unknown.err.Error(), "keep their quorum") {
+	const why = "it is not known whether the other hosts keep their quorum"
+	unknown := a.reboot()
+	if !errors.Is(unknown.err, errdefs.ErrUnavailable) || unknown.changes > 0 || !strings.Contains(unknown.err.Error(), why) {
 		t.Fatal("want no reboot while the votes are unknown")
 	}
 
