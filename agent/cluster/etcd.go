@@ -226,7 +226,7 @@ func statusOf(st *clientv3.StatusResponse) memberStatus {
 }
 
 // ask reads the status of one member at its client addresses. Another member's answer does not count: a restored server
-// keeps its address and its certificates. A member without a name stands for whoever has the address.
+// keeps its address and its certificates. If member has no name, any answer counts.
 func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) memberStatus {
 	if len(member.ClientURLs) == 0 {
 		return memberStatus{healthy: fact.No("it has not started")}
