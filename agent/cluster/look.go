@@ -343,7 +343,12 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		l.Booted = fact.Unknown(v.Waiting)
 	}
 	l.Booted.Cause = max(v.Cause, homelabv1.Cause_CAUSE_OTHER)
-	l.K3S = &homelabv1.K3SLook{
+	l.K3S = k3sLook(p, want, l.GetAt().AsTime())
+}
+
+// k3sLook converts the probe's readings of k3s to facts. want may be nil.
+func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K3SLook {
+	k := &homelabv1.K3SLook{
 		Looked:       fact.Yes(""),
 		Version:      p.Version.Value,
 		ServerActive: unitFact(p.ServerUnit, p.Needs, want),
@@ -352,12 +357,14 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		AgentData:    readingFact(p.AgentData),
 		ConfigYaml:   p.Config.Value,
 		TokenId:      p.TokenID,
-		Provided:     needsFact(p.Needs, l.GetAt().AsTime()),
+		Provided:     needsFact(p.Needs, now),
+		EtcdLogLost:  p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log),
+		Installation: p.Installation.Description(),
 	}
-	l.K3S.EtcdLogLost = p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log)
 	if !p.Version.Known {
-		l.K3S.Looked = fact.Unknown(p.Version.Reason)
+		k.Looked = fact.Unknown(p.Version.Reason)
 	}
+	return k
 }
 
 func readingFact(r k3s.Reading[bool]) *homelabv1.Fact {
@@ -388,7 +395,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
 			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
-			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.LabelsByHand, Annotations: n.Annotations,
+			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.LabelsByHand, Annotations: n.Annotations, SettingsYaml: n.Settings,
 		})
 	}
 	return v

@@ -105,14 +105,11 @@ func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
 	}
 }
 
-// agentCA is the file in which a k3s agent stores the cluster's CA.
-const agentCA = "/var/lib/rancher/k3s/agent/server-ca.crt"
-
 // caHash returns the SHA-256 of this member's copy of the cluster's CA.
 func (u *k3sUnit) caHash(ctx context.Context) (string, error) {
 	file := k3s.CACerts
 	if u.role == k3s.Agent {
-		file = agentCA
+		file = k3s.AgentCA
 	}
 	text, err := u.readFile(ctx, file)
 	if err != nil {

@@ -188,6 +188,11 @@ var table = []struct {
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
 		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5*time.Minute + EndPodsLimit,
 	}},
+	{homelabv1.Action_ACTION_TAKEOVER, Info{
+		Mark: "~", Sentence: "take over k3s in %s", Phase: "taking over k3s", ShortPhase: "takeover", PlanName: "take over k3s", Done: "k3s taken over", Sum: "k3s to take over on %s",
+		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
+		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
+	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
 		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
@@ -322,7 +327,8 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_REBOOT, homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_RESET,
 	homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_RESTART, homelabv1.Action_ACTION_ATTACH,
 	homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_INIT,
-	homelabv1.Action_ACTION_MOVE, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_BOOT,
+	homelabv1.Action_ACTION_MOVE, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_UPDATE,
+	homelabv1.Action_ACTION_TAKEOVER, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_BOOT,
 	homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,

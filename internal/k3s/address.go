@@ -54,7 +54,7 @@ func AddressScript(r Role, own []netip.Addr, server netip.Addr, restart bool) st
 	}
 	script := "export LC_ALL=C\nsed -i " + quote(strings.Join(edits, ";")) + " " + ConfigPath + " || exit\n"
 	if restart {
-		script += "timeout -k 1 90 systemctl stop " + r.Unit() + "\nsystemctl start --no-block " + r.Unit() + "\n"
+		script += FindUnits + "timeout -k 1 90 systemctl stop " + r.unitVariable() + "\nsystemctl start --no-block " + r.unitVariable() + "\n"
 	}
 	return script
 }

@@ -25,8 +25,8 @@ type Process struct {
 
 // ProcessScript prints the Process of the role's unit, without the lease; see ParseProcess.
 func ProcessScript(r Role) string {
-	return prologue + "export TZ=UTC\n" +
-		"section life 5 systemctl show -p ActiveState -p ExecMainStartTimestamp -p ActiveEnterTimestamp " + r.Unit() + "\n" +
+	return prologue + FindUnits + "export TZ=UTC\n" +
+		"section life 5 systemctl show -p ActiveState -p ExecMainStartTimestamp -p ActiveEnterTimestamp " + r.unitVariable() + "\n" +
 		"section boot-id 2 cat /proc/sys/kernel/random/boot_id\nsection time 2 date +%s\nexit 0\n"
 }
 

@@ -57,6 +57,7 @@ const (
 	EtcdName    = "/var/lib/rancher/k3s/server/db/etcd/name"
 	SQLite      = "/var/lib/rancher/k3s/server/db/state.db"
 	AgentData   = "/var/lib/rancher/k3s/agent/client-ca.crt"
+	AgentCA     = "/var/lib/rancher/k3s/agent/server-ca.crt"
 	EtcdCA      = "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt"
 	EtcdCert    = "/var/lib/rancher/k3s/server/tls/etcd/client.crt"
 	EtcdKey     = "/var/lib/rancher/k3s/server/tls/etcd/client.key"

@@ -50,7 +50,7 @@ func EtcdMemberOf(member, node string) bool {
 }
 
 // UnitsScript prints the state of the units of both roles; see ParseUnits.
-var UnitsScript = prologue + unitsSh
+var UnitsScript = prologue + FindUnits + unitsSh
 
 //go:embed scripts/units.sh
 var unitsSh string

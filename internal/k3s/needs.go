@@ -56,7 +56,7 @@ func readNeeds(sections map[string]Section) Needs {
 }
 
 // RestartScript enables and restarts the guest's k3s unit. It does not wait until k3s is ready.
-var RestartScript = scriptEnv + restartSh
+var RestartScript = scriptEnv + FindUnits + restartSh
 
 //go:embed scripts/restart.sh
 var restartSh string

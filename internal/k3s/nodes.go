@@ -43,6 +43,8 @@ type Node struct {
 	LabelsByHand []string
 	// Annotations are those that the guest's next Node gets: key=value, sorted.
 	Annotations []string
+	// Settings are those of the last start of its k3s, as YAML and without secrets; "" if they are unknown.
+	Settings string
 }
 
 const (
@@ -123,6 +125,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 			BootID: item.Status.Info.BootID, MachineID: item.Status.Info.MachineID,
 			Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
 			EtcdName: annotations[etcdAnnotation+"node-name"],
+			Settings: settingsOfNode(annotations["k3s.io/node-args"]),
 		}
 		for _, c := range item.Status.Conditions {
 			if c.Type != "Ready" {

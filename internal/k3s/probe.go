@@ -21,8 +21,8 @@ var lookForFiles = lookFor("files", files)
 // for a slow check. ParseProbe parses the output of any of these scripts. Every command has its own
 // time limit, and a failure does not stop the other commands.
 var (
-	k3sChecks = `section unit-server 5 systemctl is-active k3s
-section unit-agent 5 systemctl is-active k3s-agent
+	k3sChecks = FindUnits + installationChecks + `section unit-server 5 systemctl is-active "$server_unit"
+section unit-agent 5 systemctl is-active "$agent_unit"
 ` + lookForFiles + `section version 10 k3s --version
 ` + tokenSection + configSection
 	nodesCheck = sh.WithArgs(nodesSh, strings.Fields(NodesAndVolumes)...)
@@ -43,7 +43,7 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	// exits without starting any program.
 	K3sIfAnyScript = prologue + noK3sCheck + k3sChecks + needChecks + "exit 0\n"
 	// NodesCheckScript lists the Nodes, if a server is active.
-	NodesCheckScript = prologue + nodesCheck + "exit 0\n"
+	NodesCheckScript = prologue + FindUnits + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.
@@ -96,6 +96,8 @@ type Probe struct {
 	Needs Needs
 	// Config is config.yaml without secrets; "" when nothing else is in it.
 	Config Reading[string]
+	// Installation is nil unless another tool has installed k3s. If it cannot be read, Version is unknown.
+	Installation *Installation
 	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token.
 	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
@@ -130,6 +132,11 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.GuestAgent = readGuestAgent(sections)
 	found := readFiles(sections)
 	p.Version = readVersion(sections, found[BinaryPath])
+	installation, unread := readInstallation(sections)
+	p.Installation = installation
+	if unread != "" {
+		p.Version = unknown[string](unread)
+	}
 	p.ServerUnit = readUnit(sections, "unit-server")
 	p.AgentUnit = readUnit(sections, "unit-agent")
 	p.ServerData = either(found[EtcdMember], found[SQLite])

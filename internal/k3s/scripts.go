@@ -105,7 +105,7 @@ var installSh string
 // JournalScript prints the end of the journal of the role's unit, including earlier starts; see
 // ClassifyJournal.
 func JournalScript(r Role) string {
-	return fmt.Sprintf("export LC_ALL=C\ntimeout -k 1 10 journalctl -u %s -n 100 --no-pager -o cat\n", r.Unit())
+	return scriptEnv + FindUnits + "timeout -k 1 10 journalctl -u " + r.unitVariable() + " -n 100 --no-pager -o cat\n"
 }
 
 // Installed is the output of InstallScript.
@@ -148,8 +148,10 @@ func ParseInstall(out []byte) Installed {
 // StopScript stops the unit after a failed join, and disables it, so that it does not join again at
 // the next boot. It kills the unit when it does not stop within a minute.
 func StopScript(r Role) string {
-	return prologue + sh.WithArgs(stopSh, r.Unit()) + "exit 0\n"
+	return prologue + stopUnit(r) + "exit 0\n"
 }
+
+func stopUnit(r Role) string { return FindUnits + "set -- " + r.unitVariable() + "\n" + stopSh }
 
 //go:embed scripts/stop.sh
 var stopSh string
@@ -162,7 +164,7 @@ var stopSh string
 // The pods' volumes, the container images, their archives and the Node password stay where they are. Nothing is removed while
 // something is mounted below a folder that goes. Pods that still run are killed.
 func CleanScript(r Role) string {
-	return prologue + sh.WithArgs(stopSh, r.Unit()) + sh.WithArgs(uninstallSh, r.Uninstall(), RuntimeUnit) + lookForFiles + "exit 0\n"
+	return prologue + stopUnit(r) + sh.WithArgs(uninstallSh, r.Uninstall(), RuntimeUnit) + lookForFiles + "exit 0\n"
 }
 
 //go:embed scripts/uninstall.sh

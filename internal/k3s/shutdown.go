@@ -29,10 +29,10 @@ const RuntimeUnit = "hl-containerd"
 //
 // It leaves k3s running if the kubelet waits for the shutdown, because other Nodes then take its pods at once; see
 // KubeletEndsPods. systemd then stops k3s after the pods and before the network, so etcd leaves just as cleanly.
-var GracefulStopScript = scriptEnv + sh.WithArgs(gracefulStopSh, "unless-kubelet")
+var GracefulStopScript = scriptEnv + FindUnits + sh.WithArgs(gracefulStopSh, "unless-kubelet")
 
 // StopUnitsScript is GracefulStopScript without that exception.
-var StopUnitsScript = scriptEnv + sh.WithArgs(gracefulStopSh, "always")
+var StopUnitsScript = scriptEnv + FindUnits + sh.WithArgs(gracefulStopSh, "always")
 
 //go:embed scripts/graceful-stop.sh
 var gracefulStopSh string

@@ -43,6 +43,7 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_Apply_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_StopGoal_FullMethodName:      adminChanges,
 	controllerv1.ControllerService_Exec_FullMethodName:          adminChanges,
+	controllerv1.ControllerService_InspectK3S_FullMethodName:    adminChanges,
 	controllerv1.ControllerService_Kubeconfig_FullMethodName:    adminChanges,
 	controllerv1.ControllerService_Pause_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_Resume_FullMethodName:        adminChanges,

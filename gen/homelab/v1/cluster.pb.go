@@ -77,6 +77,120 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{0}
 }
 
+// K3sLayout says who controls the files of a k3s installation.
+type K3SLayout int32
+
+const (
+	// Not set: a bug.
+	K3SLayout_K3S_LAYOUT_UNSPECIFIED K3SLayout = 0
+	// Another tool wrote the unit and the settings. homelab does not change them.
+	K3SLayout_K3S_LAYOUT_FOREIGN K3SLayout = 1
+	// A takeover has begun, and was neither finished nor rolled back.
+	K3SLayout_K3S_LAYOUT_MOVING K3SLayout = 2
+	// homelab has taken the installation over.
+	K3SLayout_K3S_LAYOUT_MANAGED K3SLayout = 3
+)
+
+// Enum value maps for K3SLayout.
+var (
+	K3SLayout_name = map[int32]string{
+		0: "K3S_LAYOUT_UNSPECIFIED",
+		1: "K3S_LAYOUT_FOREIGN",
+		2: "K3S_LAYOUT_MOVING",
+		3: "K3S_LAYOUT_MANAGED",
+	}
+	K3SLayout_value = map[string]int32{
+		"K3S_LAYOUT_UNSPECIFIED": 0,
+		"K3S_LAYOUT_FOREIGN":     1,
+		"K3S_LAYOUT_MOVING":      2,
+		"K3S_LAYOUT_MANAGED":     3,
+	}
+)
+
+func (x K3SLayout) Enum() *K3SLayout {
+	p := new(K3SLayout)
+	*p = x
+	return p
+}
+
+func (x K3SLayout) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (K3SLayout) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_cluster_proto_enumTypes[1].Descriptor()
+}
+
+func (K3SLayout) Type() protoreflect.EnumType {
+	return &file_homelab_v1_cluster_proto_enumTypes[1]
+}
+
+func (x K3SLayout) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use K3SLayout.Descriptor instead.
+func (K3SLayout) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+// Datastore is the database of a k3s server.
+type Datastore int32
+
+const (
+	// Not known, or no server.
+	Datastore_DATASTORE_UNSPECIFIED Datastore = 0
+	// Embedded etcd.
+	Datastore_DATASTORE_ETCD Datastore = 1
+	// SQLite. Such a cluster has one server.
+	Datastore_DATASTORE_SQLITE Datastore = 2
+	// A database outside k3s (datastore-endpoint).
+	Datastore_DATASTORE_EXTERNAL Datastore = 3
+)
+
+// Enum value maps for Datastore.
+var (
+	Datastore_name = map[int32]string{
+		0: "DATASTORE_UNSPECIFIED",
+		1: "DATASTORE_ETCD",
+		2: "DATASTORE_SQLITE",
+		3: "DATASTORE_EXTERNAL",
+	}
+	Datastore_value = map[string]int32{
+		"DATASTORE_UNSPECIFIED": 0,
+		"DATASTORE_ETCD":        1,
+		"DATASTORE_SQLITE":      2,
+		"DATASTORE_EXTERNAL":    3,
+	}
+)
+
+func (x Datastore) Enum() *Datastore {
+	p := new(Datastore)
+	*p = x
+	return p
+}
+
+func (x Datastore) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Datastore) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_cluster_proto_enumTypes[2].Descriptor()
+}
+
+func (Datastore) Type() protoreflect.EnumType {
+	return &file_homelab_v1_cluster_proto_enumTypes[2]
+}
+
+func (x Datastore) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Datastore.Descriptor instead.
+func (Datastore) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
 // Node is one Kubernetes Node object.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -110,7 +224,10 @@ type Node struct {
 	// The keys of the labels that were set with kubectl. An older agent sends none.
 	LabelsByHand []string `protobuf:"bytes,320,rep,name=labels_by_hand,json=labelsByHand,proto3" json:"labels_by_hand,omitempty"`
 	// The annotations that a new Node of the same guest gets, key=value, sorted. An older agent sends none.
-	Annotations   []string `protobuf:"bytes,321,rep,name=annotations,proto3" json:"annotations,omitempty"`
+	Annotations []string `protobuf:"bytes,321,rep,name=annotations,proto3" json:"annotations,omitempty"`
+	// The settings with which its k3s last started, from the annotation k3s.io/node-args, in the form of
+	// K3sInstallation.settings_yaml. Empty when not known.
+	SettingsYaml  string `protobuf:"bytes,500,opt,name=settings_yaml,json=settingsYaml,proto3" json:"settings_yaml,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +365,13 @@ func (x *Node) GetAnnotations() []string {
 		return x.Annotations
 	}
 	return nil
+}
+
+func (x *Node) GetSettingsYaml() string {
+	if x != nil {
+		return x.SettingsYaml
+	}
+	return ""
 }
 
 // Manifest is a file that homelab put into the folder from which the k3s of a server deploys.
@@ -1571,12 +1695,158 @@ func (x *K3SFile) GetSource() string {
 	return ""
 }
 
+// K3sInstallation describes a k3s that another tool has installed. It holds no secret.
+type K3SInstallation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Who controls its files now.
+	Layout K3SLayout `protobuf:"varint,1,opt,name=layout,proto3,enum=homelab.v1.K3SLayout" json:"layout,omitempty"`
+	// The systemd unit, without .service; empty when there is none.
+	Unit string `protobuf:"bytes,2,opt,name=unit,proto3" json:"unit,omitempty"`
+	// The role in which it runs.
+	Role Role `protobuf:"varint,3,opt,name=role,proto3,enum=homelab.v1.Role" json:"role,omitempty"`
+	// The name of its Node.
+	NodeName string `protobuf:"bytes,4,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
+	// SHA-256 of its cluster's CA in hex; empty when the default data directory has none.
+	CaHash string `protobuf:"bytes,5,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
+	// The effective settings from the command line, the environment and the files, in the syntax of config.yaml.
+	SettingsYaml string `protobuf:"bytes,6,opt,name=settings_yaml,json=settingsYaml,proto3" json:"settings_yaml,omitempty"`
+	// The variables of the process that are no settings, such as proxies.
+	Env map[string]string `protobuf:"bytes,7,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The content of registries.yaml with sorted keys; empty when there is none, or when it holds credentials.
+	RegistriesYaml string `protobuf:"bytes,8,opt,name=registries_yaml,json=registriesYaml,proto3" json:"registries_yaml,omitempty"`
+	// Whether registries.yaml holds credentials.
+	RegistryCredentials bool `protobuf:"varint,9,opt,name=registry_credentials,json=registryCredentials,proto3" json:"registry_credentials,omitempty"`
+	// The names of the settings and variables that are omitted because they hold secrets, sorted. The join tokens are
+	// not listed.
+	Secrets []string `protobuf:"bytes,10,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// The files of the guest that the settings refer to, and the templates of containerd's configuration, sorted.
+	Files []string `protobuf:"bytes,11,rep,name=files,proto3" json:"files,omitempty"`
+	// Why the installation cannot be taken over; empty when it can.
+	Obstacles     []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *K3SInstallation) Reset() {
+	*x = K3SInstallation{}
+	mi := &file_homelab_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *K3SInstallation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*K3SInstallation) ProtoMessage() {}
+
+func (x *K3SInstallation) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use K3SInstallation.ProtoReflect.Descriptor instead.
+func (*K3SInstallation) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *K3SInstallation) GetLayout() K3SLayout {
+	if x != nil {
+		return x.Layout
+	}
+	return K3SLayout_K3S_LAYOUT_UNSPECIFIED
+}
+
+func (x *K3SInstallation) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *K3SInstallation) GetRole() Role {
+	if x != nil {
+		return x.Role
+	}
+	return Role_ROLE_UNSPECIFIED
+}
+
+func (x *K3SInstallation) GetNodeName() string {
+	if x != nil {
+		return x.NodeName
+	}
+	return ""
+}
+
+func (x *K3SInstallation) GetCaHash() string {
+	if x != nil {
+		return x.CaHash
+	}
+	return ""
+}
+
+func (x *K3SInstallation) GetSettingsYaml() string {
+	if x != nil {
+		return x.SettingsYaml
+	}
+	return ""
+}
+
+func (x *K3SInstallation) GetEnv() map[string]string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *K3SInstallation) GetRegistriesYaml() string {
+	if x != nil {
+		return x.RegistriesYaml
+	}
+	return ""
+}
+
+func (x *K3SInstallation) GetRegistryCredentials() bool {
+	if x != nil {
+		return x.RegistryCredentials
+	}
+	return false
+}
+
+func (x *K3SInstallation) GetSecrets() []string {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *K3SInstallation) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *K3SInstallation) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
 var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xb4\x03\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xda\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -1595,7 +1865,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"machine_id\x182 \x01(\tR\tmachineId\x12%\n" +
 	"\x0elabels_by_hand\x18\xc0\x02 \x03(\tR\flabelsByHand\x12!\n" +
-	"\vannotations\x18\xc1\x02 \x03(\tR\vannotations\"8\n" +
+	"\vannotations\x18\xc1\x02 \x03(\tR\vannotations\x12$\n" +
+	"\rsettings_yaml\x18\xf4\x03 \x01(\tR\fsettingsYaml\"8\n" +
 	"\bManifest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
@@ -1712,12 +1983,39 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aK3sFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
-	"\x06source\x18\x03 \x01(\tR\x06source*=\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\"\xef\x03\n" +
+	"\x0fK3sInstallation\x12-\n" +
+	"\x06layout\x18\x01 \x01(\x0e2\x15.homelab.v1.K3sLayoutR\x06layout\x12\x12\n" +
+	"\x04unit\x18\x02 \x01(\tR\x04unit\x12$\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x1b\n" +
+	"\tnode_name\x18\x04 \x01(\tR\bnodeName\x12\x17\n" +
+	"\aca_hash\x18\x05 \x01(\tR\x06caHash\x12#\n" +
+	"\rsettings_yaml\x18\x06 \x01(\tR\fsettingsYaml\x126\n" +
+	"\x03env\x18\a \x03(\v2$.homelab.v1.K3sInstallation.EnvEntryR\x03env\x12'\n" +
+	"\x0fregistries_yaml\x18\b \x01(\tR\x0eregistriesYaml\x121\n" +
+	"\x14registry_credentials\x18\t \x01(\bR\x13registryCredentials\x12\x18\n" +
+	"\asecrets\x18\n" +
+	" \x03(\tR\asecrets\x12\x14\n" +
+	"\x05files\x18\v \x03(\tR\x05files\x12\x1c\n" +
+	"\tobstacles\x18\f \x03(\tR\tobstacles\x1a6\n" +
+	"\bEnvEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*=\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_SERVER\x10\x01\x12\x0e\n" +
 	"\n" +
-	"ROLE_AGENT\x10\x02B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"ROLE_AGENT\x10\x02*n\n" +
+	"\tK3sLayout\x12\x1a\n" +
+	"\x16K3S_LAYOUT_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12K3S_LAYOUT_FOREIGN\x10\x01\x12\x15\n" +
+	"\x11K3S_LAYOUT_MOVING\x10\x02\x12\x16\n" +
+	"\x12K3S_LAYOUT_MANAGED\x10\x03*h\n" +
+	"\tDatastore\x12\x19\n" +
+	"\x15DATASTORE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eDATASTORE_ETCD\x10\x01\x12\x14\n" +
+	"\x10DATASTORE_SQLITE\x10\x02\x12\x16\n" +
+	"\x12DATASTORE_EXTERNAL\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_cluster_proto_rawDescOnce sync.Once
@@ -1731,53 +2029,60 @@ func file_homelab_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_cluster_proto_rawDescData
 }
 
-var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_homelab_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                     // 0: homelab.v1.Role
-	(*Node)(nil),                  // 1: homelab.v1.Node
-	(*Manifest)(nil),              // 2: homelab.v1.Manifest
-	(*ManifestsView)(nil),         // 3: homelab.v1.ManifestsView
-	(*NodesView)(nil),             // 4: homelab.v1.NodesView
-	(*LocalVolume)(nil),           // 5: homelab.v1.LocalVolume
-	(*EtcdMember)(nil),            // 6: homelab.v1.EtcdMember
-	(*EtcdView)(nil),              // 7: homelab.v1.EtcdView
-	(*EtcdSpace)(nil),             // 8: homelab.v1.EtcdSpace
-	(*MemberRef)(nil),             // 9: homelab.v1.MemberRef
-	(*Snapshot)(nil),              // 10: homelab.v1.Snapshot
-	(*Restoration)(nil),           // 11: homelab.v1.Restoration
-	(*ClusterRecord)(nil),         // 12: homelab.v1.ClusterRecord
-	(*K3SWant)(nil),               // 13: homelab.v1.K3sWant
-	(*K3SRelease)(nil),            // 14: homelab.v1.K3sRelease
-	(*K3SFile)(nil),               // 15: homelab.v1.K3sFile
-	nil,                           // 16: homelab.v1.NodesView.ClaimsEntry
-	(*Fact)(nil),                  // 17: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(K3SLayout)(0),                // 1: homelab.v1.K3sLayout
+	(Datastore)(0),                // 2: homelab.v1.Datastore
+	(*Node)(nil),                  // 3: homelab.v1.Node
+	(*Manifest)(nil),              // 4: homelab.v1.Manifest
+	(*ManifestsView)(nil),         // 5: homelab.v1.ManifestsView
+	(*NodesView)(nil),             // 6: homelab.v1.NodesView
+	(*LocalVolume)(nil),           // 7: homelab.v1.LocalVolume
+	(*EtcdMember)(nil),            // 8: homelab.v1.EtcdMember
+	(*EtcdView)(nil),              // 9: homelab.v1.EtcdView
+	(*EtcdSpace)(nil),             // 10: homelab.v1.EtcdSpace
+	(*MemberRef)(nil),             // 11: homelab.v1.MemberRef
+	(*Snapshot)(nil),              // 12: homelab.v1.Snapshot
+	(*Restoration)(nil),           // 13: homelab.v1.Restoration
+	(*ClusterRecord)(nil),         // 14: homelab.v1.ClusterRecord
+	(*K3SWant)(nil),               // 15: homelab.v1.K3sWant
+	(*K3SRelease)(nil),            // 16: homelab.v1.K3sRelease
+	(*K3SFile)(nil),               // 17: homelab.v1.K3sFile
+	(*K3SInstallation)(nil),       // 18: homelab.v1.K3sInstallation
+	nil,                           // 19: homelab.v1.NodesView.ClaimsEntry
+	nil,                           // 20: homelab.v1.K3sInstallation.EnvEntry
+	(*Fact)(nil),                  // 21: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 }
 var file_homelab_v1_cluster_proto_depIdxs = []int32{
-	17, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
-	17, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
-	2,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
-	17, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
-	1,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
-	17, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
-	5,  // 6: homelab.v1.NodesView.local_volumes:type_name -> homelab.v1.LocalVolume
-	16, // 7: homelab.v1.NodesView.claims:type_name -> homelab.v1.NodesView.ClaimsEntry
-	17, // 8: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	17, // 9: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
-	6,  // 10: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	8,  // 11: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
-	18, // 12: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	10, // 13: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	11, // 14: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	21, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
+	21, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
+	4,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
+	21, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
+	3,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
+	21, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
+	7,  // 6: homelab.v1.NodesView.local_volumes:type_name -> homelab.v1.LocalVolume
+	19, // 7: homelab.v1.NodesView.claims:type_name -> homelab.v1.NodesView.ClaimsEntry
+	21, // 8: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	21, // 9: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	8,  // 10: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
+	10, // 11: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
+	22, // 12: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	12, // 13: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	13, // 14: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
 	0,  // 15: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	15, // 16: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	14, // 17: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	17, // 16: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	16, // 17: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
+	1,  // 18: homelab.v1.K3sInstallation.layout:type_name -> homelab.v1.K3sLayout
+	0,  // 19: homelab.v1.K3sInstallation.role:type_name -> homelab.v1.Role
+	20, // 20: homelab.v1.K3sInstallation.env:type_name -> homelab.v1.K3sInstallation.EnvEntry
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }
@@ -1791,8 +2096,8 @@ func file_homelab_v1_cluster_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_cluster_proto_rawDesc), len(file_homelab_v1_cluster_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   16,
+			NumEnums:      3,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2666,7 +2666,12 @@ type K3SLook struct {
 	EtcdLogLost bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
 	// The disk of this server's etcd member, as last measured, so also while k3s is down. Unset if that was over an hour
 	// ago or never, and from older agents.
-	EtcdDisk      *EtcdDisk `protobuf:"bytes,240,opt,name=etcd_disk,json=etcdDisk,proto3" json:"etcd_disk,omitempty"`
+	EtcdDisk *EtcdDisk `protobuf:"bytes,240,opt,name=etcd_disk,json=etcdDisk,proto3" json:"etcd_disk,omitempty"`
+	// The k3s that another tool has installed. Unset if homelab installed it, if the guest has none, if looked is not yes,
+	// and from older agents.
+	Installation *K3SInstallation `protobuf:"bytes,500,opt,name=installation,proto3" json:"installation,omitempty"`
+	// The database of this server. Unspecified from older agents.
+	Datastore     Datastore `protobuf:"varint,501,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2818,6 +2823,20 @@ func (x *K3SLook) GetEtcdDisk() *EtcdDisk {
 		return x.EtcdDisk
 	}
 	return nil
+}
+
+func (x *K3SLook) GetInstallation() *K3SInstallation {
+	if x != nil {
+		return x.Installation
+	}
+	return nil
+}
+
+func (x *K3SLook) GetDatastore() Datastore {
+	if x != nil {
+		return x.Datastore
+	}
+	return Datastore_DATASTORE_UNSPECIFIED
 }
 
 // EtcdDisk says how long an etcd member waits for its disk, from etcd's own metrics.
@@ -3187,7 +3206,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xe4\x05\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xdc\x06\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3210,7 +3229,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"vipAnswers\x12\x1b\n" +
 	"\tholds_vip\x18R \x01(\bR\bholdsVip\x12\"\n" +
 	"\retcd_log_lost\x18S \x01(\bR\vetcdLogLost\x122\n" +
-	"\tetcd_disk\x18\xf0\x01 \x01(\v2\x14.homelab.v1.EtcdDiskR\betcdDisk\"V\n" +
+	"\tetcd_disk\x18\xf0\x01 \x01(\v2\x14.homelab.v1.EtcdDiskR\betcdDisk\x12@\n" +
+	"\finstallation\x18\xf4\x03 \x01(\v2\x1b.homelab.v1.K3sInstallationR\finstallation\x124\n" +
+	"\tdatastore\x18\xf5\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\"^\n" +
@@ -3302,6 +3323,8 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*NodesView)(nil),             // 35: homelab.v1.NodesView
 	(*EtcdView)(nil),              // 36: homelab.v1.EtcdView
 	(*ManifestsView)(nil),         // 37: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 38: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 39: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
 	26, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
@@ -3364,12 +3387,14 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	37, // 57: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
 	33, // 58: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
 	24, // 59: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	31, // 60: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	38, // 60: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	39, // 61: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	31, // 62: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }

@@ -138,6 +138,9 @@ const (
 	Action_ACTION_REMOVE_KERNELS Action = 410
 	// The same for the host.
 	Action_ACTION_HOST_REMOVE_KERNELS Action = 411
+	// Move a k3s that another tool has installed to homelab's layout, at its version and with its settings, and restart it.
+	// Only an agent that reports a K3sInstallation is sent this.
+	Action_ACTION_TAKEOVER Action = 500
 )
 
 // Enum value maps for Action.
@@ -194,6 +197,7 @@ var (
 		320: "ACTION_ADMIT",
 		410: "ACTION_REMOVE_KERNELS",
 		411: "ACTION_HOST_REMOVE_KERNELS",
+		500: "ACTION_TAKEOVER",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":         0,
@@ -247,6 +251,7 @@ var (
 		"ACTION_ADMIT":               320,
 		"ACTION_REMOVE_KERNELS":      410,
 		"ACTION_HOST_REMOVE_KERNELS": 411,
+		"ACTION_TAKEOVER":            500,
 	}
 )
 
@@ -2158,7 +2163,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xfc\a\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\x92\b\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2211,7 +2216,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fACTION_AWAIT\x10\x84\x02\x12\x11\n" +
 	"\fACTION_ADMIT\x10\xc0\x02\x12\x1a\n" +
 	"\x15ACTION_REMOVE_KERNELS\x10\x9a\x03\x12\x1f\n" +
-	"\x1aACTION_HOST_REMOVE_KERNELS\x10\x9b\x03*\xa0\x01\n" +
+	"\x1aACTION_HOST_REMOVE_KERNELS\x10\x9b\x03\x12\x14\n" +
+	"\x0fACTION_TAKEOVER\x10\xf4\x03*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

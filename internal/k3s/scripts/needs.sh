@@ -1,18 +1,19 @@
+# shellcheck disable=SC2154 # find-units.sh sets the variables
 section space 5 df -P / /var/lib/rancher
 section time 2 date +%s
 # k3s renews the kubelet's certificate at each start, and a server's only near their end. They are named, because
 # no restart would renew one that an earlier version or role has left behind.
 set -- /var/lib/rancher/k3s/agent/client-kubelet.crt
-if [ -e /etc/systemd/system/k3s.service ]; then
+if [ -e "/etc/systemd/system/$server_unit.service" ]; then
 	for leaf in serving-kube-apiserver client-kube-apiserver client-admin client-supervisor client-auth-proxy \
 		client-controller client-scheduler client-k3s-cloud-controller etcd/client etcd/server-client etcd/peer-server-client; do
 		set -- "$@" /var/lib/rancher/k3s/server/tls/$leaf.crt
 	done
 fi
 section certificate 2 cat "$@"
-for unit in k3s k3s-agent; do
-	if [ -e /etc/systemd/system/$unit.service ] && ! systemctl is-active -q $unit; then
-		section restarts 2 systemctl show -p NRestarts --value $unit
-		section log 5 journalctl -u $unit -n 100 --no-pager -o cat
+for unit in "$server_unit" "$agent_unit"; do
+	if [ -e "/etc/systemd/system/$unit.service" ] && ! systemctl is-active -q "$unit"; then
+		section restarts 2 systemctl show -p NRestarts --value "$unit"
+		section log 5 journalctl -u "$unit" -n 100 --no-pager -o cat
 	fi
 done

@@ -1,5 +1,6 @@
-section active-server 3 systemctl is-active k3s
-section enabled-server 3 systemctl is-enabled k3s
-section active-agent 3 systemctl is-active k3s-agent
-section enabled-agent 3 systemctl is-enabled k3s-agent
+# shellcheck disable=SC2154 # find-units.sh sets the variables
+section active-server 3 systemctl is-active "$server_unit"
+section enabled-server 3 systemctl is-enabled "$server_unit"
+section active-agent 3 systemctl is-active "$agent_unit"
+section enabled-agent 3 systemctl is-enabled "$agent_unit"
 exit 0

@@ -296,7 +296,9 @@ type InspectRequest struct {
 	// Whether that includes its packages.
 	HostPackages bool `protobuf:"varint,3,opt,name=host_packages,json=hostPackages,proto3" json:"host_packages,omitempty"`
 	// Whether the lists of packages are downloaded first. Lists that this agent got in the last minutes count as new.
-	Refresh       bool `protobuf:"varint,4,opt,name=refresh,proto3" json:"refresh,omitempty"`
+	Refresh bool `protobuf:"varint,4,opt,name=refresh,proto3" json:"refresh,omitempty"`
+	// The VMs whose k3s is read through their guest agents. They need not be guests.
+	K3SVmids      []int32 `protobuf:"varint,500,rep,packed,name=k3s_vmids,json=k3sVmids,proto3" json:"k3s_vmids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,13 +361,22 @@ func (x *InspectRequest) GetRefresh() bool {
 	return false
 }
 
+func (x *InspectRequest) GetK3SVmids() []int32 {
+	if x != nil {
+		return x.K3SVmids
+	}
+	return nil
+}
+
 // InspectResponse holds the results. What cannot be read is unknown, with a reason.
 type InspectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The packages of each guest in the request, by its name.
 	Guests map[string]*v1.Packages `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The host; unset when it was not asked for.
-	Host          *v1.HostInspection `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	Host *v1.HostInspection `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// The k3s of each VM in k3s_vmids. Empty from older agents.
+	K3S           map[int32]*v1.K3SLook `protobuf:"bytes,500,rep,name=k3s,proto3" json:"k3s,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -410,6 +421,13 @@ func (x *InspectResponse) GetGuests() map[string]*v1.Packages {
 func (x *InspectResponse) GetHost() *v1.HostInspection {
 	if x != nil {
 		return x.Host
+	}
+	return nil
+}
+
+func (x *InspectResponse) GetK3S() map[int32]*v1.K3SLook {
+	if x != nil {
+		return x.K3S
 	}
 	return nil
 }
@@ -3326,18 +3344,23 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vimages_rate\x18\x03 \x01(\x03R\n" +
 	"imagesRate\"L\n" +
 	"\x0fObserveResponse\x129\n" +
-	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\x92\x01\n" +
+	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\xb0\x01\n" +
 	"\x0eInspectRequest\x12-\n" +
 	"\x06guests\x18\x01 \x03(\v2\x15.homelab.v1.GuestWantR\x06guests\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\bR\x04host\x12#\n" +
 	"\rhost_packages\x18\x03 \x01(\bR\fhostPackages\x12\x18\n" +
-	"\arefresh\x18\x04 \x01(\bR\arefresh\"\xd9\x01\n" +
+	"\arefresh\x18\x04 \x01(\bR\arefresh\x12\x1c\n" +
+	"\tk3s_vmids\x18\xf4\x03 \x03(\x05R\bk3sVmids\"\xe5\x02\n" +
 	"\x0fInspectResponse\x12E\n" +
 	"\x06guests\x18\x01 \x03(\v2-.homelab.agent.v1.InspectResponse.GuestsEntryR\x06guests\x12.\n" +
-	"\x04host\x18\x02 \x01(\v2\x1a.homelab.v1.HostInspectionR\x04host\x1aO\n" +
+	"\x04host\x18\x02 \x01(\v2\x1a.homelab.v1.HostInspectionR\x04host\x12=\n" +
+	"\x03k3s\x18\xf4\x03 \x03(\v2*.homelab.agent.v1.InspectResponse.K3sEntryR\x03k3s\x1aO\n" +
 	"\vGuestsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.PackagesR\x05value:\x028\x01\"\x10\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.PackagesR\x05value:\x028\x01\x1aK\n" +
+	"\bK3sEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
 	"\x0fPrepareResponse\"\xdd\r\n" +
 	"\n" +
@@ -3578,7 +3601,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
@@ -3630,150 +3653,154 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ReadWorkloadsRequest)(nil),   // 47: homelab.agent.v1.ReadWorkloadsRequest
 	(*ReadWorkloadsResponse)(nil),  // 48: homelab.agent.v1.ReadWorkloadsResponse
 	nil,                            // 49: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 50: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 51: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 52: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 53: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 54: homelab.v1.Fence
-	(*v1.Step)(nil),                // 55: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 56: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 57: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 58: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 59: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 60: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 61: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 62: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 63: homelab.v1.Snapshot
-	(*v1.Workload)(nil),            // 64: homelab.v1.Workload
-	(*v1.Outage)(nil),              // 65: homelab.v1.Outage
-	(*v1.Volume)(nil),              // 66: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 67: homelab.v1.ImageCopy
-	(*v1.Override)(nil),            // 68: homelab.v1.Override
-	(*v1.Event)(nil),               // 69: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 70: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 71: homelab.v1.NodesView
-	(*v1.Fact)(nil),                // 72: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 73: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 74: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 75: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 76: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 77: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 78: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 79: homelab.v1.WorkloadState
-	(*v1.Packages)(nil),            // 80: homelab.v1.Packages
+	nil,                            // 50: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                            // 51: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),           // 52: homelab.v1.GuestWant
+	(*v1.Observation)(nil),         // 53: homelab.v1.Observation
+	(*v1.HostInspection)(nil),      // 54: homelab.v1.HostInspection
+	(*v1.Fence)(nil),               // 55: homelab.v1.Fence
+	(*v1.Step)(nil),                // 56: homelab.v1.Step
+	(*v1.ImageSource)(nil),         // 57: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),             // 58: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),           // 59: homelab.v1.MemberRef
+	(*v1.Identity)(nil),            // 60: homelab.v1.Identity
+	(*v1.Disk)(nil),                // 61: homelab.v1.Disk
+	(*durationpb.Duration)(nil),    // 62: google.protobuf.Duration
+	(*v1.Destination)(nil),         // 63: homelab.v1.Destination
+	(*v1.Snapshot)(nil),            // 64: homelab.v1.Snapshot
+	(*v1.Workload)(nil),            // 65: homelab.v1.Workload
+	(*v1.Outage)(nil),              // 66: homelab.v1.Outage
+	(*v1.Volume)(nil),              // 67: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),           // 68: homelab.v1.ImageCopy
+	(*v1.Override)(nil),            // 69: homelab.v1.Override
+	(*v1.Event)(nil),               // 70: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),           // 72: homelab.v1.NodesView
+	(*v1.Fact)(nil),                // 73: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 74: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 75: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 76: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 77: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 78: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 79: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 80: homelab.v1.WorkloadState
+	(*v1.Packages)(nil),            // 81: homelab.v1.Packages
+	(*v1.K3SLook)(nil),             // 82: homelab.v1.K3sLook
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	51, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	52, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	52, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	51, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	53, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	52, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
 	49, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	53, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	54, // 6: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	55, // 7: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	51, // 8: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	56, // 9: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	57, // 10: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	51, // 11: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	58, // 12: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	59, // 13: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	60, // 14: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	61, // 15: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
-	9,  // 16: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
-	10, // 17: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	59, // 18: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	62, // 19: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	59, // 20: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	63, // 21: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	61, // 22: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	61, // 23: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	64, // 24: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	65, // 25: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	61, // 26: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	66, // 27: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	63, // 28: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	60, // 29: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	67, // 30: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	68, // 31: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
-	11, // 32: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	69, // 33: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
-	12, // 34: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	51, // 35: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	51, // 36: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
-	0,  // 37: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	70, // 38: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	71, // 39: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	51, // 40: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	58, // 41: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	72, // 42: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	73, // 43: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	72, // 44: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	56, // 45: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	63, // 46: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	74, // 47: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	50, // 48: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	75, // 49: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	63, // 50: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	76, // 51: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	77, // 52: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	77, // 53: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	76, // 54: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	77, // 55: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	44, // 56: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	74, // 57: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	51, // 58: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	65, // 59: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	64, // 60: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	78, // 61: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	79, // 62: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	80, // 63: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	2,  // 64: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 65: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 66: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 67: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 68: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 69: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 70: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 71: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	20, // 72: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 73: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 74: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 75: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 76: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 77: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 78: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 79: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 80: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 81: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 82: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 83: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 84: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 85: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 86: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 87: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 88: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 89: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 90: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 91: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 92: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	21, // 93: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 94: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 95: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 96: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 97: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 98: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 99: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 100: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 101: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 102: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 103: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 104: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 105: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	85, // [85:106] is the sub-list for method output_type
-	64, // [64:85] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	54, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	50, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	55, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	56, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	52, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	57, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	58, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	52, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	59, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	60, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	61, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	62, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	9,  // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
+	10, // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
+	60, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	63, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	60, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	64, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	62, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	62, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	65, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	66, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	62, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	67, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	64, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	61, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	68, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	69, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	11, // 33: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
+	70, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	12, // 35: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
+	52, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	52, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	0,  // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
+	71, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	72, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	52, // 41: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	59, // 42: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	73, // 43: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	74, // 44: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	73, // 45: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	57, // 46: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	64, // 47: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	75, // 48: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	51, // 49: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	76, // 50: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	64, // 51: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	77, // 52: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	78, // 53: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	78, // 54: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	77, // 55: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	78, // 56: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	44, // 57: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
+	75, // 58: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	52, // 59: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	66, // 60: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	65, // 61: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	79, // 62: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	80, // 63: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	81, // 64: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	82, // 65: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 66: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 67: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 68: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 69: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 70: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 71: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 72: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 73: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	20, // 74: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 75: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 76: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 77: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 78: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 79: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 80: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 81: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 82: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 83: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 84: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 85: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 86: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 87: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 88: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 89: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 90: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 91: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 92: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 93: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 94: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	21, // 95: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 96: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 97: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 98: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 99: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 100: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 101: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 102: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 103: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 104: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 105: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 106: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 107: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	87, // [87:108] is the sub-list for method output_type
+	66, // [66:87] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -3796,7 +3823,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -570,7 +570,9 @@ type PlanRequest struct {
 	// The public SSH keys of the caller, for new guests of a short Spec that names none.
 	SshKeys []string `protobuf:"bytes,140,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty"`
 	// Whether an apply deletes the guests that are no longer in the Spec. See PlanResponse.prunes.
-	Prune         bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
+	Prune bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
+	// The guests whose k3s installation a person lets homelab take over. The name of the Spec stands for all its nodes.
+	TakeOver      []string `protobuf:"bytes,500,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +675,13 @@ func (x *PlanRequest) GetPrune() bool {
 		return x.Prune
 	}
 	return false
+}
+
+func (x *PlanRequest) GetTakeOver() []string {
+	if x != nil {
+		return x.TakeOver
+	}
+	return nil
 }
 
 // PlanResponse holds the plan.
@@ -790,7 +799,9 @@ type ApplyRequest struct {
 	// The public SSH keys of the caller, for new guests of a short Spec that names none.
 	SshKeys []string `protobuf:"bytes,140,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty"`
 	// Whether an apply deletes the guests that are no longer in the Spec.
-	Prune         bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
+	Prune bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
+	// The guests whose k3s installation a person lets homelab take over. The name of the Spec stands for all its nodes.
+	TakeOver      []string `protobuf:"bytes,500,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -921,6 +932,13 @@ func (x *ApplyRequest) GetPrune() bool {
 		return x.Prune
 	}
 	return false
+}
+
+func (x *ApplyRequest) GetTakeOver() []string {
+	if x != nil {
+		return x.TakeOver
+	}
+	return nil
 }
 
 // StopGoalRequest names a goal.
@@ -7265,6 +7283,107 @@ func (x *MissingVolume) GetFilesIn() string {
 	return ""
 }
 
+// InspectK3sRequest names VMs, which need not be guests.
+type InspectK3SRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their host.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// Their VMIDs.
+	Vmids         []int32 `protobuf:"varint,2,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectK3SRequest) Reset() {
+	*x = InspectK3SRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectK3SRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectK3SRequest) ProtoMessage() {}
+
+func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
+func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *InspectK3SRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *InspectK3SRequest) GetVmids() []int32 {
+	if x != nil {
+		return x.Vmids
+	}
+	return nil
+}
+
+// InspectK3sResponse says what runs in the VMs.
+type InspectK3SResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The k3s of each VM, by VMID. If a VM could not be read, its field looked says why.
+	K3S           map[int32]*v1.K3SLook `protobuf:"bytes,1,rep,name=k3s,proto3" json:"k3s,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectK3SResponse) Reset() {
+	*x = InspectK3SResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectK3SResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectK3SResponse) ProtoMessage() {}
+
+func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
+func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
+	if x != nil {
+		return x.K3S
+	}
+	return nil
+}
+
 var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
@@ -7289,7 +7408,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"data_disks\x18F \x01(\bR\tdataDisks\x12\x11\n" +
 	"\x03all\x18\xdc\x01 \x01(\bR\x03all\x12\x15\n" +
 	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
-	"\adespite\x18\xd4\x02 \x03(\tR\adespite\"\xcc\x02\n" +
+	"\adespite\x18\xd4\x02 \x03(\tR\adespite\"\xea\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -7302,13 +7421,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
 	"to_confirm\x18\a \x01(\bR\ttoConfirm\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
-	"\x05prune\x18Q \x01(\bR\x05prune\"\xdb\x01\n" +
+	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
+	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"\xdb\x01\n" +
 	"\fPlanResponse\x12$\n" +
 	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
 	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12#\n" +
 	"\rcarries_goals\x18\x04 \x01(\bR\fcarriesGoals\x12\x16\n" +
-	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xb0\x03\n" +
+	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xce\x03\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -7325,7 +7445,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\agoal_id\x18\n" +
 	" \x01(\tR\x06goalId\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
-	"\x05prune\x18Q \x01(\bR\x05prune\"*\n" +
+	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
+	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"*\n" +
 	"\x0fStopGoalRequest\x12\x17\n" +
 	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"3\n" +
 	"\x10StopGoalResponse\x12\x1f\n" +
@@ -7795,7 +7916,15 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06volume\x18\x01 \x01(\v2\x17.homelab.v1.LocalVolumeR\x06volume\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x1b\n" +
 	"\tnode_gone\x18\x03 \x01(\bR\bnodeGone\x12\x19\n" +
-	"\bfiles_in\x18\x04 \x01(\tR\afilesIn*\x98\x06\n" +
+	"\bfiles_in\x18\x04 \x01(\tR\afilesIn\"=\n" +
+	"\x11InspectK3sRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"\xa7\x01\n" +
+	"\x12InspectK3sResponse\x12D\n" +
+	"\x03k3s\x18\x01 \x03(\v22.homelab.controller.v1.InspectK3sResponse.K3sEntryR\x03k3s\x1aK\n" +
+	"\bK3sEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01*\x98\x06\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -7844,7 +7973,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xfb\x19\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xde\x1a\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -7881,7 +8010,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\tOfferRoot\x12'.homelab.controller.v1.OfferRootRequest\x1a(.homelab.controller.v1.OfferRootResponse\x12X\n" +
 	"\aAddRoot\x12%.homelab.controller.v1.AddRootRequest\x1a&.homelab.controller.v1.AddRootResponse\x12^\n" +
 	"\tDropRoots\x12'.homelab.controller.v1.DropRootsRequest\x1a(.homelab.controller.v1.DropRootsResponse\x12v\n" +
-	"\x11TestNotifications\x12/.homelab.controller.v1.TestNotificationsRequest\x1a0.homelab.controller.v1.TestNotificationsResponseBCZAgithub.com/homeiac/homelab/gen/homelab/controller/v1;controllerv1b\x06proto3"
+	"\x11TestNotifications\x12/.homelab.controller.v1.TestNotificationsRequest\x1a0.homelab.controller.v1.TestNotificationsResponse\x12a\n" +
+	"\n" +
+	"InspectK3s\x12(.homelab.controller.v1.InspectK3sRequest\x1a).homelab.controller.v1.InspectK3sResponseBCZAgithub.com/homeiac/homelab/gen/homelab/controller/v1;controllerv1b\x06proto3"
 
 var (
 	file_homelab_controller_v1_controller_proto_rawDescOnce sync.Once
@@ -7896,7 +8027,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -7995,235 +8126,243 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*GetBackupRequest)(nil),          // 94: homelab.controller.v1.GetBackupRequest
 	(*GetBackupResponse)(nil),         // 95: homelab.controller.v1.GetBackupResponse
 	(*MissingVolume)(nil),             // 96: homelab.controller.v1.MissingVolume
-	nil,                               // 97: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 98: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 99: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 100: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	(*v1.Plan)(nil),                   // 101: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 102: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 103: homelab.v1.Event
-	(*v1.Summary)(nil),                // 104: homelab.v1.Summary
-	(v1.Power)(0),                     // 105: homelab.v1.Power
-	(v1.Role)(0),                      // 106: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 107: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 108: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 109: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 110: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 111: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 112: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 113: homelab.v1.Maintenance
-	(*v1.Fact)(nil),                   // 114: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 115: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 116: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 117: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 118: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 119: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 120: homelab.v1.ImageType
-	(v1.Verification)(0),              // 121: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 122: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 123: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 124: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 125: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 126: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 127: homelab.v1.BackupFile
+	(*InspectK3SRequest)(nil),         // 97: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 98: homelab.controller.v1.InspectK3sResponse
+	nil,                               // 99: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 100: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 101: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 102: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 103: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 104: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 105: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 106: homelab.v1.Event
+	(*v1.Summary)(nil),                // 107: homelab.v1.Summary
+	(v1.Power)(0),                     // 108: homelab.v1.Power
+	(v1.Role)(0),                      // 109: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 110: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 111: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 112: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 113: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 115: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 116: homelab.v1.Maintenance
+	(*v1.Fact)(nil),                   // 117: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 118: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 119: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 120: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 121: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 122: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 123: homelab.v1.ImageType
+	(v1.Verification)(0),              // 124: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 125: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 126: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 127: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 128: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 129: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 130: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 131: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	101, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	102, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	104, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	105, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	103, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	101, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	104, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	101, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	105, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	106, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	104, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	107, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	104, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	108, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	106, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	107, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	108, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	108, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	109, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	109, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	110, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	111, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	111, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	112, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	110, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	111, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	111, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	112, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	113, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	114, // 23: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	115, // 24: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	114, // 25: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	113, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	114, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	114, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	115, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	116, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	117, // 23: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	118, // 24: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	117, // 25: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	16,  // 26: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	15,  // 27: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	108, // 28: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	116, // 29: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	114, // 30: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	111, // 28: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	119, // 29: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	117, // 30: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	14,  // 31: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
 	96,  // 32: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	111, // 33: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	117, // 34: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	102, // 35: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	114, // 33: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	120, // 34: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	105, // 35: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 36: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	13,  // 37: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	108, // 38: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	111, // 38: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	25,  // 39: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	72,  // 40: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	118, // 41: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	121, // 41: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	11,  // 42: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	97,  // 43: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	98,  // 44: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	99,  // 43: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	100, // 44: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
 	88,  // 45: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
 	23,  // 46: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
 	18,  // 47: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	99,  // 48: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	101, // 48: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
 	19,  // 49: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	108, // 50: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	111, // 51: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	111, // 50: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 51: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	24,  // 52: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	119, // 53: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	122, // 53: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
 	24,  // 54: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	108, // 55: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	111, // 56: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	120, // 57: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	121, // 58: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	108, // 59: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	108, // 60: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	104, // 61: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	111, // 55: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 56: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	123, // 57: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	124, // 58: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	111, // 59: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	111, // 60: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	107, // 61: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
 	26,  // 62: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	103, // 63: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	106, // 63: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
 	26,  // 64: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	108, // 65: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	111, // 65: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
 	38,  // 66: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
 	11,  // 67: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
 	24,  // 68: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	122, // 69: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	123, // 70: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	125, // 69: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	126, // 70: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
 	46,  // 71: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	118, // 72: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	124, // 73: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	125, // 74: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	123, // 75: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	100, // 76: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	125, // 77: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	125, // 78: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	123, // 79: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	108, // 80: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	121, // 72: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	127, // 73: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	128, // 74: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	126, // 75: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	102, // 76: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	128, // 77: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	128, // 78: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	126, // 79: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	111, // 80: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
 	53,  // 81: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	108, // 82: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	108, // 83: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	111, // 82: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	111, // 83: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
 	65,  // 84: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	58,  // 85: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	126, // 86: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	129, // 86: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
 	58,  // 87: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	108, // 88: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 89: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	108, // 90: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	111, // 88: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	111, // 89: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	111, // 90: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
 	58,  // 91: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
 	65,  // 92: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	108, // 93: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 94: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	108, // 95: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	111, // 93: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	111, // 94: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	111, // 95: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
 	65,  // 96: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	72,  // 97: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
 	72,  // 98: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	108, // 99: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	108, // 100: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	108, // 101: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	111, // 99: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	111, // 100: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	111, // 101: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
 	77,  // 102: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	77,  // 103: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	80,  // 104: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	2,   // 105: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	108, // 106: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	111, // 106: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
 	80,  // 107: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	85,  // 108: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	108, // 109: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	111, // 109: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
 	3,   // 110: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	108, // 111: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	127, // 112: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	111, // 111: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	130, // 112: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
 	88,  // 113: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	125, // 114: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	127, // 115: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	128, // 114: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	130, // 115: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
 	3,   // 116: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
 	92,  // 117: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	123, // 118: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	112, // 119: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 120: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	108, // 121: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 122: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 123: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 124: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 125: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 126: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 127: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 128: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 129: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 130: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 131: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 132: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 133: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 134: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 135: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 136: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 137: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 138: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 139: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 140: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 141: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 142: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 143: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 144: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 145: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 146: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 147: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 148: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 149: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 150: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 151: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 152: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 153: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 154: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 155: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 156: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 157: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 158: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 159: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 160: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 161: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 162: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 163: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 164: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 165: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 166: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 167: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 168: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 169: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 170: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 171: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 172: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 173: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 174: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 175: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 176: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 177: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 178: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 179: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 180: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 181: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 182: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 183: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 184: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 185: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 186: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 187: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 188: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 189: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 190: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	157, // [157:191] is the sub-list for method output_type
-	123, // [123:157] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	126, // 118: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	115, // 119: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	103, // 120: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	111, // 121: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	111, // 122: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 123: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	131, // 124: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 125: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 126: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 127: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 128: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 129: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 130: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 131: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 132: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 133: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 134: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 135: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 136: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 137: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 138: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 139: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 140: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 141: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 142: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 143: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 144: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 145: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 146: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 147: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 148: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 149: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 150: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 151: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 152: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 153: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 154: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 155: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 156: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 157: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 158: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	97,  // 159: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 160: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 161: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 162: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 163: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 164: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 165: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 166: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 167: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 168: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 169: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 170: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 171: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 172: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 173: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 174: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 175: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 176: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 177: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 178: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 179: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 180: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 181: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 182: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 183: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 184: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 185: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 186: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 187: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 188: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 189: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 190: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 191: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 192: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 193: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	98,  // 194: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	160, // [160:195] is the sub-list for method output_type
+	125, // [125:160] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -8252,7 +8391,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   97,
+			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

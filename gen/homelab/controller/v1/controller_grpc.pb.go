@@ -55,6 +55,7 @@ const (
 	ControllerService_AddRoot_FullMethodName           = "/homelab.controller.v1.ControllerService/AddRoot"
 	ControllerService_DropRoots_FullMethodName         = "/homelab.controller.v1.ControllerService/DropRoots"
 	ControllerService_TestNotifications_FullMethodName = "/homelab.controller.v1.ControllerService/TestNotifications"
+	ControllerService_InspectK3S_FullMethodName        = "/homelab.controller.v1.ControllerService/InspectK3s"
 )
 
 // ControllerServiceClient is the client API for ControllerService service.
@@ -147,6 +148,8 @@ type ControllerServiceClient interface {
 	// TestNotifications sends a test message to each service that this controller notifies. It returns NotFound when
 	// there is none.
 	TestNotifications(ctx context.Context, in *TestNotificationsRequest, opts ...grpc.CallOption) (*TestNotificationsResponse, error)
+	// InspectK3s reads the k3s in VMs of one host through their guest agents, for an import. It changes nothing.
+	InspectK3S(ctx context.Context, in *InspectK3SRequest, opts ...grpc.CallOption) (*InspectK3SResponse, error)
 }
 
 type controllerServiceClient struct {
@@ -542,6 +545,16 @@ func (c *controllerServiceClient) TestNotifications(ctx context.Context, in *Tes
 	return out, nil
 }
 
+func (c *controllerServiceClient) InspectK3S(ctx context.Context, in *InspectK3SRequest, opts ...grpc.CallOption) (*InspectK3SResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InspectK3SResponse)
+	err := c.cc.Invoke(ctx, ControllerService_InspectK3S_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControllerServiceServer is the server API for ControllerService service.
 // All implementations must embed UnimplementedControllerServiceServer
 // for forward compatibility.
@@ -632,6 +645,8 @@ type ControllerServiceServer interface {
 	// TestNotifications sends a test message to each service that this controller notifies. It returns NotFound when
 	// there is none.
 	TestNotifications(context.Context, *TestNotificationsRequest) (*TestNotificationsResponse, error)
+	// InspectK3s reads the k3s in VMs of one host through their guest agents, for an import. It changes nothing.
+	InspectK3S(context.Context, *InspectK3SRequest) (*InspectK3SResponse, error)
 	mustEmbedUnimplementedControllerServiceServer()
 }
 
@@ -743,6 +758,9 @@ func (UnimplementedControllerServiceServer) DropRoots(context.Context, *DropRoot
 }
 func (UnimplementedControllerServiceServer) TestNotifications(context.Context, *TestNotificationsRequest) (*TestNotificationsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TestNotifications not implemented")
+}
+func (UnimplementedControllerServiceServer) InspectK3S(context.Context, *InspectK3SRequest) (*InspectK3SResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method InspectK3S not implemented")
 }
 func (UnimplementedControllerServiceServer) mustEmbedUnimplementedControllerServiceServer() {}
 func (UnimplementedControllerServiceServer) testEmbeddedByValue()                           {}
@@ -1342,6 +1360,24 @@ func _ControllerService_TestNotifications_Handler(srv interface{}, ctx context.C
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ControllerService_InspectK3S_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InspectK3SRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).InspectK3S(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_InspectK3S_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).InspectK3S(ctx, req.(*InspectK3SRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ControllerService_ServiceDesc is the grpc.ServiceDesc for ControllerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1464,6 +1500,10 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TestNotifications",
 			Handler:    _ControllerService_TestNotifications_Handler,
+		},
+		{
+			MethodName: "InspectK3s",
+			Handler:    _ControllerService_InspectK3S_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1252,7 +1252,10 @@ type ExecRequest struct {
 	// Its standard input.
 	Stdin []byte `protobuf:"bytes,3,opt,name=stdin,proto3" json:"stdin,omitempty"`
 	// How long the command can run.
-	Deadline      *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Deadline *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Whether the VM must have no mark, and is identified by its VMID and uuid alone. The agent sets this only to read from
+	// a VM before its adoption. A driver that ignores the field refuses such an identity.
+	Unmarked      bool `protobuf:"varint,5,opt,name=unmarked,proto3" json:"unmarked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1313,6 +1316,13 @@ func (x *ExecRequest) GetDeadline() *durationpb.Duration {
 		return x.Deadline
 	}
 	return nil
+}
+
+func (x *ExecRequest) GetUnmarked() bool {
+	if x != nil {
+		return x.Unmarked
+	}
+	return false
 }
 
 // ExecResponse holds the output and the exit code.
@@ -3375,12 +3385,13 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x0fDestroyResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"\xa5\x01\n" +
+	"\x04part\"\xc1\x01\n" +
 	"\vExecRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x12\n" +
 	"\x04argv\x18\x02 \x03(\tR\x04argv\x12\x19\n" +
 	"\x05stdin\x18\x03 \x01(\fB\x03\x80\x01\x01R\x05stdin\x125\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\"p\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x1a\n" +
+	"\bunmarked\x18\x05 \x01(\bR\bunmarked\"p\n" +
 	"\fExecResponse\x12\x16\n" +
 	"\x06stdout\x18\x01 \x01(\fR\x06stdout\x12\x16\n" +
 	"\x06stderr\x18\x02 \x01(\fR\x06stderr\x12\x12\n" +
