@@ -5,18 +5,23 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"sync"
 
 	"github.com/homeiac/homelab/lab/guest/shell"
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
+// SecondProcess is in the journal if k3s was started while another k3s ran in the same guest.
+const SecondProcess = "another k3s process is running"
+
 // Install adds k3s to a guest's shell: whatever file holds a stand-in binary is
 // k3s, and kubectl when it is called by that name.
 func Install(o *system.OS) {
-	o.Shell.AddProgram("hl-lab-k3s", func(ctx context.Context, c *shell.Call) int { return command(ctx, c, o) })
+	var running sync.Mutex
+	o.Shell.AddProgram("hl-lab-k3s", func(ctx context.Context, c *shell.Call) int { return command(ctx, c, o, &running) })
 }
 
-func command(ctx context.Context, c *shell.Call, o *system.OS) int {
+func command(ctx context.Context, c *shell.Call, o *system.OS, running *sync.Mutex) int {
 	args := c.Argv[1:]
 	switch c.Name() {
 	case "kubectl":
@@ -35,6 +40,11 @@ func command(ctx context.Context, c *shell.Call, o *system.OS) int {
 		c.Printf("k3s version %s (%s)\ngo version go1.26.0\n", c.Rest, commit)
 		return 0
 	case "server", "agent":
+		if !running.TryLock() {
+			return usage(c, "%s: listen tcp 127.0.0.1:6444: bind: address already in use", SecondProcess)
+		}
+		defer running.Unlock()
+		defer o.ShowProcess(ctx, "k3s-"+args[0])()
 		return daemon(ctx, c, o, args[0], args[1:])
 	case "kubectl":
 		return kubectl(ctx, c, o, args[1:])

@@ -1,9 +1,12 @@
 package k3s
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,8 +78,9 @@ func (c config) list(name string) []string {
 	return out
 }
 
-// readConfig collects the settings: flags, else environment, else the files.
-func readConfig(v *tree.View, args []string, env map[string]string) (config, error) {
+// readConfig collects the settings: the files become flags before those of the command line, and a variable counts
+// only for a flag that is not given. It also returns those flags as the Node records them.
+func readConfig(v *tree.View, args []string, env map[string]string) (config, []string, error) {
 	cli := config{}
 	for i := 0; i < len(args); i++ {
 		a := args[i]
@@ -91,13 +95,13 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, err
 		}
 		takes, known := flags[name]
 		if !strings.HasPrefix(a, "-") || !known {
-			return nil, fmt.Errorf("flag provided but not defined: -%s", name)
+			return nil, nil, fmt.Errorf("flag provided but not defined: -%s", name)
 		}
 		switch {
 		case takes && !eq:
 			i++
 			if i >= len(args) {
-				return nil, fmt.Errorf("flag needs an argument: -%s", name)
+				return nil, nil, fmt.Errorf("flag needs an argument: -%s", name)
 			}
 			val = args[i]
 		case !takes && !eq:
@@ -105,15 +109,7 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, err
 		}
 		cli[name] = append(cli[name], val)
 	}
-	for k, name := range environment {
-		if x := env[k]; x != "" && len(cli[name]) == 0 {
-			cli[name] = []string{x}
-		}
-	}
-	file := configFile
-	if f := cli.get("config"); f != "" {
-		file = f
-	}
+	file := cmp.Or(env["K3S_CONFIG_FILE"], cli.get("config"), configFile)
 	out := config{}
 	names := []string{file}
 	if es, err := v.ReadDir(file + ".d"); err == nil {
@@ -125,18 +121,52 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, err
 	}
 	for _, n := range names {
 		if err := readConfigFile(v, n, out); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
+
+	recorded := recordedArgs(out, args)
 	for k, x := range cli {
-		out[k] = x
+		out[k] = append(out[k], x...)
+	}
+	for k, name := range environment {
+		if x := env[k]; x != "" && len(out[name]) == 0 {
+			out[name] = []string{x}
+		}
+	}
+
+	if path.Clean(out.get("data-dir")) == dataDir {
+		delete(out, "data-dir")
 	}
 	for _, k := range []string{"data-dir", "write-kubeconfig", "rootless", "bind-address", "advertise-address"} {
 		if len(out[k]) > 0 && out.get(k) != "false" {
-			return nil, fmt.Errorf("%s is not simulated by hl-lab", k)
+			return nil, nil, fmt.Errorf("%s is not simulated by hl-lab", k)
 		}
 	}
-	return out, nil
+	return out, recorded, nil
+}
+
+// recordedArgs returns the flags for the annotation k3s.io/node-args, with the secrets masked.
+func recordedArgs(files config, args []string) (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		for _, value := range files[name] {
+			all = append(all, "--"+name, value)
+		}
+	}
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "--") {
+			all = append(all, strings.SplitN(arg, "=", 2)...)
+		} else {
+			all = append(all, arg)
+		}
+	}
+
+	for i := 1; i < len(all); i++ {
+		if slices.Contains([]string{"-t", "--token", "--agent-token"}, all[i-1]) {
+			all[i] = "********"
+		}
+	}
+	return all
 }
 
 // readConfigFile adds a file's settings; "key+" appends, "key" replaces.

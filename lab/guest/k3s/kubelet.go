@@ -362,8 +362,10 @@ func (k *kubelet) object() node {
 		"beta.kubernetes.io/arch": "amd64", "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/instance-type": "k3s",
 		"kubernetes.io/arch": "amd64", "kubernetes.io/os": "linux", "kubernetes.io/hostname": k.name, "node.kubernetes.io/instance-type": "k3s",
 	}
+	args, _ := json.Marshal(k.args) // strings always encode
 	n.Meta.Annotations = map[string]string{
-		"k3s.io/hostname": k.o.Hostname(), "k3s.io/internal-ip": k.addr, "alpha.kubernetes.io/provided-node-ip": k.addr,
+		"k3s.io/node-args": string(args),
+		"k3s.io/hostname":  k.o.Hostname(), "k3s.io/internal-ip": k.addr, "alpha.kubernetes.io/provided-node-ip": k.addr,
 	}
 	if len(m.NICs) > 0 {
 		n.Meta.Annotations[annoHost] = m.Host

@@ -32,6 +32,7 @@ type process struct {
 	o       *system.OS
 	v       *tree.View
 	cfg     config
+	args    []string // for the annotation k3s.io/node-args
 	out     io.Writer
 	version string // "v1.35.0+k3s1"
 	name    string // of the node
@@ -50,11 +51,12 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 	if c.User.UID != 0 {
 		return p, errors.New("server must run as root, or with --rootless and/or --disable-agent")
 	}
-	cfg, err := readConfig(p.v, args, c.Env)
+	cfg, recorded, err := readConfig(p.v, args, c.Env)
 	if err != nil {
 		return p, err
 	}
 	p.cfg = cfg
+	p.args = append([]string{role}, recorded...)
 	p.name = strings.ToLower(cfg.get("node-name"))
 	if p.name == "" {
 		p.name = strings.ToLower(o.Hostname())

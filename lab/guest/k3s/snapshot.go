@@ -51,7 +51,7 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 		}
 	}
 	p := local(c, o)
-	if cfg, err := readConfig(p.v, nil, nil); err == nil && cfg.get("node-name") != "" {
+	if cfg, _, err := readConfig(p.v, nil, nil); err == nil && cfg.get("node-name") != "" {
 		p.name = strings.ToLower(cfg.get("node-name"))
 	}
 	var err error

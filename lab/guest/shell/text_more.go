@@ -277,7 +277,7 @@ func posix(pat string, extended bool) (string, error) {
 }
 
 func grep(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "q v i c n o l h H E F s x w e: r m: quiet silent invert-match ignore-case count only-matching extended-regexp fixed-strings line-regexp word-regexp max-count:")
+	o, err := parseOptions(c.Argv[1:], "a q v i c n o l h H E F s x w e: r m: quiet silent invert-match ignore-case count only-matching extended-regexp fixed-strings line-regexp word-regexp max-count:")
 	if err != nil || o.has("r") {
 		if err == nil {
 			err = fmt.Errorf("option -r")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -117,7 +118,10 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 		return c.Refuse("output " + format)
 	}
 	keep := func(e entry) bool {
-		ofUnit := len(units) == 0 || slices.Contains(units, e.Unit)
+		ofUnit := len(units) == 0 || slices.ContainsFunc(units, func(pattern string) bool {
+			matches, _ := path.Match(pattern, e.Unit)
+			return matches
+		})
 		ofBoot := !thisBoot || e.Boot == o.journal.boot
 		return ofUnit && ofBoot && !e.Time.Before(since)
 	}

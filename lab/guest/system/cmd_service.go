@@ -174,7 +174,7 @@ func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 				continue
 			}
 			at, _ := findUnit(o.FS(), name)
-			b, err := o.FS().ReadFile(at)
+			b, err := withDropIns(o.FS(), at, name)
 			if err != nil {
 				return c.Fail("%v", err)
 			}

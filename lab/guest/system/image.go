@@ -126,6 +126,13 @@ WantedBy=multi-user.target
 // writeProc writes what the kernel would show at this boot, and empties /run.
 func (o *OS) writeProc() error {
 	v := o.FS()
+	processes, _ := v.ReadDir("/proc") // a power cut leaves those of the last boot
+	for _, e := range processes {
+		if strings.Trim(e.Name(), "0123456789") == "" {
+			_ = v.RemoveAll("/proc/" + e.Name())
+		}
+	}
+
 	es, err := v.ReadDir("/run")
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -70,7 +71,7 @@ func withDropIns(v *tree.View, at, name string) ([]byte, error) {
 		if err == nil && path.Ext(e.Name()) == ".conf" {
 			var more []byte
 			more, err = v.ReadFile(path.Join(dir, e.Name()))
-			text = append(append(text, '\n'), more...)
+			text = fmt.Appendf(text, "\n# %s/%s\n%s", dir, e.Name(), more)
 		}
 	}
 	return text, err
@@ -214,4 +215,22 @@ func (u *unitFile) environment(v *tree.View) (map[string]string, error) {
 		}
 	}
 	return env, nil
+}
+
+var (
+	variableWord   = regexp.MustCompile(`^\$\w+$`)
+	bracedVariable = regexp.MustCompile(`\$\{\w+\}`)
+)
+
+// command returns ExecStart with its variables replaced. The word $NAME becomes any number of words, and ${NAME} stays within its word.
+func (u *unitFile) command(env map[string]string) (argv []string) {
+	for _, word := range u.start {
+		if variableWord.MatchString(word) {
+			words, _ := splitWords(env[word[1:]])
+			argv = append(argv, words...)
+			continue
+		}
+		argv = append(argv, bracedVariable.ReplaceAllStringFunc(word, func(name string) string { return env[strings.Trim(name, "${}")] }))
+	}
+	return argv
 }

@@ -287,13 +287,34 @@ const (
 	startInterval = 10 * time.Second
 )
 
-type notifyKey struct{}
+// service is what the main process of a unit finds in its context, under serviceKey.
+type service struct {
+	unit  string
+	pid   int
+	ready func()
+}
+
+type serviceKey struct{}
+
+// ShowProcess lists the calling service in /proc under a name, until hide is called. Outside a service it does nothing.
+func (o *OS) ShowProcess(ctx context.Context, name string) (hide func()) {
+	s, ok := ctx.Value(serviceKey{}).(service)
+	if !ok {
+		return func() {}
+	}
+
+	// A full disk makes these writes fail, and that must not end the service.
+	dir := fmt.Sprint("/proc/", s.pid)
+	_ = o.FS().Put(dir+"/cgroup", []byte("0::/system.slice/"+s.unit+"\n"), 0o644)
+	_ = o.FS().Put(dir+"/comm", []byte(name+"\n"), 0o644)
+	return func() { _ = o.FS().RemoveAll(dir) }
+}
 
 // Notify tells systemd that the service is ready (sd_notify READY=1). Outside
 // a service it does nothing.
 func Notify(ctx context.Context) {
-	if f, ok := ctx.Value(notifyKey{}).(func()); ok {
-		f()
+	if s, ok := ctx.Value(serviceKey{}).(service); ok {
+		s.ready()
 	}
 }
 
@@ -368,7 +389,7 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 	if us.ctx.Err() == nil {
 		pctx, kill := context.WithCancelCause(ctx)
 		us.setKill(u, kill)
-		code = us.o.Shell.Exec(context.WithValue(pctx, notifyKey{}, ready), p, f.start)
+		code = us.o.Shell.Exec(context.WithValue(pctx, serviceKey{}, service{u.name, pid, ready}), p, f.command(p.Env))
 		if pctx.Err() != nil && ctx.Err() == nil {
 			code = shell.Signal(pctx)
 		}
