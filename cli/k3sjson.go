@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"strings"
+
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -37,6 +39,8 @@ type clusterDoc struct {
 	Voters        int32  `json:"voters"`
 	HealthyVoters int32  `json:"healthyVoters"`
 	Quorum        int32  `json:"quorum"`
+	// Datastore is etcd, sqlite or external. It is omitted if it is unknown.
+	Datastore string `json:"datastore,omitempty"`
 	// MayFail is negative if the quorum is lost, and null if it is unknown.
 	MayFail *int32 `json:"mayFail"`
 	// NewerPatch is a newer release of the running minor version, or empty.
@@ -77,6 +81,9 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 	doc := &clusterDoc{
 		API: truthWord(c.GetApi()), Etcd: truthWord(c.GetEtcd()), Version: c.GetVersion(), Voters: c.GetVoters(),
 		HealthyVoters: c.GetHealthyVoters(), Quorum: c.GetQuorum(), Nodes: []nodeDoc{}, Members: membersJSON(resp), NewerPatch: c.GetNewerPatch(),
+	}
+	if d := c.GetDatastore(); d != homelabv1.Datastore_DATASTORE_UNSPECIFIED {
+		doc.Datastore = strings.ToLower(strings.TrimPrefix(d.String(), "DATASTORE_"))
 	}
 	doc.LastSnapshot = terminal.TimeOrNull(terminal.Time(c.GetLastSnapshot()))
 	doc.LastSnapshotOn = append([]string{}, c.GetLastSnapshotOn()...)

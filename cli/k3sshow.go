@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -31,6 +32,8 @@ func showMembers(env *command.Env, docs []memberDoc) {
 		vote := "-"
 		health := terminal.Cell{Text: "unhealthy", Colour: terminal.Red}
 		switch {
+		case m.ID == k3s.SQLiteMember:
+			vote = "none (SQLite)"
 		case m.Voter:
 			vote = "voter"
 		case m.Learner:
@@ -95,6 +98,9 @@ func votersText(c *controllerv1.ClusterStatus) string {
 	if c.GetSplit() != "" {
 		return "several etcd clusters"
 	}
+	if k3s.UsesSQLite(c) {
+		return "1 server (SQLite)"
+	}
 	if c.GetVoters() == 0 {
 		return "voters unknown"
 	}
@@ -115,6 +121,9 @@ func serversText(c *controllerv1.ClusterStatus) string {
 
 // quorumText explains the quorum, and what the next failure would mean.
 func quorumText(c *controllerv1.ClusterStatus) string {
+	if k3s.UsesSQLite(c) {
+		return k3s.SQLiteLimits
+	}
 	if c.GetVoters() == 0 {
 		return "The number of voters is unknown, and so is how many may fail."
 	}
@@ -216,6 +225,8 @@ func etcdCell(m *controllerv1.MemberStatus, expected bool) terminal.Cell {
 		return terminal.Cell{Text: "no member", Colour: terminal.Red}
 	case m == nil:
 		return terminal.Plain("-")
+	case e.GetId() == k3s.SQLiteMember:
+		return terminal.Plain("none (SQLite)")
 	case e.GetHealthy().GetTruth() != homelabv1.Truth_TRUTH_YES:
 		return terminal.Cell{Text: voteWord(e) + ", unhealthy", Colour: terminal.Red}
 	case e.GetLearner():

@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 )
@@ -61,6 +62,7 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 		}
 		answer.Nodes = nodesView(p.Nodes)
+		answer.K3S = &homelabv1.K3SLook{Version: p.Version.Value, Datastore: p.Datastore, Installation: p.Installation.Description()}
 	}
 	return answer, nil
 }

@@ -132,7 +132,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		version = cmp.Or(j.health.version, version)
 	}
 	text := "is a member: " + j.health.nodeText() + ", " + version
-	if j.role == k3s.Server {
+	if j.role == k3s.Server && p.Datastore != homelabv1.Datastore_DATASTORE_SQLITE {
 		text += ", a voter"
 	}
 	r := step.Done(!in || j.moved, "%s", text)

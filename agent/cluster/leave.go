@@ -194,11 +194,20 @@ func orUnnamed(m *homelabv1.EtcdMember) string {
 // be stopped, or it would rejoin by itself.
 func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ref := req.GetMember()
-	sh, m, closeBoth, err := s.openMember(ctx, req.GetThrough())
+	sh, err := s.Guests.Open(ctx, req.GetThrough())
 	if err != nil {
 		return nil, err
 	}
-	defer closeBoth()
+	defer sh.Close()
+
+	m, err := openEtcd(ctx, sh)
+	switch {
+	case err == nil:
+		defer m.close()
+	case !errors.Is(err, k3s.ErrSQLite) || ref.GetEtcdId() != "": // a worker needs no etcd to leave
+		return nil, err
+	}
+
 	// Read everything before changing anything: a partial removal is worse than none.
 	node, err := nodeOf(ctx, sh, ref)
 	if err != nil {
@@ -251,8 +260,12 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 var errStillThere = errors.New("it is still there")
 
 // removeMember checks the quorum once more and removes the guest's etcd member. what describes the
-// removed member, or is "" if there was none.
+// removed member, or is "" if there was none. m is nil on SQLite.
 func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef, e step.Emit) (what string, err error) {
+	if m == nil {
+		return "", nil
+	}
+
 	err = whenSettled(ctx, e, func() error {
 		goes, reason, err := judgeLeave(m.view(ctx), ref)
 		if err != nil || goes == nil {
@@ -365,15 +378,18 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 // checkLeft returns an error if the guest's etcd member, Node or Node password still exists.
 func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv1.RunRequest) error {
 	ref := req.GetMember()
-	list, err := m.members(ctx)
-	if err != nil {
-		return err
-	}
-	for _, one := range list.Members {
-		if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.EtcdMemberOf(one.Name, ref.GetNode()) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, remediation.K3sMembers.See())
+	if m != nil {
+		list, err := m.members(ctx)
+		if err != nil {
+			return err
+		}
+		for _, one := range list.Members {
+			if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.EtcdMemberOf(one.Name, ref.GetNode()) {
+				return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, remediation.K3sMembers.See())
+			}
 		}
 	}
+
 	node, err := nodeOf(ctx, sh, ref)
 	if err != nil {
 		return err

@@ -219,7 +219,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
 		seen.K3S.ServingNames = names
 		seen.K3S.Manifests = manifests
-		if p.ServerData.Value {
+		if p.ServerData.Value && !k3s.UsesSQLite(seen.GetK3S()) {
 			i.etcdDisks.refresh(ctx, diskKey(vm), sh.Conn().DialContext, i.Now())
 		}
 	}
@@ -360,6 +360,7 @@ func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K
 		Provided:     needsFact(p.Needs, now),
 		EtcdLogLost:  p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log),
 		Installation: p.Installation.Description(),
+		Datastore:    p.Datastore,
 	}
 	if !p.Version.Known {
 		k.Looked = fact.Unknown(p.Version.Reason)

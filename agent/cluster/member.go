@@ -57,6 +57,9 @@ func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, e
 		return "", errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether its etcd member has a vote, without SSH: %w", c.sh.SSHError())
 	}
 	m, err := openEtcd(ctx, c.sh)
+	if errors.Is(err, k3s.ErrSQLite) {
+		return "", nil
+	}
 	if err != nil {
 		return err.Error(), nil
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -90,6 +91,9 @@ func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
 		return false, false
 	}
 	m, err := openEtcd(ctx, u.sh)
+	if errors.Is(err, k3s.ErrSQLite) {
+		return true, true // the cluster depends on this server as on its only voter
+	}
 	if err != nil {
 		return false, false
 	}

@@ -93,12 +93,16 @@ func wordsOf(line string, width int) []string {
 }
 
 // commandEnd returns the index after the last word of the command that begins at an index. A command ends with its line, or
-// with punctuation that no further command follows.
+// with punctuation outside single quotes that no further command follows.
 func commandEnd(words []string, start int) int {
+	quoted := false
 	for i := start; i < len(words)-1; i++ {
+		if strings.Count(words[i], "'") == 1 {
+			quoted = !quoted && words[i][0] == '\''
+		}
 		last := words[i][len(words[i])-1]
 		chained := last == ';' && slices.Contains(programs, words[i+1])
-		if strings.IndexByte(";,.)", last) >= 0 && !chained {
+		if strings.IndexByte(";,.)", last) >= 0 && !chained && !quoted {
 			return i + 1
 		}
 	}

@@ -64,12 +64,13 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 }
 
 // SnapshotsSince returns when the current interval began: at the last snapshot, or at the creation of the cluster.
-// It returns the zero time if snapshots are off or if there is no cluster yet, as during a restore.
+// It returns the zero time if snapshots are off, if the cluster uses SQLite, or if there is no cluster yet, as during a restore.
 func SnapshotsSince(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) time.Time {
 	server := slices.ContainsFunc(sp.GuestNames(), func(name string) bool { return sp.Guests[name].IsServer() })
+	sqlite := slices.ContainsFunc(sp.GuestNames(), func(name string) bool { return sp.Guests[name].IsServer() && w.Guests[name].SQLite })
 	scheduled := sp.K3s != nil && sp.K3s.Snapshots.Every != 0
 	hasCluster := server && w.Cluster.GetCaHash() != ""
-	if !scheduled || !hasCluster {
+	if !scheduled || !hasCluster || sqlite {
 		return time.Time{}
 	}
 	if !last.At.IsZero() {

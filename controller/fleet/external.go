@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 
@@ -22,7 +23,8 @@ func (f *Fleet) externalLook(ctx context.Context, sp *spec.Spec, hosts map[strin
 		return &homelabv1.K3SLook{Looked: why, Nodes: &homelabv1.NodesView{Known: why}, Etcd: &homelabv1.EtcdView{Known: why}}
 	}
 	return &homelabv1.K3SLook{
-		Looked: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Version: sp.K3s.Version, Nodes: resp.GetNodes(),
+		Looked: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Version: cmp.Or(resp.GetK3S().GetVersion(), sp.K3s.Version), Nodes: resp.GetNodes(),
+		Datastore: resp.GetK3S().GetDatastore(), Installation: resp.GetK3S().GetInstallation(),
 	}
 }
 

@@ -56,6 +56,8 @@ type Guest struct {
 	Joined bool `json:"joined,omitempty"`
 	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
+	// SQLite is true if the server kept the cluster's data in SQLite when it was last seen.
+	SQLite bool `json:"sqlite,omitempty"`
 	// GivenUp is true if the guest was a member when its cluster was given up, and may still have that cluster's k3s.
 	GivenUp bool `json:"givenUp,omitempty"`
 	// OlderCopy is true from the adoption of a member's older copy until that is in the cluster, or its k3s is removed.

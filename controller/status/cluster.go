@@ -10,6 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -26,7 +27,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 		}
 	}
 	s := &controllerv1.ClusterStatus{
-		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Reported, Version: sp.K3s.Version,
+		Api: cluster.API, Etcd: cluster.Etcd, Datastore: cluster.Datastore, Nodes: cluster.Reported, Version: sp.K3s.Version,
 		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Tally().Needed()),
 	}
 	s.MayFail = int32(cluster.Tally().Spare())
@@ -72,7 +73,7 @@ func member(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatu
 	cluster := st.Cluster
 	s := &controllerv1.MemberStatus{Member: m}
 	for _, n := range cluster.Nodes {
-		if n.GetEtcdName() != "" && n.GetEtcdName() == m.GetName() {
+		if name := cmp.Or(n.GetEtcdName(), n.GetName()+"-"+k3s.SQLiteMember); name == m.GetName() {
 			s.Node = n.GetName()
 		}
 	}
@@ -104,7 +105,7 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 	}
 	s.LastSnapshot = Stamp(last.At)
 	s.LastSnapshotOn = last.Hosts
-	if !last.Overdue && last.Failed == "" {
+	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() {
 		return
 	}
 	text := "there is no etcd snapshot yet"

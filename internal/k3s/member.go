@@ -43,10 +43,11 @@ const HasFlannelScript = "test -e /run/flannel/subnet.env"
 const VersionScript = scriptEnv + "timeout -k 1 3 k3s --version\n"
 
 // EtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
-// Node, followed by a dash and eight hexadecimal digits.
+// Node, followed by a dash and eight hexadecimal digits. See also SQLiteMember.
 func EtcdMemberOf(member, node string) bool {
 	rest, ok := strings.CutPrefix(member, node+"-")
-	return ok && node != "" && len(rest) == 8 && strings.Trim(rest, "0123456789abcdef") == ""
+	isRandom := len(rest) == 8 && strings.Trim(rest, "0123456789abcdef") == ""
+	return ok && node != "" && (isRandom || rest == SQLiteMember)
 }
 
 // UnitsScript prints the state of the units of both roles; see ParseUnits.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/sh"
 )
 
@@ -91,6 +92,7 @@ type Probe struct {
 	AgentData       Reading[bool]
 	ServerUninstall Reading[bool]
 	AgentUninstall  Reading[bool]
+	Datastore       homelabv1.Datastore
 	GuestAgent      GuestAgentInstall
 	// Needs is filled only by K3sScript and K3sIfAnyScript.
 	Needs Needs
@@ -140,6 +142,7 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.ServerUnit = readUnit(sections, "unit-server")
 	p.AgentUnit = readUnit(sections, "unit-agent")
 	p.ServerData = either(found[EtcdMember], found[SQLite])
+	p.Datastore = readDatastore(found, installation)
 	p.AgentData = found[AgentData]
 	p.ServerUninstall = found[Server.Uninstall()]
 	p.AgentUninstall = found[Agent.Uninstall()]

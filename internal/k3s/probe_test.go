@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/internal/diskslot"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 var comparePrefix = cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })
@@ -70,7 +72,8 @@ func TestAHealthyServerIsSeenWhole(t *testing.T) {
 		Version: known("v1.35.0+k3s1"), ServerUnit: known("active"), AgentUnit: known("inactive"),
 		ServerData: known(true), AgentData: known(true),
 		ServerUninstall: known(true), AgentUninstall: known(false), Nodes: known(nodes), Volumes: known(Volumes{Claims: map[string]string{}}),
-		Config: known("disable:\n    - servicelb\n"),
+		Datastore: homelabv1.Datastore_DATASTORE_ETCD,
+		Config:    known("disable:\n    - servicelb\n"),
 	}
 	if diff := cmp.Diff(want, got, comparePrefix); diff != "" {
 		t.Error(diff)

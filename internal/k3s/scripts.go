@@ -247,7 +247,7 @@ func DeleteNodeScript(node string, deadline time.Duration) string {
 
 // EtcdFilesScript prints a server's etcd member name and etcd client credentials; see
 // ParseEtcdFiles. The output contains a private key, so it is secret.
-var EtcdFilesScript = prologue + sh.WithArgs(etcdFilesSh, EtcdName, EtcdCA, EtcdCert, EtcdKey)
+var EtcdFilesScript = prologue + sh.WithArgs(etcdFilesSh, EtcdName, EtcdCA, EtcdCert, EtcdKey, EtcdMember, SQLite)
 
 //go:embed scripts/etcd-files.sh
 var etcdFilesSh string
@@ -259,9 +259,13 @@ type EtcdFiles struct {
 	Key      Secret
 }
 
-// ParseEtcdFiles reads the output of EtcdFilesScript.
+// ParseEtcdFiles reads the output of EtcdFilesScript. It returns ErrSQLite for a server on SQLite.
 func ParseEtcdFiles(out []byte) (EtcdFiles, error) {
 	sections := ParseSections(out)
+	if _, reason := read(sections, "sqlite", 0); reason == "" {
+		return EtcdFiles{}, ErrSQLite
+	}
+
 	var f EtcdFiles
 	f.Member, _ = read(sections, "name", 0)
 	pem := func(names ...string) (text string, err error) {

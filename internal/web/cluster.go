@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/problem"
 )
 
@@ -51,6 +52,9 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(r), Snapshot: "There is no etcd snapshot yet."}
 	if at := timeOf(c.GetLastSnapshot()); !at.IsZero() {
 		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), human.Abbreviate(c.GetLastSnapshotOn(), 3))
+	}
+	if k3s.UsesSQLite(c) {
+		v.Snapshot = k3s.SQLiteLimits
 	}
 	if space := c.GetEtcdSpace(); space.GetQuotaBytes() > 0 {
 		v.Etcd = used(space.GetBytes(), space.GetQuotaBytes())
@@ -122,6 +126,8 @@ func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1
 		row.Ready = cell(n.GetReady(), "ready", "not ready")
 	}
 	switch {
+	case m.GetId() == k3s.SQLiteMember:
+		row.Etcd = state{"none (SQLite)", idle}
 	case m.GetLearner():
 		row.Etcd = state{"learner", busy}
 	case m != nil:

@@ -61,7 +61,8 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	if !strings.Contains(sqlite, "SQLite") || strings.Contains(l.qm("pve1", "list"), "new-1") {
 		t.Fatalf("a cluster on SQLite is not refused before any change: %s", sqlite)
 	}
-	inOld("echo 'cluster-init: true' >>/etc/rancher/k3s/config.yaml && systemctl restart k3s")
+	inOld("printf 'debug: false' >>/etc/rancher/k3s/config.yaml") // without a final newline
+	inOld(printedCommands(l.hlctl("plan", "-f", spec)))
 	l.eventually(10*time.Second, "its Node shows the etcd member", func() (bool, string) {
 		p, _ := l.plan(spec)
 		return len(p.Steps) > 0, ""

@@ -55,6 +55,14 @@ func votersOf(st *State) (voters []*Guest) {
 	return voters
 }
 
+// recordedDatastore returns SQLite if the only server still exists and last used SQLite.
+func (q *Quorum) recordedDatastore() homelabv1.Datastore {
+	if len(q.Voters) == 1 && q.Voters[0].Record.SQLite && q.Voters[0].Situation != Absent && q.Voters[0].HostInService() {
+		return homelabv1.Datastore_DATASTORE_SQLITE
+	}
+	return homelabv1.Datastore_DATASTORE_UNSPECIFIED
+}
+
 // Dropped returns the voters that are no longer in the Spec.
 func (q *Quorum) Dropped() []*Guest {
 	return slices.DeleteFunc(slices.Clone(q.Voters), func(g *Guest) bool { return q.st.byName[g.Name] != nil })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -54,7 +55,7 @@ func (st *State) ServerSilence(s *Guest) string {
 		return ""
 	}
 	k := s.Look.GetK3S()
-	for _, known := range []*homelabv1.Fact{k.GetNodes().GetKnown(), k.GetEtcd().GetKnown()} {
+	for _, known := range []*homelabv1.Fact{k.GetNodes().GetKnown(), cluster.EtcdOf(k).GetKnown()} {
 		if known != nil && !fact.IsYes(known) {
 			return "k3s on " + s.Name + " does not answer" + blocker.Because(known)
 		}

@@ -109,6 +109,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.capacity = claimCapacity(st, newVMIDPool(st, taken))
 
 	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
+	st.Cluster.Datastore = cmp.Or(st.Cluster.Datastore, st.Quorum.recordedDatastore())
 	st.InRecreation = serverInRecreation(st)
 	if !st.dataOnlyInSnapshot() {
 		st.Cluster.Lost = st.Quorum.clusterLost()

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,11 +19,23 @@ import (
 // asks this first.
 func mayJoin(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
+	f.Add(checkDatastore(p, g))
 	f.Add(refuseOtherVersion(p, g))
 	f.Add(refuseOtherSettings(p, g))
 	f.Add(refuseOldToken(p, g))
 	f.Add(refuseDeadStranger(p, g))
 	return f.Reason()
+}
+
+// checkDatastore returns why the cluster's datastore does not let a guest join in the role that the Spec gives it.
+func checkDatastore(p *planner, g *assess.Guest) blocker.Reason {
+	switch next := cmp.Or(g.Stated, g.Want); {
+	case !next.IsMember():
+		return blocker.Reason{}
+	case next.IsServer():
+		return p.Cluster.CheckEtcd("joining a server")
+	}
+	return p.Cluster.CheckDatastore()
 }
 
 // refuseDeadStranger refuses a new server while a voter that belongs to no guest is down. etcd adds no member then.
@@ -43,8 +56,6 @@ func refuseDeadStranger(p *planner, g *assess.Guest) blocker.Reason {
 func mayJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !g.Want.IsMember() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
-	case p.Cluster.LacksEtcd():
-		return p.Cluster.MayJoin()
 	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Joined }):
 		return blocker.Skipped("it is created once the server of k3s.existing answers" + blocker.Because(p.Cluster.API))
 	}

@@ -183,7 +183,7 @@ func mayUpgradeEtcd(p *planner, want k3s.Version) blocker.Reason {
 // unreadyServer returns the first server that is not ready for the newer etcd of want, or nil. Once a server has that
 // etcd, it returns nil too: k3s cannot go back, so the upgrade must continue.
 func unreadyServer(p *planner, want k3s.Version, hasNewer, ready func(k3s.Version) bool) (first *homelabv1.Node) {
-	if !hasNewer(want) {
+	if !hasNewer(want) || p.Cluster.UsesSQLite() {
 		return nil
 	}
 	for _, n := range p.Cluster.Servers() {

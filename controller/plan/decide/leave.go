@@ -129,7 +129,7 @@ func mayReachCluster(p *planner, s *assess.Guest) blocker.Reason {
 		return s.Host.ClockOff()
 	case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
 		return blocker.Skipped(s.Name + " cannot be checked" + blocker.Because(s.Look.GetSsh()))
-	case !fact.IsYes(k.GetEtcd().GetKnown()), !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.Full():
+	case !fact.IsYes(cluster.EtcdOf(k).GetKnown()), !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.Full():
 		return blocker.Skipped("k3s on " + s.Name + " does not answer" + blocker.Because(k.GetNodes().GetKnown()))
 	case !p.HealthyVoter(s):
 		return blocker.Skipped(s.Name + " is not a healthy voter")

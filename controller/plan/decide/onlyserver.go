@@ -41,7 +41,7 @@ func mayRecreate(p *planner, g *assess.Guest, named bool) (cluster.Removal, bloc
 	if p.RecreationSnapshot(g) != nil {
 		return l, v
 	}
-	return l, cmp.Or(g.Host.Blocked, mayGiveSnapshot(p, g), mayComeBackAlone(p, g), safetyLimit(p, g, true), v)
+	return l, cmp.Or(p.Cluster.CheckEtcd("recreating the only server"), g.Host.Blocked, mayGiveSnapshot(p, g), mayComeBackAlone(p, g), safetyLimit(p, g, true), v)
 }
 
 // startForSnapshot starts the only server, which an interrupted recreation has left stopped with its disk. The next plan

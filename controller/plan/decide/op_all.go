@@ -87,6 +87,10 @@ func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 
 // snapshotBeforePause takes an etcd snapshot before the cluster stops, if it works.
 func snapshotBeforePause(p *planner) {
+	if p.Cluster.UsesSQLite() {
+		return
+	}
+
 	for _, s := range p.servers {
 		if p.HealthyVoter(s) && fact.IsYes(s.Look.GetSsh()) && !s.Host.Blocked.Blocks() {
 			p.add(Decision{Kind: Snapshot, Cause: AllGuests, Reason: "of etcd, before the cluster stops", Details: Details{Via: s}})

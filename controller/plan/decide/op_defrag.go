@@ -14,7 +14,7 @@ import (
 
 // defragment takes a snapshot, shrinks the database of one server after another, and ends the alarm NOSPACE.
 func defragment(p *planner, _ assess.Operation) {
-	if v := mayDefragment(p); v.Blocks() {
+	if v := cmp.Or(p.Cluster.CheckEtcd("a defragmentation"), mayDefragment(p)); v.Blocks() {
 		p.noteFleet(v)
 		return
 	}

@@ -30,7 +30,7 @@ func destroyAll(p *planner, op assess.Operation) {
 		t.noteOutcome(g, v)
 		forgets = forgets && (g.Want.K3s == nil || p.acts(g) || g.Situation == assess.Absent)
 	}
-	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.idle() {
+	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.idle() && !p.Cluster.UsesSQLite() {
 		snapshot(p, "")
 	}
 	if op.DataDisks {

@@ -26,7 +26,7 @@ func restore(p *planner, op assess.Operation) {
 		p.noteFleet(blocker.Info("the restore of " + snap.GetName() + " was interrupted, and continues"))
 		return
 	}
-	if v := mayRestore(p, snap); v.Blocks() {
+	if v := cmp.Or(p.Cluster.CheckEtcd("a restore"), mayRestore(p, snap)); v.Blocks() {
 		p.noteFleet(v)
 		return
 	}

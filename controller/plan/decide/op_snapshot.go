@@ -13,10 +13,22 @@ func snapshotCluster(p *planner, _ assess.Operation) { snapshot(p, "") }
 // names the server.
 func snapshot(p *planner, reason string) bool {
 	server, v := serverFor(p, nil, "no server can take a snapshot")
+	v = cmp.Or(p.Cluster.CheckEtcd("a snapshot"), v)
 	if v.Blocks() {
 		p.noteFleet(v)
 		return false
 	}
 	p.add(Decision{Kind: Snapshot, Cause: Requested, Reason: cmp.Or(reason, "of etcd, taken from "+server.Name), Details: Details{Via: server}})
 	return true
+}
+
+// snapshotBeforeUpgrade returns the server that takes the snapshot before an upgrade, or nil. On SQLite it warns instead.
+func snapshotBeforeUpgrade(p *planner) *assess.Guest {
+	if p.Cluster.UsesSQLite() {
+		p.noteFleet(p.Cluster.WarnOfNoSnapshot())
+		return nil
+	}
+
+	server, _ := healthyServer(p, nil)
+	return server
 }

@@ -80,7 +80,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		d.Deletes = manifestDeletes(p, g)
 	}
 	if action.Upgrades(k3s.changes) && g.Want.IsServer() {
-		r.SnapshotVia, _ = healthyServer(p, nil)
+		r.SnapshotVia = snapshotBeforeUpgrade(p)
 	}
 	if vm.reason != "" {
 		d.Disrupts = StopsVM

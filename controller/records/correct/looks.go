@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -146,6 +147,10 @@ func (g *guest) membership(look *homelabv1.GuestLook) {
 	name := cluster.SelfName(k)
 	listed := g.cluster.Lists(name)
 	empty := fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
+	if sqlite := k3s.UsesSQLite(k); sqlite != rec.SQLite && (empty || fact.IsYes(k.GetServerData())) {
+		rec.SQLite = sqlite
+		g.changed = true
+	}
 	if rec.GivenUp && (listed || empty) {
 		rec.GivenUp = false
 		g.changed = true

@@ -1,4 +1,8 @@
-name_file=$1 ca=$2 cert=$3 key=$4
+name_file=$1 ca=$2 cert=$3 key=$4 member=$5 sqlite=$6
+if [ -e "$sqlite" ] && [ ! -e "$member" ]; then
+	section sqlite 2 ls "$sqlite"
+	exit 0
+fi
 section name 2 cat "$name_file"
 section ca 2 cat "$ca"
 section cert 2 cat "$cert"

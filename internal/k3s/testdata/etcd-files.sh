@@ -9,8 +9,12 @@ section() {
 	code=$?
 	printf '\n@@hl end %s %s\n' "$name" "$code"
 }
-set -- '/var/lib/rancher/k3s/server/db/etcd/name' '/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.key'
-name_file=$1 ca=$2 cert=$3 key=$4
+set -- '/var/lib/rancher/k3s/server/db/etcd/name' '/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.key' '/var/lib/rancher/k3s/server/db/etcd/member' '/var/lib/rancher/k3s/server/db/state.db'
+name_file=$1 ca=$2 cert=$3 key=$4 member=$5 sqlite=$6
+if [ -e "$sqlite" ] && [ ! -e "$member" ]; then
+	section sqlite 2 ls "$sqlite"
+	exit 0
+fi
 section name 2 cat "$name_file"
 section ca 2 cat "$ca"
 section cert 2 cat "$cert"

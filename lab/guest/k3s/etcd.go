@@ -93,7 +93,7 @@ func etcdClient(v *tree.View, endpoints ...string) (*clientv3.Client, error) {
 
 // memberName reads or makes db/etcd/name.
 func (p *process) memberName() (string, error) {
-	if b, err := p.v.ReadFile(nameFile); err == nil && len(b) > 0 {
+	if b, err := p.v.ReadFile(p.storeDir() + "/name"); err == nil && len(b) > 0 {
 		return strings.TrimSpace(string(b)), nil
 	}
 	id, err := randomHex(4)
@@ -101,7 +101,7 @@ func (p *process) memberName() (string, error) {
 		return "", err
 	}
 	name := p.name + "-" + id
-	return name, p.v.Put(nameFile, []byte(name), 0o600)
+	return name, p.v.Put(p.storeDir()+"/name", []byte(name), 0o600)
 }
 
 // startEtcd starts this server's member and waits until it serves. Initial is
@@ -112,13 +112,13 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	if text, err := p.v.ReadFile(lostLogFile); err == nil {
 		return nil, errors.New("panic: " + string(text))
 	}
-	if err := p.v.MkdirAll(etcdDir, 0o700); err != nil {
+	if err := p.v.MkdirAll(p.storeDir(), 0o700); err != nil {
 		return nil, err
 	}
 	if err := p.v.MkdirAll("/var/log", 0o755); err != nil {
 		return nil, err
 	}
-	dir, err := p.v.Tree().HostPath(etcdDir)
+	dir, err := p.v.Tree().HostPath(p.storeDir())
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	cfg.ListenPeerUrls = urls(peerURL(p.addr))
 	cfg.AdvertisePeerUrls = urls(peerURL(p.addr))
 	cfg.ListenClientUrls = innerURL(p.addr)
-	cfg.AdvertiseClientUrls = urls(clientURL(p.addr))
+	cfg.AdvertiseClientUrls = urls(p.storeURL())
 	cfg.ClientTLSInfo = transport.TLSInfo{
 		CertFile: file("server-client.crt"), KeyFile: file("server-client.key"), TrustedCAFile: file("server-ca.crt"), ClientCertAuth: true,
 	}

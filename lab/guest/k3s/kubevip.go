@@ -85,7 +85,7 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 // run is the life of the pod. One that is killed leaves the address on the interface.
 func (k kubeVIP) run(ctx context.Context, p *process) {
 	lasts := ms(p.o.Settings().NodeGraceMs)
-	endpoints := []string{clientURL(p.addr)}
+	endpoints := []string{p.storeURL()}
 	var client *clientv3.Client
 	var renewed time.Time
 	for sleep.For(ctx, controllerTick) {

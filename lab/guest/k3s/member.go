@@ -55,6 +55,10 @@ func innerURL(addr string) []url.URL { return urls(fmt.Sprintf("https://%s:%d", 
 
 // lead opens etcd's client port and leads connections to etcd until stop is called.
 func (p *process) lead(ctx context.Context) (stop func(), err error) {
+	if p.sqlite {
+		return func() {}, nil
+	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	l, err := p.o.Listen(ctx, portEtcd)
 	if err != nil {

@@ -37,6 +37,7 @@ type process struct {
 	version string // "v1.35.0+k3s1"
 	name    string // of the node
 	addr    string // of the guest
+	sqlite  bool
 }
 
 func (p *process) logf(level, format string, a ...any) {

@@ -37,7 +37,6 @@ type server struct {
 	etcd      *member
 	client    *clientv3.Client
 	outage    outage
-	sqlite    bool
 	started   time.Time // when the API became ready
 
 	mu    sync.Mutex
@@ -89,7 +88,7 @@ func (p *process) serve(ctx context.Context) error {
 	if err := errors.Join(s.voter(ctx), s.knownPeer(ctx)); err != nil {
 		return err
 	}
-	if s.client, err = etcdClient(p.v, clientURL(p.addr)); err != nil {
+	if s.client, err = etcdClient(p.v, p.storeURL()); err != nil {
 		return err
 	}
 	defer s.client.Close()
@@ -201,7 +200,7 @@ func (s *server) voter(ctx context.Context) error {
 func (s *server) knownPeer(ctx context.Context) error {
 	for {
 		m := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
-		if m == nil || slices.Contains(m.PeerURLs, peerURL(s.addr)) {
+		if m == nil || s.sqlite || slices.Contains(m.PeerURLs, peerURL(s.addr)) {
 			return nil
 		}
 		s.info("Failed to test data store connection: this server is a not a member of the etcd cluster. Found [%s=%s], expect: %[1]s=%[3]s",
@@ -230,6 +229,9 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 	if err := s.chooseDatastore(); err != nil {
 		return nil, err
 	}
+	if s.sqlite && exists(s.v, sqliteLog) {
+		return nil, s.known(text)
+	}
 	if hasMember(s.v) {
 		s.info("Managed etcd cluster bootstrap already complete and initialized")
 		return nil, s.known(text)
@@ -240,20 +242,41 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 	return nil, s.first(text)
 }
 
-const sqliteFile = dataDir + "/server/db/state.db"
+// A server on SQLite keeps its objects in an etcd that only it can reach. That etcd's folder has the name of SQLite's
+// log, so a copy of the database without the log loses data, as in life.
+const (
+	sqliteFile = dataDir + "/server/db/state.db"
+	sqliteLog  = sqliteFile + "-wal"
+)
 
-// chooseDatastore finds out whether the server uses SQLite, and converts that to etcd with cluster-init. Such a
-// server keeps its objects in etcd too, but its Node does not show it, and no server can join.
+// chooseDatastore finds out whether the server uses SQLite, and converts that to etcd with cluster-init.
 func (s *server) chooseDatastore() error {
 	switch has := exists(s.v, sqliteFile); {
+	case hasMember(s.v): // even the data of an earlier attempt wins
 	case has && s.cfg.on("cluster-init"):
 		s.info("Migrating content from sqlite to etcd")
-		return s.v.Rename(sqliteFile, sqliteFile+".migrated")
-	case has, !hasMember(s.v) && !s.cfg.on("cluster-init") && s.cfg.get("server") == "":
+		return errors.Join(s.v.RemoveAll(etcdDir), s.v.Rename(sqliteLog, etcdDir), s.v.Rename(sqliteFile, sqliteFile+".migrated"))
+	case has, !s.cfg.on("cluster-init") && s.cfg.get("server") == "":
 		s.sqlite = true
 		return s.v.Put(sqliteFile, nil, 0o600)
 	}
 	return nil
+}
+
+// storeDir returns the folder of the etcd that has the server's objects.
+func (p *process) storeDir() string {
+	if p.sqlite {
+		return sqliteLog
+	}
+	return etcdDir
+}
+
+// storeURL returns the address of that etcd.
+func (p *process) storeURL() string {
+	if p.sqlite {
+		return innerURL(p.addr)[0].String()
+	}
+	return clientURL(p.addr)
 }
 
 // known is a server that was in the cluster before.

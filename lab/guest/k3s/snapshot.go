@@ -54,6 +54,10 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 	if cfg, _, err := readConfig(p.v, nil, nil); err == nil && cfg.get("node-name") != "" {
 		p.name = strings.ToLower(cfg.get("node-name"))
 	}
+	if exists(p.v, sqliteFile) && !hasMember(p.v) {
+		p.logf("fatal", "Error: etcd datastore disabled")
+		return 1
+	}
 	var err error
 	switch verb {
 	case "save":

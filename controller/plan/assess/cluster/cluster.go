@@ -23,6 +23,8 @@ type State struct {
 	// Etcd is yes when at least one server's etcd listed its members, no when none
 	// did and one says that the quorum is lost.
 	Etcd *homelabv1.Fact
+	// Datastore is unspecified if no server has reported it.
+	Datastore homelabv1.Datastore
 	// Nodes are the Nodes as they are judged, and Reported as Kubernetes lists them. They differ for the Nodes in
 	// WithoutCNI, which count as Ready because people install the CNI themselves.
 	Nodes, Reported []*homelabv1.Node
@@ -54,10 +56,11 @@ type State struct {
 	VIPAnswers *homelabv1.Fact
 	VIPHolder  string
 
-	ownCNI  bool
-	servers []*homelabv1.Node
-	nodes   map[string]*homelabv1.Node
-	volumes localVolumes
+	ownCNI      bool
+	servers     []*homelabv1.Node
+	nodes       map[string]*homelabv1.Node
+	volumes     localVolumes
+	datastoreOn Answer // the server that reported Datastore
 }
 
 // Of merges the answers of the fleet's cluster (see choose), and that of an existing server, which may be nil. A Node
@@ -78,9 +81,10 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 			c.Found = append(c.Found, a.Who)
 		}
 	}
-	answers = c.choose(answers)
+	answers = c.choose(withEtcdViews(answers))
 	members := map[string]*homelabv1.EtcdMember{}
 	for _, a := range answers {
+		c.addDatastore(a)
 		c.merge(a.Who, a.Look, members)
 	}
 	if !fact.IsYes(c.Etcd) && fact.IsYes(existing.GetNodes().GetKnown()) {

@@ -18,28 +18,19 @@ func (c *State) MayJoin() blocker.Reason {
 		return c.WhySplit()
 	case c.Lost != "":
 		return c.WhyLost()
+	case c.CheckDatastore().Blocks():
+		return c.CheckDatastore()
 	case c.Full():
 		return c.MayWrite()
 	case !fact.IsYes(c.API):
 		return blocker.Skipped("the k3s API does not answer" + blocker.Because(c.API))
 	case !fact.IsYes(c.Etcd):
 		return blocker.Skipped("etcd does not answer" + blocker.Because(c.Etcd))
-	case c.LacksEtcd():
-		return convertToEtcd
 	case !c.Tally().Holds():
 		return blocker.Skipped("no quorum: " + c.QuorumText())
 	}
 	return blocker.Reason{}
 }
-
-// LacksEtcd reports whether the cluster answers, and keeps its data in SQLite or another database.
-func (c *State) LacksEtcd() bool { return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Voters == 0 }
-
-// convertToEtcd says how a cluster on SQLite gets embedded etcd.
-var convertToEtcd = blocker.Refused("the cluster of k3s.existing has no embedded etcd: it uses SQLite or an external database").With(
-	remediation.Manual("k3s converts SQLite at its next start; first copy /var/lib/rancher/k3s/server").
-		FollowedBy(remediation.OnHost("that server", "then", "echo 'cluster-init: true' | sudo tee -a /etc/rancher/k3s/config.yaml")).
-		FollowedBy(remediation.OnHost("that server", "then", "sudo systemctl restart k3s")).Then(remediation.Apply))
 
 // AwaitLearner is the way out while etcd has a learner. k3s removes one that does not continue.
 var AwaitLearner = remediation.Wait(time.Time{}, "run it again in 5 minutes")

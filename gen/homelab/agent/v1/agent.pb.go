@@ -1674,7 +1674,9 @@ type CredentialsResponse struct {
 	Nodes *v1.NodesView `protobuf:"bytes,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	// With the join token: the token that this server wants from k3s agents, which is the same by default. Secret. Empty from
 	// an older agent or k3s.
-	AgentToken    []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
+	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
+	// The version, the datastore and the installation of an external server. Unset from older agents.
+	K3S           *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1733,6 +1735,13 @@ func (x *CredentialsResponse) GetNodes() *v1.NodesView {
 func (x *CredentialsResponse) GetAgentToken() []byte {
 	if x != nil {
 		return x.AgentToken
+	}
+	return nil
+}
+
+func (x *CredentialsResponse) GetK3S() *v1.K3SLook {
+	if x != nil {
+		return x.K3S
 	}
 	return nil
 }
@@ -3468,13 +3477,14 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x125\n" +
 	"\x04kind\x18\x02 \x01(\x0e2!.homelab.agent.v1.CredentialsKindR\x04kind\x12'\n" +
 	"\x0fexternal_server\x18\x03 \x01(\tR\x0eexternalServer\x12*\n" +
-	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\"\xb2\x01\n" +
+	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\"\xda\x01\n" +
 	"\x13CredentialsResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\fB\x03\x80\x01\x01R\x06secret\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12+\n" +
 	"\x05nodes\x18\x03 \x01(\v2\x15.homelab.v1.NodesViewR\x05nodes\x12%\n" +
 	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
-	"agentToken\"q\n" +
+	"agentToken\x12&\n" +
+	"\x03k3s\x18\xfe\x03 \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\"q\n" +
 	"\x0fMayLeaveRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\x02 \x01(\v2\x15.homelab.v1.MemberRefR\x06member\">\n" +
@@ -3676,16 +3686,16 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*v1.Event)(nil),               // 70: homelab.v1.Event
 	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
 	(*v1.NodesView)(nil),           // 72: homelab.v1.NodesView
-	(*v1.Fact)(nil),                // 73: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 74: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 75: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 76: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 77: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 78: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 79: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 80: homelab.v1.WorkloadState
-	(*v1.Packages)(nil),            // 81: homelab.v1.Packages
-	(*v1.K3SLook)(nil),             // 82: homelab.v1.K3sLook
+	(*v1.K3SLook)(nil),             // 73: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                // 74: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 75: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 76: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 77: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 78: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 79: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 80: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 81: homelab.v1.WorkloadState
+	(*v1.Packages)(nil),            // 82: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	52, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
@@ -3729,78 +3739,79 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	0,  // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
 	71, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
 	72, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	52, // 41: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	59, // 42: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	73, // 43: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	74, // 44: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	73, // 45: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	57, // 46: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	64, // 47: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	75, // 48: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	51, // 49: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	76, // 50: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	64, // 51: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	77, // 52: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	78, // 53: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	78, // 54: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	77, // 55: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	78, // 56: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	44, // 57: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	75, // 58: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	52, // 59: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	66, // 60: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	65, // 61: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	79, // 62: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	80, // 63: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	81, // 64: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	82, // 65: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,  // 66: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 67: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 68: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 69: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 70: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 71: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 72: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 73: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	20, // 74: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 75: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 76: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 77: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 78: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 79: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 80: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 81: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 82: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 83: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 84: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 85: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 86: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 87: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 88: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 89: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 90: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 91: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 92: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 93: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 94: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	21, // 95: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 96: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 97: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 98: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 99: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 100: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 101: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 102: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 103: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 104: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 105: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 106: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 107: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	87, // [87:108] is the sub-list for method output_type
-	66, // [66:87] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	73, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	52, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	59, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	74, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	75, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	74, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	57, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	64, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	76, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	51, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	77, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	64, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	78, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	79, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	79, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	78, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	79, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	44, // 58: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
+	76, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	52, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	66, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	65, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	80, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	81, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	82, // 65: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	73, // 66: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 67: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 68: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 69: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 70: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 71: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 72: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 73: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 74: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	20, // 75: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 76: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 77: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 78: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 79: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 80: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 81: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 82: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 83: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 84: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 85: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 86: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 87: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 88: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 89: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 90: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 91: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 92: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 93: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 94: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 95: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	21, // 96: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 97: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 98: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 99: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 100: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 101: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 102: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 103: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 104: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 105: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 106: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 107: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 108: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	88, // [88:109] is the sub-list for method output_type
+	67, // [67:88] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }

@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// A server on SQLite counts as the only member of an etcd that answers whenever its API does. So the rules for a single
+// server apply to it. Work that needs a real etcd asks CheckEtcd.
+
+const usesExternal = "the cluster uses an external database (datastore-endpoint), which homelab cannot check, back up or restore"
+
+// EtcdOf returns a server's view of etcd, or the view that stands for its other datastore.
+func EtcdOf(k *homelabv1.K3SLook) *homelabv1.EtcdView {
+	if k.GetDatastore() == homelabv1.Datastore_DATASTORE_EXTERNAL {
+		return &homelabv1.EtcdView{Known: fact.Unknown(usesExternal)}
+	}
+	if !k3s.UsesSQLite(k) {
+		return k.GetEtcd()
+	}
+
+	for _, n := range k.GetNodes().GetNodes() {
+		name := cmp.Or(k.GetInstallation().GetNodeName(), n.GetName()) // a renamed server leaves its old Node behind
+		if n.GetServer() && n.GetName() == name {
+			member := &homelabv1.EtcdMember{Id: k3s.SQLiteMember, Name: name + "-" + k3s.SQLiteMember, Healthy: fact.Yes("")}
+			return &homelabv1.EtcdView{Known: fact.Yes(""), Members: []*homelabv1.EtcdMember{member}}
+		}
+	}
+	return &homelabv1.EtcdView{Known: fact.Unknown("the server uses SQLite, and its API has not listed its Node")}
+}
+
+// withEtcdViews returns a copy of the answers, with the views of EtcdOf.
+func withEtcdViews(answers []Answer) []Answer {
+	answers = slices.Clone(answers)
+	for i, a := range answers {
+		// A guest that was not asked for the Nodes is no server of this cluster.
+		if view := EtcdOf(a.Look); view != a.Look.GetEtcd() && a.Look.GetNodes() != nil {
+			answers[i].Look = proto.CloneOf(a.Look)
+			answers[i].Look.Etcd = view
+		}
+	}
+	return answers
+}
+
+// addDatastore notes a server's datastore. If the servers differ, etcd counts.
+func (c *State) addDatastore(a Answer) {
+	known := a.Look.GetDatastore() != homelabv1.Datastore_DATASTORE_UNSPECIFIED && a.Look.GetNodes() != nil
+	if known && c.Datastore != homelabv1.Datastore_DATASTORE_ETCD {
+		c.Datastore = a.Look.GetDatastore()
+		c.datastoreOn = a
+	}
+}
+
+// UsesSQLite reports whether the cluster has one server, which keeps the data in SQLite.
+func (c *State) UsesSQLite() bool { return c.Datastore == homelabv1.Datastore_DATASTORE_SQLITE }
+
+// CheckDatastore refuses a cluster that is known to have neither embedded etcd nor SQLite.
+func (c *State) CheckDatastore() blocker.Reason {
+	switch {
+	case c.Datastore == homelabv1.Datastore_DATASTORE_EXTERNAL:
+		return blocker.Refused(usesExternal).With(remediation.Manual("manage this cluster with another tool, or move its workloads to a new cluster"))
+	case fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Voters == 0:
+		return blocker.Refused("the cluster of k3s.existing has no embedded etcd: it uses SQLite or an external database").With(
+			remediation.UpgradeHosts.To("older host agents cannot tell which, so upgrade them"))
+	}
+	return blocker.Reason{}
+}
+
+// CheckEtcd refuses work that needs embedded etcd, if the cluster is known to have another datastore.
+func (c *State) CheckEtcd(work string) blocker.Reason {
+	if !c.UsesSQLite() {
+		return c.CheckDatastore()
+	}
+	return blocker.Refused(work + " requires embedded etcd, but the cluster uses SQLite").With(c.conversion())
+}
+
+// conversion returns the way from SQLite to etcd.
+func (c *State) conversion() remediation.Way {
+	server := c.datastoreOn
+	if server.Look == nil {
+		return remediation.Manual("run this command again while the server is reachable, to see how to convert the database")
+	}
+	if release, _, _ := strings.Cut(server.Look.GetVersion(), "+"); slices.Contains(k3s.FailsToConvert, release) {
+		return remediation.Manual("k3s " + release + " may fail to convert the database to etcd, so upgrade k3s to a later patch release first")
+	}
+
+	return c.whileStopped("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversion)
+}
+
+// WarnOfNoSnapshot says that nothing saves the SQLite database before an upgrade.
+func (c *State) WarnOfNoSnapshot() blocker.Reason {
+	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.whileStopped("to copy the database first", k3s.CopySQLite))
+}
+
+// whileStopped returns the way of running a script that stops the server's k3s, and of starting k3s even if the script failed.
+func (c *State) whileStopped(purpose string, script func(unit string) string) remediation.Way {
+	server := c.datastoreOn
+	unit := cmp.Or(server.Look.GetInstallation().GetUnit(), k3s.Server.Unit())
+	return remediation.OnHost(server.Who, purpose, "sudo sh -ec '%s'", script(unit)).FollowedBy(
+		remediation.OnHost(server.Who, "then", "sudo systemctl restart %s", unit))
+}

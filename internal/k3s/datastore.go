@@ -1,0 +1,51 @@
+package k3s
+
+import (
+	"errors"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// SQLiteMember is the id of the etcd member that stands for an SQLite database, and the end of its name.
+const SQLiteMember = "sqlite"
+
+// SQLiteLimits is what a status says about a cluster on SQLite.
+const SQLiteLimits = "The cluster uses SQLite, so it has one server and no etcd snapshots."
+
+// ErrSQLite is the result of asking a server on SQLite for its etcd.
+var ErrSQLite = errors.New("the server uses SQLite, and has no etcd")
+
+// FailsToConvert lists the releases of May 2025, whose conversion from SQLite is broken or suspect (k3s issue 12478).
+var FailsToConvert = []string{"v1.30.13", "v1.31.9", "v1.32.5", "v1.33.1"}
+
+// UsesSQLite reports whether a server or a cluster is known to use SQLite.
+func UsesSQLite(of interface{ GetDatastore() homelabv1.Datastore }) bool {
+	return of.GetDatastore() == homelabv1.Datastore_DATASTORE_SQLITE
+}
+
+// readDatastore chooses as k3s does: etcd's data wins over every setting. in may be nil.
+func readDatastore(found map[string]Reading[bool], in *Installation) homelabv1.Datastore {
+	switch {
+	case !found[EtcdMember].Known, in != nil && in.Role == Agent:
+	case found[EtcdMember].Value:
+		return homelabv1.Datastore_DATASTORE_ETCD
+	case in != nil && in.settings.Get("datastore-endpoint") != "":
+		return homelabv1.Datastore_DATASTORE_EXTERNAL
+	case found[SQLite].Value:
+		return homelabv1.Datastore_DATASTORE_SQLITE
+	}
+	return homelabv1.Datastore_DATASTORE_UNSPECIFIED
+}
+
+// CopySQLite returns a line for sh -e that stops k3s and copies the database with its -wal file. On a server without
+// that database, as after a conversion, the line fails before it changes anything.
+func CopySQLite(unit string) string {
+	return "cd /var/lib/rancher/k3s/server; ls db/state.db; systemctl stop " + unit + "; cp -a db db-$(date +%s)"
+}
+
+// PrepareConversion is CopySQLite, and makes the next start convert the database. k3s would prefer the etcd data of an
+// earlier attempt, so only the copy keeps that.
+func PrepareConversion(unit string) string {
+	const dropIns = ConfigPath + ".d"
+	return CopySQLite(unit) + "; rm -rf db/etcd; mkdir -p " + dropIns + "; echo cluster-init: true >" + dropIns + "/zz-etcd.yaml"
+}
