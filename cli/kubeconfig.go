@@ -51,6 +51,9 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 			if err != nil {
 				return err
 			}
+			if warning := resp.GetWarning(); warning != "" {
+				fmt.Fprintln(env.ErrOut, env.Wrap(warning, 0))
+			}
 			if merge {
 				status, err := client.Ask(cmd.Context(), c.Status, &controllerv1.StatusRequest{})
 				if err != nil {

@@ -63,6 +63,11 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 		}
 		answer.Nodes = nodesView(p.Nodes)
 		answer.K3S = &homelabv1.K3SLook{Version: p.Version.Value, Datastore: p.Datastore, Installation: p.Installation.Description()}
+		if req.GetFindKubeVips() && p.Nodes.Known {
+			if answer.Nodes.KubeVips, err = findKubeVIPs(ctx, sh, serverCallLimit); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return answer, nil
 }

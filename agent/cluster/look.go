@@ -129,6 +129,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		inK3s, nodes, outside []byte
 		etcd                  *homelabv1.EtcdView
 		names                 []string
+		kubeVIPs              map[string]string
 		atVIP                 *homelabv1.Fact
 		manifests             *homelabv1.ManifestsView
 		placed                = known.manifests
@@ -162,6 +163,9 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		})
 		asked.Go(func() { names = servingNames(ctx, sh) })
 		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.need) })
+	}
+	if req.GetFindKubeVips() {
+		asked.Go(func() { kubeVIPs, _ = findKubeVIPs(ctx, sh, limit) }) // after an error, the planner judges by atVIP
 	}
 	outside = check(ctx, sh, system, limit)
 	systemTook = time.Since(began)
@@ -214,6 +218,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	}
 	if req.GetCluster() {
 		seen.K3S.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)
+		seen.K3S.Nodes.KubeVips = kubeVIPs
 		seen.K3S.Etcd = etcd
 		etcd.Space = fillQuota(etcd.GetSpace(), p.Config)
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)

@@ -99,6 +99,9 @@ func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest) 
 		return errdefs.Errorf(errdefs.ErrRefused, "its new manifests would delete %s, which the plan did not name; nothing was changed; %v",
 			strings.Join(unnamed, ", "), remediation.Plan.See())
 	}
+	if l, err = keepSharedVIPObjects(ctx, u, placed, l); err != nil {
+		return err
+	}
 	if err := labelObjects(ctx, u.session, "protect", k3s.ProtectScript, placed.Names(l.Moved)); err != nil {
 		return err
 	}

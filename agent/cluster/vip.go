@@ -106,11 +106,12 @@ func fillVIP(l *homelabv1.K3SLook, vip string, answers *homelabv1.Fact, has k3s.
 }
 
 // releaseVIP removes the virtual IP from a server whose k3s is stopped. kube-vip still runs there,
-// and would leave the address on the interface when k3s's uninstall script kills it.
+// and would leave the address on the interface when k3s's uninstall script kills it. That also applies to the user's
+// own kube-vip, whose pod ends with all others on this server.
 func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
-	res, err := sh.Run(ctx, k3s.VIPManifestScript, nil)
-	vip := k3s.VIPIn(string(res.Stdout))
-	if err != nil || !vip.IsValid() {
+	res, err := sh.Run(ctx, k3s.FindVIPsScript, nil)
+	vips := k3s.VIPsIn(string(res.Stdout))
+	if err != nil || len(vips) == 0 {
 		return err
 	}
 	if err := change(ctx, sh, e, k3s.EndVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
@@ -121,9 +122,42 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 		return err
 	}
 	for _, a := range p.Addresses.Value {
-		if a.Prefix.Addr() == vip && a.Prefix.IsSingleIP() { // an address with a subnet is the guest's own
-			return change(ctx, sh, e, k3s.DropAddressScript(a), "give up "+vip.String(), "change", "address")
+		if vip := a.Prefix.Addr(); slices.Contains(vips, vip) && a.Prefix.IsSingleIP() { // an address with a subnet is the guest's own
+			err = errors.Join(err, change(ctx, sh, e, k3s.DropAddressScript(a), "give up "+vip.String(), "change", "address"))
 		}
 	}
-	return nil
+	return err
+}
+
+// findKubeVIPs asks a server for the user's own kube-vips.
+func findKubeVIPs(ctx context.Context, sh *guest.Shell, limit time.Duration) (map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	sets, err := list[k3s.DaemonSet](ctx, sh, k3s.AllDaemonSets)
+	return k3s.ForeignKubeVIPs(sets), err
+}
+
+// keepSharedVIPObjects counts the RBAC objects of an earlier release's kube-vip as moved, and not as gone, if the
+// user's own kube-vip may need them.
+func keepSharedVIPObjects(ctx context.Context, u *k3sUnit, placed k3s.Placed, l k3s.Losses) (k3s.Losses, error) {
+	ours := placed.Manifests()[k3s.VIPPath]
+	var shared, gone []k3s.ObjectID
+	for _, id := range l.Gone {
+		if id.IsSharedVIPObject() && slices.Contains(ours, id) {
+			shared = append(shared, id)
+		} else {
+			gone = append(gone, id)
+		}
+	}
+	if len(shared) == 0 {
+		return l, nil
+	}
+
+	theirs, err := findKubeVIPs(ctx, u.sh, serverCallLimit)
+	if len(theirs) > 0 {
+		u.e.Inform("keeping the ServiceAccount and the role of kube-vip, because your own kube-vip may use them")
+		l.Gone = gone
+		l.Moved = append(l.Moved, shared...)
+	}
+	return l, err
 }

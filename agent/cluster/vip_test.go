@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -60,6 +63,37 @@ func TestTheHolderOfTheSharedAddressOnlyProvesItsFailure(t *testing.T) {
 		fillVIP(&l, c.vip, c.answers, has)
 		if l.GetVipAnswers().GetTruth() != c.want || l.GetHoldsVip() != c.holds {
 			t.Errorf("%s, %v: %v", c.vip, c.answers, &l)
+		}
+	}
+}
+
+func TestRemovingAReleasedVIPKeepsTheRoleOfTheUsersKubeVIP(t *testing.T) {
+	manifest := k3s.Extras{VIP: netip.MustParseAddr("192.0.2.50"), UpstreamVIPNames: true}.VIPFile()
+	for owner, want := range map[string]int{"hl-kube-vip": 0, "vip": 3} {
+		var protected atomic.Int64
+		s, server, _ := newGuest(t, func(c sshtest.Command) int {
+			switch {
+			case strings.Contains(c.Line, "daemonsets"):
+				fmt.Fprintf(c.Stdout, `{"kind": "DaemonSetList", "items": [{"metadata": {"name": "ds", "annotations": {"objectset.rio.cattle.io/owner-name": %q}},
+					"spec": {"template": {"spec": {"containers": [{"image": %q}]}}}}]}`, owner, k3s.VIPImage)
+			case strings.Contains(c.Line, "prune=false"):
+				names, _ := io.ReadAll(c.Stdin)
+				protected.Add(int64(strings.Count(string(names), "\n")))
+			default:
+				fmt.Fprintf(c.Stdout, "\n@@hl file %s\n%s", manifest.Path, manifest.Text)
+			}
+			return 0
+		})
+		req := &agentv1.RunRequest{Want: server, K3S: &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER}}
+		u := s.newUnit(req, func(*homelabv1.Event) {}, "updating")
+		if err := u.connect(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		err := prepareManifests(t.Context(), u, req)
+		u.close()
+		if got := int(protected.Load()); err != nil || got != want {
+			t.Errorf("with a DaemonSet of %s: protected %d objects (%v), want %d", owner, got, err, want)
 		}
 	}
 }

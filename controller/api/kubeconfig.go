@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"strconv"
@@ -35,14 +36,17 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 			continue
 		}
 		url := k3s.ServerURL(sv.Address)
-		if sp.K3s.Endpoint != "" {
+		warning := ""
+		if why := s.Fleet.Assess(sp, w).CheckVIP(); why != "" {
+			warning = fmt.Sprintf("The virtual IP %s %s, so this kubeconfig uses the server %s. Run this command again when the virtual IP works.", sp.K3s.VIP, why, sv.Guest)
+		} else if sp.K3s.Endpoint != "" {
 			url = endpointURL(sp.K3s.Endpoint)
 		}
 		text, err := k3s.RewriteKubeconfig([]byte(secret.Reveal()), url, sp.Name)
 		if err != nil {
 			return nil, err
 		}
-		return &controllerv1.KubeconfigResponse{Kubeconfig: text}, nil
+		return &controllerv1.KubeconfigResponse{Kubeconfig: text, Warning: warning}, nil
 	}
 	return nil, s.nameSpec(ctx, sp, err)
 }

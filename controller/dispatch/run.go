@@ -34,7 +34,7 @@ type run struct {
 
 func newRun(cfg Config) *run {
 	r := &run{
-		fleet: cfg.Fleet, sp: cfg.Spec, lock: cfg.Lock, fence: cfg.Fence, emit: cfg.Emit, stopped: cfg.Stopped,
+		fleet: cfg.Fleet, sp: records.WithVIPNames(cfg.Spec, cfg.State.Guests), lock: cfg.Lock, fence: cfg.Fence, emit: cfg.Emit, stopped: cfg.Stopped,
 		state: cfg.State, steps: cfg.Plan.GetSteps(),
 	}
 	want, seen := r.inputs(r.state)

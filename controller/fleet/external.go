@@ -54,7 +54,7 @@ func (f *Fleet) askExternalFrom(ctx context.Context, sp *spec.Spec, host, addres
 	defer cancel()
 	return client.Credentials(ctx, &agentv1.CredentialsRequest{
 		Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN, ExternalServer: ExternalServer(sp.K3s.Existing),
-		ExternalHostKey: sp.K3s.Existing.HostKey,
+		ExternalHostKey: sp.K3s.Existing.HostKey, FindKubeVips: sp.K3s.VIP.IsValid(),
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -199,6 +200,9 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 		}
 		return a.search(nil, ways...)
 	case problem.VIPSilent: // a restart of its holder makes kube-vip elect another one
+		if records.IsVIPPending(st.Spec, st.Desired.Guests) {
+			return []remediation.Way{remediation.Plan.To("to see why no server has kube-vip for this address yet")}
+		}
 		if len(st.Quorum.Voters) > 0 {
 			return a.search(nil, remediation.Restart.To("to have kube-vip announce it again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
 		}

@@ -57,7 +57,7 @@ const kernelSetting = "kernel"
 
 // IsLive reports whether k3s picks up changes to a setting's file without a restart.
 func IsLive(setting string) bool {
-	return setting == "endpoint" || strings.HasPrefix(setting, "manifests.")
+	return setting == VIPSetting || strings.HasPrefix(setting, "manifests.")
 }
 
 // Sums returns the digest of each file, keyed by setting.
@@ -79,6 +79,8 @@ type Extras struct {
 	VIP                        netip.Addr        // zero for none
 	Interface                  string            // for VIP; "" means the default route's interface
 	Config                     map[string]any    // the member's k3s.config
+	// UpstreamVIPNames gives kube-vip's objects the names from its documentation, as earlier releases did.
+	UpstreamVIPNames bool `json:"-"`
 }
 
 // Paths of these files in a guest. On servers, k3s watches ManifestsDir.
@@ -110,7 +112,7 @@ func (x Extras) Files(r Role) []File {
 		all = append(all, File{Setting: "manifests." + name, Path: ManifestsDir + "hl-" + name + ".yaml", Text: x.Manifests[name]})
 	}
 	if x.VIP.IsValid() {
-		all = append(all, File{Setting: "endpoint", Path: ManifestsDir + "hl-kube-vip.yaml", Text: vipManifest(x.VIP, x.Interface)})
+		all = append(all, x.VIPFile())
 	}
 	return all
 }

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -25,5 +26,12 @@ func TestFilesBesideTheConfiguration(t *testing.T) {
 	}
 	if all := (Extras{}).Files(Server); len(all) > 0 {
 		t.Error(all)
+	}
+}
+
+func TestVIPsAreFoundInOurManifestAndInAnEnvironment(t *testing.T) {
+	out := Extras{VIP: netip.MustParseAddr("192.0.2.79")}.VIPFile().Text + "PATH=/bin\x00bgp_peeraddress=192.0.2.1\x00address=192.0.2.80\x00"
+	if got, want := fmt.Sprint(VIPsIn(out)), "[192.0.2.79 192.0.2.80]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -3,6 +3,7 @@ package k3s
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strings"
 )
 
@@ -14,22 +15,57 @@ const VIPImage = "ghcr.io/kube-vip/kube-vip:v0.9.2"
 // and another takes over within seconds if that server fails. kube-vip talks only to its local API
 // server. Pods outlive k3s, so through another server it could renew its lease while nothing
 // answers at the address.
-func vipManifest(vip netip.Addr, iface string) string {
-	if iface != "" {
-		iface = fmt.Sprintf("\n        - {name: vip_interface, value: %q}", iface)
+func (x Extras) vipManifest() string {
+	iface := ""
+	if x.Interface != "" {
+		iface = fmt.Sprintf("\n        - {name: vip_interface, value: %q}", x.Interface)
 	}
-	return strings.NewReplacer("ADDRESS", vip.String(), "BITS", fmt.Sprint(vip.BitLen()), "IMAGE", VIPImage, "INTERFACE", iface).Replace(vipText)
+
+	text := vipText
+	if !x.UpstreamVIPNames {
+		text = ownVIPNames.Replace(text)
+	}
+	return strings.NewReplacer("ADDRESS", x.VIP.String(), "BITS", fmt.Sprint(x.VIP.BitLen()), "IMAGE", VIPImage, "INTERFACE", iface).Replace(text)
 }
 
-// VIPManifestScript prints a server's kube-vip manifest, if it has one; see VIPIn.
-const VIPManifestScript = "cat " + ManifestsDir + "hl-kube-vip.yaml 2>/dev/null || :\n"
+// ownVIPNames replaces all that vipText would share with the user's own kube-vip: object names, labels, the lease,
+// and the metrics port on the host's network.
+var ownVIPNames = strings.NewReplacer(
+	"kube-vip", "homelab-kube-vip",
+	"plndr-cp-lock", "homelab-kube-vip",
+	"[manager]", `[manager, "--prometheusHTTPServer=:21120"]`,
+)
 
-// VIPIn returns the virtual IP in a kube-vip manifest, or the zero address.
-func VIPIn(manifest string) netip.Addr {
-	_, rest, _ := strings.Cut(manifest, `{name: address, value: "`)
-	text, _, _ := strings.Cut(rest, `"`)
-	vip, _ := netip.ParseAddr(text)
-	return vip
+// The manifest of k3s.endpoint.vip.
+const (
+	VIPSetting = "endpoint"
+	VIPPath    = ManifestsDir + vipAddon + ".yaml"
+	vipAddon   = "hl-kube-vip"
+	// UpstreamVIPRole is the ClusterRole in kube-vip's documentation.
+	UpstreamVIPRole = "system:kube-vip-role"
+)
+
+// VIPFile returns the kube-vip manifest. x.VIP must be valid.
+func (x Extras) VIPFile() File {
+	return File{Setting: VIPSetting, Path: VIPPath, Text: x.vipManifest()}
+}
+
+// FindVIPsScript prints our kube-vip manifest, and the environment of each running kube-vip; see VIPsIn.
+const FindVIPsScript = scriptEnv + "cat " + VIPPath + ` 2>/dev/null
+for pid in $(pgrep -x kube-vip); do cat "/proc/$pid/environ"; done
+exit 0
+`
+
+var vipPattern = regexp.MustCompile(`(?:\{name: address, value: "|\x00(?:vip_)?address=)([0-9a-fA-F.:]+)`)
+
+// VIPsIn returns the virtual IPs in the output of FindVIPsScript.
+func VIPsIn(out string) (vips []netip.Addr) {
+	for _, match := range vipPattern.FindAllStringSubmatch(out, -1) {
+		if vip, err := netip.ParseAddr(match[1]); err == nil {
+			vips = append(vips, vip)
+		}
+	}
+	return vips
 }
 
 // EndVIPScript kills kube-vip on a server whose k3s is stopped.
@@ -41,6 +77,7 @@ func DropAddressScript(a Address) string {
 	return scriptEnv + fmt.Sprintf("ip addr del %s dev %s || ! ip -o addr | grep -qF ' %[1]s '\n", a.Prefix, quote(a.Interface))
 }
 
+// vipText must not change, because released clusters are recognised by its digest.
 const vipText = `apiVersion: v1
 kind: ServiceAccount
 metadata: {name: kube-vip, namespace: kube-system}

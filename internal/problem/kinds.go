@@ -234,7 +234,7 @@ var Kinds = []KindInfo{
 	{EtcdFilling, CheckCluster, TopicEtcd, Warning, 0, "etcd's database has 80 % of its quota", "`hlctl k3s defrag`, or raise the quota"},
 	{EtcdCorrupt, CheckCluster, TopicEtcd, Critical, 0, "etcd found that its members have different data (alarm CORRUPT)", "[restore a snapshot](k3s.md#restore-the-cluster-from-a-snapshot)"},
 	{EtcdSlow, CheckCluster, "", Warning, 0, "For ten minutes, 1 % of a server's writes to etcd's log took over 500 ms. k3s then loses its leader, or ends. Critical while that k3s is down; it is restarted, but not recreated. The problem ends after ten minutes below 250 ms, or when the disk has moved. `hlctl k3s members` shows the number", "take other load off the storage, or on the host: `qm disk move` to an SSD"},
-	{VIPSilent, CheckCluster, "", Critical, shortly, "The servers answer, but not at the shared address (`k3s.endpoint.vip`)", "`hlctl guests restart` with the server that has the address"},
+	{VIPSilent, CheckCluster, "", Critical, shortly, "The servers answer, but not at the shared address (`k3s.endpoint.vip`)", "`hlctl guests restart` with the server that has the address, or `hlctl plan` if kube-vip is not deployed yet"},
 	{NoCNI, CheckCluster, "", Warning, later, "With `flannel-backend: none`, Nodes are not Ready until a CNI runs on them. homelab repairs nothing for that", "[install a CNI](neighbours.md#cilium), or check its pods"},
 	{NodeCordoned, CheckCluster, "", Warning, later, "A Node takes no new pods. A person, a tool such as kured, or an interrupted run cordoned it", "`kubectl uncordon NODE`; after an interrupted run: `hlctl apply`"},
 	{SnapshotOverdue, CheckCluster, "", Warning, 0, "The periodic etcd snapshot is late, or has failed", "`hlctl k3s snapshot`"},

@@ -9,7 +9,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -29,17 +28,7 @@ func NewAddress(g *spec.Guest, nic int, rec *records.Guest) bool {
 // NewVIP reports whether the Spec has a k3s.endpoint.vip that no server has got yet. The other servers of a cluster in
 // k3s.existing may have it.
 func NewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
-	if sp.K3s == nil || !sp.K3s.VIP.IsValid() || sp.K3s.Existing != nil {
-		return false
-	}
-	const setting = "endpoint"
-	sum := k3s.Sums(k3s.Extras{VIP: sp.K3s.VIP, Interface: sp.K3s.Interface}.Files(k3s.Server))[setting]
-	for name, rec := range guests {
-		if sp.Guests[name] != nil && !rec.Deleted && rec.K3sFiles[setting] == sum {
-			return false
-		}
-	}
-	return true
+	return records.IsVIPPending(sp, guests) && sp.K3s.Existing == nil
 }
 
 // OtherAddressOwner names the machine that has an address, unless that is a guest of this Spec. Otherwise it returns "".

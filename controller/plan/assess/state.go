@@ -60,7 +60,8 @@ type State struct {
 	// UnhealthyMembers are the members on enabled hosts that have joined and are not healthy now.
 	UnhealthyMembers []*Guest
 	Kept             []KeptDisk // sorted by guest, oldest first
-	VIPTaken         string     // the machine that has k3s.endpoint.vip as its own address, if any
+	VIPTaken         string     // the machine that has k3s.endpoint.vip as its own address, or else VIPProvider
+	VIPProvider      string     // the user's own program that provides the API at k3s.endpoint.vip, if any
 
 	capacity       *Capacity
 	noRecord       records.Guest // shared by the guests without one
@@ -76,6 +77,7 @@ type State struct {
 
 // Of assesses a fleet. Each part below reads only the parts above it.
 func Of(want Desired, seen Observed, now time.Time) *State {
+	want.Spec = records.WithVIPNames(want.Spec, want.Guests)
 	n := len(want.Spec.Guests)
 	st := &State{Desired: want, Spec: want.Spec, Now: now, byName: make(map[string]*Guest, n), byNode: make(map[string]*Guest, n), k3sSettings: k3s.KnownSettings{}}
 	st.Fleet = inventory.New(inventory.Input{
@@ -115,7 +117,8 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		st.Cluster.Lost = st.Quorum.clusterLost()
 		st.ClusterExists = st.Spec.K3s != nil && clusterExists(st)
 	}
-	st.VIPTaken = vipOwner(st)
+	st.VIPProvider = vipProvider(st)
+	st.VIPTaken = cmp.Or(vipOwner(st), st.VIPProvider)
 
 	findUsedAddresses(st)
 	for _, g := range slices.Concat(st.Guests, st.Quorum.Dropped()) {

@@ -74,6 +74,9 @@ var AddCNI = remediation.Edit("k3s.manifests", "", "add a CNI such as Cilium to 
 
 // OtherVIP returns the way out of a shared address that a machine has as its own.
 func (st *State) OtherVIP() remediation.Way {
+	if st.VIPProvider != "" && st.VIPTaken == st.VIPProvider {
+		return st.Edit("k3s.endpoint", "to keep using that address, write \"endpoint: %s\" without vip", st.Spec.K3s.VIP).Then(remediation.Apply)
+	}
 	return st.Edit("k3s.endpoint.vip", "choose a free one that DHCP does not give out").Then(remediation.Apply)
 }
 

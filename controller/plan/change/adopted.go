@@ -47,7 +47,9 @@ func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 		put("k3s.version", sp.K3s.Version)
 		put("k3s.config", sp.K3s.ConfigOf(g.K3s))
 		files := map[string]string{}
-		for _, f := range sp.K3s.FilesOf(g.K3s) {
+		cluster := *sp.K3s
+		cluster.UpstreamVIPNames = true // stored digests have these names
+		for _, f := range cluster.FilesOf(g.K3s) {
 			files[f.Setting] = f.Sum()
 		}
 		put("files of k3s", files)

@@ -105,6 +105,10 @@ func joinAll(p *planner, guests []*assess.Guest) {
 			p.block(g, Join, strayVIP.After("does not join: "))
 			continue
 		}
+		if p.VIPProvider != "" && g.Want.IsServer() { // a server brings our kube-vip with it
+			p.block(g, Join, blocker.Refused("does not join: k3s.endpoint.vip is the address of "+p.VIPProvider).With(p.OtherVIP()))
+			continue
+		}
 		if stranger != nil && g.Want.IsServer() {
 			p.block(g, Join, blocker.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time",
 				cluster.MemberName(stranger))).With(cluster.AwaitLearner))

@@ -200,6 +200,7 @@ func unreadyServer(p *planner, want k3s.Version, hasNewer, ready func(k3s.Versio
 
 // warnOfVIP warns of a host or guest that has the API's shared address as its own.
 func warnOfVIP(p *planner) {
+	warnOfSharedVIPRole(p)
 	if p.VIPTaken != "" {
 		p.noteFleet(blocker.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip", p.VIPTaken, p.Spec.K3s.VIP)).With(p.OtherVIP()))
 	}

@@ -1,7 +1,10 @@
 package decide
 
 import (
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
@@ -59,4 +62,18 @@ func warnOfDeletes(p *planner) {
 		}
 	}
 	p.noteFleet(blocker.Warning(text))
+}
+
+// warnOfSharedVIPRole warns of a manifest that has the same ClusterRole as the kube-vip of an earlier release.
+func warnOfSharedVIPRole(p *planner) {
+	if p.Spec.K3s == nil || !p.Spec.K3s.UpstreamVIPNames {
+		return
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(p.Spec.K3s.Manifests)) {
+		if strings.Contains(p.Spec.K3s.Manifests[name], k3s.UpstreamVIPRole) {
+			text := fmt.Sprintf("the manifest %s and k3s.endpoint.vip both use the ClusterRole %s, so one can overwrite the other", name, k3s.UpstreamVIPRole)
+			p.noteFleet(blocker.Warning(text).With(p.Edit("k3s.manifests", "rename the objects of your own kube-vip")))
+		}
+	}
 }

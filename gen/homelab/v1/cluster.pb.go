@@ -499,7 +499,10 @@ type NodesView struct {
 	// Whether local_volumes is filled. Unset from older agents.
 	ListsLocalVolumes bool `protobuf:"varint,5,opt,name=lists_local_volumes,json=listsLocalVolumes,proto3" json:"lists_local_volumes,omitempty"`
 	// The claims of all bound volumes, local or not, by the volume's name. Empty from older agents.
-	Claims        map[string]string `protobuf:"bytes,300,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Claims map[string]string `protobuf:"bytes,300,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The kube-vip DaemonSets that homelab did not deploy, by NAMESPACE/NAME. The value is the address at which the
+	// DaemonSet provides the API, and is empty if it names none. Missing if not asked for or unreadable, and from older agents.
+	KubeVips      map[string]string `protobuf:"bytes,520,rep,name=kube_vips,json=kubeVips,proto3" json:"kube_vips,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -572,6 +575,13 @@ func (x *NodesView) GetListsLocalVolumes() bool {
 func (x *NodesView) GetClaims() map[string]string {
 	if x != nil {
 		return x.Claims
+	}
+	return nil
+}
+
+func (x *NodesView) GetKubeVips() map[string]string {
+	if x != nil {
+		return x.KubeVips
 	}
 	return nil
 }
@@ -1872,15 +1882,19 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
 	"\rManifestsView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
-	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xf7\x02\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xf7\x03\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
 	"\rvolumes_known\x18\x03 \x01(\v2\x10.homelab.v1.FactR\fvolumesKnown\x12<\n" +
 	"\rlocal_volumes\x18\x04 \x03(\v2\x17.homelab.v1.LocalVolumeR\flocalVolumes\x12.\n" +
 	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\x12:\n" +
-	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x1a9\n" +
+	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x12A\n" +
+	"\tkube_vips\x18\x88\x04 \x03(\v2#.homelab.v1.NodesView.KubeVipsEntryR\bkubeVips\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
+	"\rKubeVipsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\vLocalVolume\x12\x12\n" +
@@ -2030,7 +2044,7 @@ func file_homelab_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_homelab_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                     // 0: homelab.v1.Role
 	(K3SLayout)(0),                // 1: homelab.v1.K3sLayout
@@ -2052,37 +2066,39 @@ var file_homelab_v1_cluster_proto_goTypes = []any{
 	(*K3SFile)(nil),               // 17: homelab.v1.K3sFile
 	(*K3SInstallation)(nil),       // 18: homelab.v1.K3sInstallation
 	nil,                           // 19: homelab.v1.NodesView.ClaimsEntry
-	nil,                           // 20: homelab.v1.K3sInstallation.EnvEntry
-	(*Fact)(nil),                  // 21: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	nil,                           // 20: homelab.v1.NodesView.KubeVipsEntry
+	nil,                           // 21: homelab.v1.K3sInstallation.EnvEntry
+	(*Fact)(nil),                  // 22: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
 }
 var file_homelab_v1_cluster_proto_depIdxs = []int32{
-	21, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
-	21, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
+	22, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
+	22, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
 	4,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
-	21, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
+	22, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
 	3,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
-	21, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
+	22, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
 	7,  // 6: homelab.v1.NodesView.local_volumes:type_name -> homelab.v1.LocalVolume
 	19, // 7: homelab.v1.NodesView.claims:type_name -> homelab.v1.NodesView.ClaimsEntry
-	21, // 8: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	21, // 9: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
-	8,  // 10: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	10, // 11: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
-	22, // 12: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	12, // 13: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	13, // 14: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
-	0,  // 15: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	17, // 16: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	16, // 17: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
-	1,  // 18: homelab.v1.K3sInstallation.layout:type_name -> homelab.v1.K3sLayout
-	0,  // 19: homelab.v1.K3sInstallation.role:type_name -> homelab.v1.Role
-	20, // 20: homelab.v1.K3sInstallation.env:type_name -> homelab.v1.K3sInstallation.EnvEntry
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	20, // 8: homelab.v1.NodesView.kube_vips:type_name -> homelab.v1.NodesView.KubeVipsEntry
+	22, // 9: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	22, // 10: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	8,  // 11: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
+	10, // 12: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
+	23, // 13: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	12, // 14: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	13, // 15: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	0,  // 16: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
+	17, // 17: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	16, // 18: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
+	1,  // 19: homelab.v1.K3sInstallation.layout:type_name -> homelab.v1.K3sLayout
+	0,  // 20: homelab.v1.K3sInstallation.role:type_name -> homelab.v1.Role
+	21, // 21: homelab.v1.K3sInstallation.env:type_name -> homelab.v1.K3sInstallation.EnvEntry
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }
@@ -2097,7 +2113,7 @@ func file_homelab_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_cluster_proto_rawDesc), len(file_homelab_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -19,19 +19,23 @@ func (s *server) configMaps(mux *http.ServeMux) {
 }
 
 func (s *server) listConfigMaps(w http.ResponseWriter, r *http.Request) {
+	s.listDeployed(w, r, "ConfigMap", deployedKey("configmaps", r.PathValue("ns"), ""))
+}
+
+func (s *server) listDeployed(w http.ResponseWriter, r *http.Request, kind, prefix string) {
 	if !may(w, r, "") {
 		return
 	}
-	got, err := s.client.Get(r.Context(), deployedKey("configmaps", r.PathValue("ns"), ""), clientv3.WithPrefix())
+	got, err := s.client.Get(r.Context(), prefix, clientv3.WithPrefix())
 	if err != nil {
-		failed(w, "configmaps", "", err)
+		failed(w, deployedKinds[kind], "", err)
 		return
 	}
 	out := []json.RawMessage{}
 	for _, kv := range got.Kvs {
 		out = append(out, kv.Value)
 	}
-	reply(w, listOf("ConfigMapList", out, got.Header.Revision))
+	reply(w, listOf(kind+"List", out, got.Header.Revision))
 }
 
 func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {

@@ -30,6 +30,7 @@ type object struct {
 		Namespace string            `yaml:"namespace"`
 		Labels    map[string]string `yaml:"labels"`
 	} `yaml:"metadata"`
+	Spec any `yaml:"spec"`
 }
 
 // run looks at the files again and again: every 15 s in life.

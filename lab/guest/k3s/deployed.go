@@ -25,7 +25,7 @@ const (
 )
 
 // deployedKinds are the kinds that a manifest can make here, with their resources. Of an object only its
-// metadata are kept.
+// metadata are kept, and the spec of a DaemonSet.
 var deployedKinds = map[string]string{
 	"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims", "DaemonSet": "daemonsets", "HelmChart": "helmcharts",
 }
@@ -115,6 +115,9 @@ func (s *store) deploy(ctx context.Context, addon string, objects []object) erro
 			for label := range strings.FieldsSeq(d.Meta.Annotations[annoApplied]) {
 				delete(d.Meta.Labels, label)
 			}
+			if o.Kind == "DaemonSet" {
+				d.Spec = o.Spec
+			}
 			maps.Copy(d.Meta.Labels, o.Meta.Labels)
 			d.Meta.Annotations = map[string]string{annoOwner: addon, annoApplied: strings.Join(slices.Sorted(maps.Keys(o.Meta.Labels)), " ")}
 			return nil
@@ -155,6 +158,9 @@ func (s *store) dropDeployed(ctx context.Context, key string, o namespaceObject)
 
 // deployed lets those objects be read, and their labels be changed.
 func (s *server) deployed(mux *http.ServeMux) {
+	mux.HandleFunc("GET /apis/apps/v1/daemonsets", s.authorized(func(w http.ResponseWriter, r *http.Request) {
+		s.listDeployed(w, r, "DaemonSet", "/registry/daemonsets/")
+	}))
 	for _, resource := range deployedKinds {
 		path := deployedPath(resource, "{ns}", "{name}")
 		mux.HandleFunc("GET "+path, s.authorized(func(w http.ResponseWriter, r *http.Request) {

@@ -19,7 +19,7 @@ const (
 	vipPod      = "kube-vip"
 	vipManifest = manifestsDir + "/hl-kube-vip.yaml"
 	// VIPLeaseKey is the key in etcd of the lease whose holder has the shared address.
-	VIPLeaseKey = "/registry/leases/kube-system/plndr-cp-lock"
+	VIPLeaseKey = "/registry/leases/kube-system/homelab-kube-vip"
 	// SilentVIPFile makes a server keep the shared address and its lease, while nothing answers there. A boot removes it.
 	SilentVIPFile = "/run/vip-silent"
 )

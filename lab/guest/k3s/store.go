@@ -207,6 +207,7 @@ type namespaceObject struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
 	Meta       meta   `json:"metadata"`
+	Spec       any    `json:"spec,omitempty"` // only of a DaemonSet
 }
 
 // found makes what every cluster has from its first moment on.

@@ -55,6 +55,8 @@ type State struct {
 	// guest that has that address.
 	VIPAnswers *homelabv1.Fact
 	VIPHolder  string
+	// KubeVIPs are the user's own kube-vips; see NodesView.kube_vips.
+	KubeVIPs map[string]string
 
 	ownCNI      bool
 	servers     []*homelabv1.Node
@@ -98,6 +100,9 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	return c
 }
 
+// IsVIPInUse reports whether a server holds the virtual IP, or has reached the API there.
+func (c *State) IsVIPInUse() bool { return c.VIPHolder != "" || fact.IsYes(c.VIPAnswers) }
+
 func hasK3s(k *homelabv1.K3SLook) bool {
 	hasData := fact.IsYes(k.GetServerData()) || fact.IsYes(k.GetAgentData())
 	runs := fact.IsYes(k.GetServerActive()) || fact.IsYes(k.GetAgentActive())
@@ -116,6 +121,9 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		}
 	}
 	keepBest(&c.VIPAnswers, k.GetVipAnswers(), who)
+	if found := k.GetNodes().GetKubeVips(); len(found) > 0 {
+		c.KubeVIPs = found
+	}
 	if k.GetHoldsVip() {
 		c.VIPHolder = who
 	}

@@ -99,6 +99,8 @@ type LookRequest struct {
 	Folders []string `protobuf:"bytes,210,rep,name=folders,proto3" json:"folders,omitempty"`
 	// The folders of pods' volumes outside k3s's storage folder.
 	VolumeFolders []string `protobuf:"bytes,300,rep,name=volume_folders,json=volumeFolders,proto3" json:"volume_folders,omitempty"`
+	// Whether to fill NodesView.kube_vips.
+	FindKubeVips  bool `protobuf:"varint,520,opt,name=find_kube_vips,json=findKubeVips,proto3" json:"find_kube_vips,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +175,13 @@ func (x *LookRequest) GetVolumeFolders() []string {
 		return x.VolumeFolders
 	}
 	return nil
+}
+
+func (x *LookRequest) GetFindKubeVips() bool {
+	if x != nil {
+		return x.FindKubeVips
+	}
+	return false
 }
 
 // ObserveRequest asks for an observation.
@@ -1601,8 +1610,10 @@ type CredentialsRequest struct {
 	ExternalServer string `protobuf:"bytes,3,opt,name=external_server,json=externalServer,proto3" json:"external_server,omitempty"`
 	// The external server's SSH host key, authorized_keys format.
 	ExternalHostKey string `protobuf:"bytes,4,opt,name=external_host_key,json=externalHostKey,proto3" json:"external_host_key,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether to fill NodesView.kube_vips.
+	FindKubeVips  bool `protobuf:"varint,520,opt,name=find_kube_vips,json=findKubeVips,proto3" json:"find_kube_vips,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CredentialsRequest) Reset() {
@@ -1661,6 +1672,13 @@ func (x *CredentialsRequest) GetExternalHostKey() string {
 		return x.ExternalHostKey
 	}
 	return ""
+}
+
+func (x *CredentialsRequest) GetFindKubeVips() bool {
+	if x != nil {
+		return x.FindKubeVips
+	}
+	return false
 }
 
 // CredentialsResponse holds the secret.
@@ -3339,14 +3357,15 @@ var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\xc0\x01\n" +
+	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\xe7\x01\n" +
 	"\vLookRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\bR\acluster\x12\x10\n" +
 	"\x03vip\x18\x03 \x01(\tR\x03vip\x12\x17\n" +
 	"\aca_hash\x18\x04 \x01(\tR\x06caHash\x12\x19\n" +
 	"\afolders\x18\xd2\x01 \x03(\tR\afolders\x12&\n" +
-	"\x0evolume_folders\x18\xac\x02 \x03(\tR\rvolumeFolders\"|\n" +
+	"\x0evolume_folders\x18\xac\x02 \x03(\tR\rvolumeFolders\x12%\n" +
+	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"|\n" +
 	"\x0eObserveRequest\x123\n" +
 	"\x05looks\x18\x01 \x03(\v2\x1d.homelab.agent.v1.LookRequestR\x05looks\x12\x14\n" +
 	"\x05fresh\x18\x02 \x01(\bR\x05fresh\x12\x1f\n" +
@@ -3472,12 +3491,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x06stdout\x18\x01 \x01(\fH\x00R\x06stdout\x12\x18\n" +
 	"\x06stderr\x18\x02 \x01(\fH\x00R\x06stderr\x12\x14\n" +
 	"\x04exit\x18\x03 \x01(\x05H\x00R\x04exitB\x06\n" +
-	"\x04part\"\xcb\x01\n" +
+	"\x04part\"\xf2\x01\n" +
 	"\x12CredentialsRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x125\n" +
 	"\x04kind\x18\x02 \x01(\x0e2!.homelab.agent.v1.CredentialsKindR\x04kind\x12'\n" +
 	"\x0fexternal_server\x18\x03 \x01(\tR\x0eexternalServer\x12*\n" +
-	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\"\xda\x01\n" +
+	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\x12%\n" +
+	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"\xda\x01\n" +
 	"\x13CredentialsResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\fB\x03\x80\x01\x01R\x06secret\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12+\n" +

@@ -3582,7 +3582,9 @@ func (*KubeconfigRequest) Descriptor() ([]byte, []int) {
 type KubeconfigResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The content of the file, with a server address that the caller can reach. Secret.
-	Kubeconfig    []byte `protobuf:"bytes,1,opt,name=kubeconfig,proto3" json:"kubeconfig,omitempty"`
+	Kubeconfig []byte `protobuf:"bytes,1,opt,name=kubeconfig,proto3" json:"kubeconfig,omitempty"`
+	// Why the file has a server's address instead of the Spec's virtual IP; empty otherwise.
+	Warning       string `protobuf:"bytes,520,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3622,6 +3624,13 @@ func (x *KubeconfigResponse) GetKubeconfig() []byte {
 		return x.Kubeconfig
 	}
 	return nil
+}
+
+func (x *KubeconfigResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // VersionRequest asks for the version.
@@ -7691,11 +7700,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\fH\x00R\x06stderr\x12\x14\n" +
 	"\x04exit\x18\x03 \x01(\x05H\x00R\x04exitB\x06\n" +
 	"\x04part\"\x13\n" +
-	"\x11KubeconfigRequest\"9\n" +
+	"\x11KubeconfigRequest\"T\n" +
 	"\x12KubeconfigResponse\x12#\n" +
 	"\n" +
 	"kubeconfig\x18\x01 \x01(\fB\x03\x80\x01\x01R\n" +
-	"kubeconfig\"2\n" +
+	"kubeconfig\x12\x19\n" +
+	"\awarning\x18\x88\x04 \x01(\tR\awarning\"2\n" +
 	"\x0eVersionRequest\x12 \n" +
 	"\vrevocations\x18\x01 \x01(\x03R\vrevocations\"\x82\x01\n" +
 	"\x0fVersionResponse\x12\x18\n" +
