@@ -185,7 +185,12 @@ func (s *Service) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*ag
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	return s.updater.Inspect(ctx, req)
+	resp, err := s.updater.Inspect(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	resp.K3S = s.cluster.Looker.InspectVMs(ctx, req.GetK3SVmids())
+	return resp, nil
 }
 
 // ListSnapshots lists the etcd snapshots stored on this host.

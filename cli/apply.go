@@ -49,6 +49,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 				return err
 			}
 			q.ignoreBudgets = o.ignoreBudgets
+			q.takeOver = o.takeOver
 			o.command = typedCommand(cmd)
 			q.setPrune(prune)
 			if newCluster {
@@ -63,6 +64,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 	noRestartFlag(cmd, &noRestart)
 	pruneFlag(cmd, &prune)
 	budgetsFlag(cmd, &o.ignoreBudgets)
+	takeOverFlag(cmd, &o.takeOver)
 	cmd.Flags().BoolVar(&newCluster, "new-cluster", false, "give up a cluster that is lost, and start a new, empty one")
 	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm --new-cluster")
 	newSpecFlag(cmd, &o.newSpec)

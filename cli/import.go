@@ -10,11 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/fromapi"
 	"github.com/homeiac/homelab/cli/importer"
 	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // importDoc is one guest of an import in JSON.
@@ -44,6 +47,9 @@ func importCommand(env *command.Env) *cobra.Command {
 memory, disks, networks, devices, start order, tags and more. It changes nothing on the
 hosts. Comments above the guest list settings for which the Spec has no key.
 
+Through the QEMU guest agent, it also reads the k3s in each VM: the role, the Node name,
+the version and the effective settings. Secrets are never written.
+
 The names of networks and storages are those of homelab.yaml (-f FILE). Without that
 file, import prints a whole Spec.
 
@@ -53,7 +59,7 @@ file, import prints a whole Spec.
 
 That changes no setting. Later, apply changes the VM when you change the Spec.
 
---all prints all VMs that are not in the Spec yet, except templates.
+--all prints all VMs that are in no Spec yet, except templates.
 
 ` + fromapi.Help + `
 It needs no controller.
@@ -107,6 +113,11 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	for _, one := range left {
 		fmt.Fprintln(env.ErrOut, "left out:", one)
 	}
+	if do.api.URL != "" {
+		fmt.Fprintln(env.ErrOut, "--from-api cannot look inside the VMs, so k3s is not detected.")
+	} else if err := inspectK3s(cmd.Context(), env, vms, &file); err != nil {
+		return err
+	}
 	if len(vms) == 0 {
 		fmt.Fprintln(env.ErrOut, "Every VM that can be seen is in the Spec.")
 	} else if err := printImport(env.Terminal, resp, file, vms, do); err != nil {
@@ -129,6 +140,21 @@ func inventory(ctx context.Context, env *command.Env, do importOptions) (importe
 		return importer.Inventory{}, err
 	}
 	return importer.OfCluster(read.Cluster), nil
+}
+
+// inspectK3s reads the k3s in the VMs to import, and in the servers that the file has already.
+func inspectK3s(ctx context.Context, env *command.Env, vms []importer.VM, file *importer.File) error {
+	c, err := env.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	importer.ReadK3s(vms, file, func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error) {
+		resp, err := client.Ask(ctx, c.InspectK3S, &controllerv1.InspectK3SRequest{Host: host, Vmids: vmids})
+		return resp.GetK3S(), err
+	})
+	return ctx.Err()
 }
 
 // specToAddTo reads the Spec for an import. A missing or empty file counts as no Spec.
@@ -185,6 +211,9 @@ func hintImport(term *terminal.Terminal, im *importer.Import, do importOptions, 
 		say("These lines belong below line %d of %s; --write puts them there.", line, do.file)
 	default:
 		say("These lines belong at the end of %s; --write puts them there.", do.file)
+	}
+	for _, line := range im.Findings {
+		say("%s", term.Wrap(line, 0))
 	}
 	if im.Open() {
 		say("First follow the comments, until this reports no error: hlctl validate -f %s", do.file)

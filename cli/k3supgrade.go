@@ -24,6 +24,9 @@ servers first. Each must be Ready and stay healthy before the next one. If a mem
 does not, it gets its old version back and the upgrade stops. It keeps a version that
 may have changed its data. To continue, run the same command again.
 
+A node whose k3s another tool has installed is upgraded only after its takeover, which
+you confirm once with --take-over.
+
 You cannot skip a minor version. From v1.33.11 on, k3s has etcd 3.6: upgrade first to
 a release with etcd 3.5.26, such as v1.33.7+k3s3. v1.37 has etcd 3.7: upgrade first to
 v1.36.2+k3s1 or later. --back allows an earlier release of the same minor version.` + operationExits,
@@ -37,5 +40,6 @@ v1.36.2+k3s1 or later. --back allows an earlier release of the same minor versio
 	}
 	applyFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.Back, "back", false, "allow an earlier release of the same minor version")
+	takeOverFlag(cmd, &o.takeOver)
 	return cmd
 }

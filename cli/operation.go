@@ -171,7 +171,8 @@ After that, the plan says how to read its files.`,
 			"adopt GUEST", "Manage an existing VM",
 			`adopt makes an existing VM the guest GUEST of the Spec. It writes a mark into the VM's
 notes and an SSH key into the guest, and changes nothing else. It shows where the VM
-differs from the Spec.
+differs from the Spec. A node of the cluster is refused unless its entry has the right
+k3s.role and k3s.name.
 
 hlctl import VMID writes the entry for the Spec. Later, apply changes an adopted VM only
 where its own entry differs, not where defaults differ. When it is unhealthy, it is only

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,7 @@ import (
 
 func planCommand(env *command.Env) *cobra.Command {
 	var file string
-	var destroy, ignoreBudgets []string
+	var destroy, ignoreBudgets, takeOver []string
 	var noRestart, prune, verbose bool
 	cmd := &cobra.Command{
 		Use: "plan -f homelab.yaml", Short: "Show what apply would change, and why", Args: cobra.NoArgs,
@@ -43,6 +44,7 @@ cannot be done now while the rest is healthy, 1 failed.`,
 				return err
 			}
 			q.ignoreBudgets = ignoreBudgets
+			q.takeOver = takeOver
 			q.setPrune(prune)
 			return runPlan(cmd.Context(), env, q, verbose)
 		},
@@ -53,6 +55,7 @@ cannot be done now while the rest is healthy, 1 failed.`,
 	noRestartFlag(cmd, &noRestart)
 	pruneFlag(cmd, &prune)
 	budgetsFlag(cmd, &ignoreBudgets)
+	takeOverFlag(cmd, &takeOver)
 	return cmd
 }
 
@@ -75,6 +78,9 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 	}
 	if q.prune {
 		next.Args = append(next.Args, "--prune")
+	}
+	if len(q.takeOver) > 0 {
+		next.Args = append(next.Args, "--take-over", strings.Join(q.takeOver, ","))
 	}
 	if env.Spec != "" || q.specName == "" {
 		next = next.ForSpec(cmp.Or(env.Spec, p.GetSpec()))

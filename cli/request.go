@@ -37,6 +37,7 @@ type request struct {
 	operation     *controllerv1.Operation // nil to apply the Spec
 	destroy       []string                // names that the command line confirms
 	ignoreBudgets []string                // guests that are removed although pods stay on their Nodes
+	takeOver      []string                // guests, or the Spec, whose k3s installations are taken over
 	noRestart     bool                    // leave changes that need a restart for later
 	prune         bool                    // delete the guests that are no longer in the Spec
 	planCommand   string                  // what to type to see the plan
@@ -91,7 +92,7 @@ func (q *request) setPrune(prune bool) {
 }
 
 func operationRequest(op *controllerv1.Operation, o applyOptions) *request {
-	return &request{operation: op, destroy: o.destroy, ignoreBudgets: o.ignoreBudgets, planCommand: sameWithoutYes}
+	return &request{operation: op, destroy: o.destroy, ignoreBudgets: o.ignoreBudgets, takeOver: o.takeOver, planCommand: sameWithoutYes}
 }
 
 // useSpecFile makes an operation use the Spec in file. Without a file, it uses the Spec that was applied last.
@@ -111,7 +112,7 @@ func (q *request) useSpecFile(ctx context.Context, term *terminal.Terminal, file
 func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.ApplyRequest {
 	return &controllerv1.ApplyRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Digest: p.GetDigest(), Yes: o.yes, Destroy: o.destroy, NoRestart: q.noRestart,
-		NewSpec: o.newSpec, RenamesSpec: o.renamesSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: q.sshKeys, Prune: q.prune,
+		NewSpec: o.newSpec, RenamesSpec: o.renamesSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: q.sshKeys, Prune: q.prune, TakeOver: q.takeOver,
 	}
 }
 
@@ -126,7 +127,7 @@ func askPlan(ctx context.Context, env *command.Env, q *request) (*client.Control
 	}
 	resp, err := client.Ask(ctx, c.Plan, &controllerv1.PlanRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Destroy: q.destroy, NoRestart: q.noRestart, IgnoreBudgets: q.ignoreBudgets,
-		AllParts: true, ToConfirm: q.toConfirm, SshKeys: q.sshKeys, Prune: q.prune,
+		AllParts: true, ToConfirm: q.toConfirm, SshKeys: q.sshKeys, Prune: q.prune, TakeOver: q.takeOver,
 	})
 	if err != nil {
 		c.Close()

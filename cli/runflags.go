@@ -18,6 +18,7 @@ type applyOptions struct {
 	verbose       bool
 	destroy       []string
 	ignoreBudgets []string // guests that are removed although pods stay on their Nodes
+	takeOver      []string // guests, or the Spec, whose k3s installations are taken over
 	renamesSpec   bool     // a person has confirmed that the Spec is renamed
 	newSpec       string   // --new-spec: the name of a Spec that the fleet does not have yet
 	confirm       string   // --confirm: the name of the Spec or guest that may be destroyed
@@ -63,6 +64,11 @@ func applyFlags(cmd *cobra.Command, o *applyOptions) {
 // budgetsFlag adds --ignore-budgets to a command that can destroy a member's disk or remove it from the cluster.
 func budgetsFlag(cmd *cobra.Command, guests *[]string) {
 	cmd.Flags().StringSliceVar(guests, "ignore-budgets", nil, "go on with this guest although pods stay on its Node")
+}
+
+// takeOverFlag adds --take-over to a command that changes k3s.
+func takeOverFlag(cmd *cobra.Command, names *[]string) {
+	cmd.Flags().StringSliceVar(names, "take-over", nil, "confirm by name whose k3s homelab takes over: a guest, or the whole Spec")
 }
 
 func noRestartFlag(cmd *cobra.Command, noRestart *bool) {

@@ -48,6 +48,7 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_SOAK:     s.soak,
 		homelabv1.Action_ACTION_CHECK:    s.check,
 		homelabv1.Action_ACTION_UPDATE:   s.update,
+		homelabv1.Action_ACTION_TAKEOVER: s.takeOver,
 		homelabv1.Action_ACTION_LABEL:    s.label,
 		homelabv1.Action_ACTION_SNAPSHOT: s.snapshot,
 		homelabv1.Action_ACTION_DEFRAG:   s.defrag,

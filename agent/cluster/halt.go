@@ -95,13 +95,21 @@ func notHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
 type leftover struct {
 	roles []k3s.Role // roles that have an uninstall script
 	data  bool       // server or agent data exists
+	// installation is nil unless another tool has installed k3s.
+	installation *k3s.Installation
 }
 
 func (l leftover) none() bool { return len(l.roles) == 0 && !l.data }
 
+// needsUninstaller reports whether k3s has a foreign unit that no uninstall script removes.
+func (l leftover) needsUninstaller() bool {
+	in := l.installation
+	return in.Foreign() && !(in.Uninstalls() && slices.Contains(l.roles, in.Role))
+}
+
 // leftovers reads the remains of k3s from a probe. It returns an error if any reading is unknown.
 func leftovers(p k3s.Probe) (leftover, error) {
-	var l leftover
+	l := leftover{installation: p.Installation}
 	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.ServerUninstall, p.AgentUninstall} {
 		if !r.Known {
 			return l, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether it has k3s: %s", r.Reason)
@@ -143,6 +151,12 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if err := pods.Of(in.sh, e, "cleaning").EndAll(ctx); err != nil {
 		return nil, err
+	}
+	if l.needsUninstaller() && req.GetK3S() != nil {
+		if err := s.addUninstaller(ctx, req, in, l.installation); err != nil {
+			return nil, err
+		}
+		l.roles = []k3s.Role{l.installation.Role}
 	}
 	done := "removed k3s and its data"
 	if req.GetStep().GetKeepsData() && slices.Contains(l.roles, k3s.Server) {

@@ -244,12 +244,15 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	if !j.marker.began && j.k3s.GetCaHash() != "" {
 		got, err := j.caHash(ctx)
 		j.marker.began = err == nil && got == j.k3s.GetCaHash()
-		was = j.marker.began && word == "" // the guest joined before we adopted it
+		was = j.marker.began && (word == "" || p.Installation.Foreign()) // the guest joined before we adopted it
 	}
 	if was && !j.init {
 		if err := j.updateAddresses(ctx, p); err != nil {
 			return false, err
 		}
+	}
+	if was && !j.init && p.Installation.Foreign() {
+		return true, j.awaitForeign(ctx, p)
 	}
 	startsAgain := j.marker.joined && !j.init && isStarting(p, j.role)
 	if j.moved || startsAgain {
@@ -331,6 +334,21 @@ func (j *joining) awaitReturn(ctx context.Context) error {
 		return fmt.Errorf("%w\n%w", err, why)
 	}
 	return err
+}
+
+// awaitForeign waits for a node whose k3s another tool has installed, and starts that k3s if needed. An installation
+// would replace the unit, and lose the settings in it.
+func (j *joining) awaitForeign(ctx context.Context, p k3s.Probe) error {
+	j.health.keepsVersion = true
+	why, _ := j.explain(ctx)
+	stopped := !active(p, j.role) && !isStarting(p, j.role)
+
+	if !j.moved && (stopped || why.Kind == k3s.FailureRemoved) {
+		if err := j.run(ctx, "restart", k3s.RestartScript); err != nil {
+			return err
+		}
+	}
+	return j.awaitReturn(ctx)
 }
 
 // awaitRecovery gives a running member time to become healthy, for example after a boot, before k3s

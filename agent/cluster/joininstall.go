@@ -105,6 +105,11 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	if err := j.acceptAgentToken(ctx); err != nil {
 		return err
 	}
+	if guest.IsAdopted(j.want.GetIdentity()) {
+		if err := j.run(ctx, "config", k3s.MarkManagedScript); err != nil {
+			return err
+		}
+	}
 	return j.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script))
 }
 

@@ -146,7 +146,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	began := time.Now()
 	limit := known.limit()
 	asked.Go(func() {
-		inK3s = check(ctx, sh, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()), limit)
+		inK3s = check(ctx, sh, probeFor(want, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders())), limit)
 		k3sTook = time.Since(began)
 	})
 	if req.GetCluster() {

@@ -49,8 +49,16 @@ func (s *session) guestName() string { return s.want.GetIdentity().GetGuest() }
 
 func (s *session) progress(text string) { s.e.Progress(s.phase, text) }
 
+// probeFor adapts a script that checks k3s to a guest.
+func probeFor(want *homelabv1.GuestWant, script string) string {
+	if guest.IsAdopted(want.GetIdentity()) {
+		return k3s.InAdopted + script
+	}
+	return script
+}
+
 func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
-	res, err := s.sh.Run(ctx, k3s.ProbeScript, nil)
+	res, err := s.sh.Run(ctx, probeFor(s.want, k3s.ProbeScript), nil)
 	if err != nil {
 		return k3s.Probe{}, err
 	}

@@ -26,15 +26,7 @@ func (s *Steps) newUnit(req *agentv1.RunRequest, e step.Emit, phase string) *k3s
 }
 
 // roleOf returns the wanted k3s role, or "" if there is none.
-func roleOf(want *homelabv1.K3SWant) k3s.Role {
-	switch want.GetRole() {
-	case homelabv1.Role_ROLE_SERVER:
-		return k3s.Server
-	case homelabv1.Role_ROLE_AGENT:
-		return k3s.Agent
-	}
-	return ""
-}
+func roleOf(want *homelabv1.K3SWant) k3s.Role { return k3s.RoleOf(want.GetRole()) }
 
 // run runs a script that changes something in the guest.
 func (u *k3sUnit) run(ctx context.Context, verb, script string) error {

@@ -44,6 +44,9 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if !p.ServerData.Value && !p.AgentData.Value {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "it has no k3s to update; %v", remediation.Join.To("to join it", u.guestName()))
 	}
+	if p.Installation.Foreign() {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "another tool has installed k3s in this guest, so homelab does not change it; %v", remediation.Plan.See())
+	}
 	if err := u.checkCluster(ctx, u.k3s.GetCaHash()); err != nil {
 		return nil, err
 	}

@@ -79,5 +79,8 @@ type Driver interface {
 	// Exec runs a command through the guest agent, passes its arguments unchanged, and waits until it exits. A command
 	// that fails returns its exit code, and no error. At the deadline the command keeps running, and the error is
 	// Unavailable. Without a guest agent, Exec is Unsupported.
+	//
+	// With unmarked, the identity has no mark, and a VM that has one is Refused. A driver need not support that; hlctl import
+	// then cannot look into VMs.
 	Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1.ExecResponse, error)
 }

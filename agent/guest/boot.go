@@ -29,16 +29,17 @@ func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
 	ci := p.CloudInit
 	succeeded := ci.Known && (ci.Value.Done() || ci.Value.DoneInEarlierBoot)
 	bootedBefore := want.GetMachineId() != "" && p.MachineID.Known && p.MachineID.Value == want.GetMachineId()
-	return succeeded || bootedBefore || isAdopted(want.GetIdentity())
+	return succeeded || bootedBefore || IsAdopted(want.GetIdentity())
 }
 
-func isAdopted(id *homelabv1.Identity) bool { return id != nil && id.GetGeneration() == 0 }
+// IsAdopted reports whether somebody else created the VM.
+func IsAdopted(id *homelabv1.Identity) bool { return id != nil && id.GetGeneration() == 0 }
 
 // Hostname returns the hostname that a guest must have. It returns "" for the system disk of an adopted VM, which
 // keeps its own.
 func Hostname(want *homelabv1.GuestWant) string {
 	diskOfAdopted := want.GetDiskUuid() != "" && want.GetDiskGeneration() == 0
-	if isAdopted(want.GetIdentity()) || diskOfAdopted {
+	if IsAdopted(want.GetIdentity()) || diskOfAdopted {
 		return ""
 	}
 	return want.GetNodeName()

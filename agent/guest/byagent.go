@@ -49,7 +49,7 @@ func (s *Shell) runByAgent(ctx context.Context, argv []string, stdin io.Reader) 
 	if end, ok := ctx.Deadline(); ok {
 		limit = time.Until(end)
 	}
-	res, err := s.agent.Exec(ctx, &driverv1.ExecRequest{Identity: s.id, Argv: argv, Stdin: input, Deadline: durationpb.New(limit)})
+	res, err := s.agent.Exec(ctx, &driverv1.ExecRequest{Identity: s.id, Unmarked: s.id.GetMark() == "", Argv: argv, Stdin: input, Deadline: durationpb.New(limit)})
 	if err != nil {
 		if blocked.MatchString(err.Error()) {
 			return Result{}, errdefs.Errorf(errdefs.ErrUnsupported, "%s", ExecBlocked)

@@ -120,7 +120,7 @@ func (j *job) optionsFor(d disk) string {
 
 func (j *job) writeTable(ctx context.Context, table fstab) error {
 	text := table.String()
-	_, err := j.run(ctx, "write /etc/fstab", sh.WithArgs(writeScript, strconv.Itoa(len(text)), table.guard()), strings.NewReader(text))
+	_, err := j.run(ctx, "write /etc/fstab", sh.WithArgs(k3s.FindUnits+writeScript, strconv.Itoa(len(text)), table.guard()), strings.NewReader(text))
 	if err == nil {
 		j.table = table
 	}

@@ -135,7 +135,8 @@ func inUse(by []string) string {
 	return "the folder is in use by " + strings.Join(by[:min(len(by), shown)], ", ") + "\nstop or unmount that; only services and pods are stopped for you"
 }
 
-var k3sUnits = []string{k3s.Server.Unit() + ".service", k3s.Agent.Unit() + ".service"}
+// k3sUnitsScript prints the units of both roles.
+var k3sUnitsScript = k3s.FindUnits + `echo "$server_unit.service" "$agent_unit.service"`
 
 // stopUsers stops k3s, and the services and pods that use the folder. It adds the services to the record first.
 func (j *job) stopUsers(ctx context.Context, r *record) error {
@@ -143,7 +144,11 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 	if err != nil {
 		return err
 	}
-	for _, unit := range k3sUnits {
+	units, err := j.shell.Run(ctx, k3sUnitsScript, nil)
+	if err != nil {
+		return err
+	}
+	for unit := range strings.FieldsSeq(string(units.Stdout)) {
 		res, err := j.shell.Run(ctx, "systemctl is-active "+unit, nil)
 		if err != nil {
 			return err
@@ -216,8 +221,8 @@ func (j *job) startUsers(ctx context.Context, r *record) error {
 	}
 	for _, unit := range r.Stopped {
 		script := "systemctl start -- " + sh.Quote(unit)
-		if slices.Contains(k3sUnits, unit) {
-			script = "systemctl start --no-block " + unit
+		if strings.HasPrefix(unit, "k3s") {
+			script = "systemctl start --no-block " + sh.Quote(unit)
 		}
 		res, err := j.shell.Run(ctx, script, nil)
 		if err != nil {

@@ -1,11 +1,11 @@
 bytes=$1 guard=$2
-for unit in k3s k3s-agent; do
+for unit in k3s k3s-agent "${server_unit:-k3s}" "${agent_unit:-k3s}"; do
 	file=/etc/systemd/system/$unit.service.d/hl-mounts.conf
 	if [ -z "$guard" ]; then
-		rm -f $file || exit 1
+		rm -f "$file" || exit 1
 		continue
 	fi
-	mkdir -p "${file%/*}" && printf %s "$guard" >$file.new && mv $file.new $file || exit 1
+	mkdir -p "${file%/*}" && printf %s "$guard" >"$file.new" && mv "$file.new" "$file" || exit 1
 done
 # A lost connection must not leave half a file: the guest would not boot.
 new=/etc/fstab.hl-new

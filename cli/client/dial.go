@@ -24,6 +24,7 @@ import (
 var reads = []string{
 	controllerv1.ControllerService_Plan_FullMethodName,
 	controllerv1.ControllerService_Status_FullMethodName,
+	controllerv1.ControllerService_InspectK3S_FullMethodName,
 	controllerv1.ControllerService_ListRuns_FullMethodName,
 	controllerv1.ControllerService_Version_FullMethodName,
 	controllerv1.ControllerService_Why_FullMethodName,

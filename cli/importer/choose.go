@@ -51,13 +51,17 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 				continue
 			}
 			why, ours := skipReason(vm, h.GetName(), sp)
+			if other := resp.otherSpecOf(vm, sp); why == "" && other != "" {
+				why = "is a guest of Spec " + other
+				ours = true
+			}
 			switch {
 			case why != "" && vmid != 0:
 				return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s %s", vmid, h.GetName(), why)
 			case why != "" && !ours:
 				left = append(left, fmt.Sprintf("VM %d on %s: it %s", vm.GetVmid(), h.GetName(), why))
 			case why == "":
-				vms = append(vms, withRole(vm, h, resp.StatusResponse))
+				vms = append(vms, withRole(vm, h, resp.partOf(sp)))
 			}
 		}
 	}
@@ -78,6 +82,32 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 		return nil, nil, errdefs.Errorf(errdefs.ErrInvalid, "there is a VM %d on %s and on %s: choose one with --host", vmid, vms[0].Host.GetName(), vms[1].Host.GetName())
 	}
 	return vms, left, nil
+}
+
+// parts returns the status of each Spec.
+func (inv Inventory) parts() []*controllerv1.StatusResponse {
+	return append([]*controllerv1.StatusResponse{inv.StatusResponse}, inv.GetOtherSpecs()...)
+}
+
+// partOf returns the status of the stored Spec that sp continues, or nil. Without a file, that is the default Spec.
+func (inv Inventory) partOf(sp *spec.Spec) *controllerv1.StatusResponse {
+	for _, part := range inv.parts() {
+		if name := part.GetSpec(); sp == nil || name == "" || name == sp.Name || name == sp.Was {
+			return part
+		}
+	}
+	return nil
+}
+
+// otherSpecOf returns the name of the Spec other than sp that has the VM as a guest, or "".
+func (inv Inventory) otherSpecOf(vm *homelabv1.VirtualMachine, sp *spec.Spec) string {
+	isVM := func(g *controllerv1.GuestStatus) bool { return vm.GetMark() != "" && g.GetUuid() == vm.GetUuid() }
+	for _, part := range inv.parts() {
+		if part != inv.partOf(sp) && slices.ContainsFunc(part.GetGuests(), isVM) {
+			return part.GetSpec()
+		}
+	}
+	return ""
 }
 
 // skipReason returns why a VM is not imported, or "". ours means that the VM is managed or is a template, so that

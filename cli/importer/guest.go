@@ -85,15 +85,19 @@ func (g *Guest) lifecycle() {
 	}
 	if g.VM.Role == homelabv1.Role_ROLE_UNSPECIFIED {
 		g.put("onUnhealthy", text(string(spec.PolicyReport)))
-		if g.VM.Node != "" {
+		if g.VM.Node != "" && g.installation() == nil {
 			g.note("Node %s of the cluster has its address; if that is right, add k3s: {role: server} or {role: agent}", g.VM.Node)
 		}
 		return
 	}
+	g.putRole(g.VM.Role, g.VM.Node)
+}
+
+func (g *Guest) putRole(role homelabv1.Role, node string) {
 	member := flow(block())
-	put(member, "role", text(human.Word(g.VM.Role, "ROLE_")))
-	if g.VM.Node != "" && g.VM.Node != g.Name {
-		put(member, "name", text(g.VM.Node))
+	put(member, "role", text(human.Word(role, "ROLE_")))
+	if node != "" && node != g.Name {
+		put(member, "name", text(node))
 	}
 	g.put("k3s", member)
 }

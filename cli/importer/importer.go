@@ -20,6 +20,8 @@ type File struct {
 	Text []byte
 	Spec *spec.Spec
 	root *yaml.Node
+	// clusters are the hashes of the CAs that were found on the servers of the Spec.
+	clusters []string
 }
 
 // VM is a VM to import, with its host. Role is its role in the cluster, if the controller knows it as a guest. Node
@@ -29,12 +31,16 @@ type VM struct {
 	Host *homelabv1.HostStatus
 	Role homelabv1.Role
 	Node string
+	// K3s is nil unless ReadK3s has tried to look inside.
+	K3s *homelabv1.K3SLook
 }
 
 // Import holds the additions to a Spec.
 type Import struct {
 	Guests []*Guest
-	file   File
+	// Findings say which cluster was found, and which VMs could not be checked for k3s.
+	Findings []string
+	file     File
 	// adds holds all keys that the file lacks, including the guests.
 	adds *yaml.Node
 	open bool
@@ -101,6 +107,7 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 	if version := from.GetCluster().GetVersion(); members && version != "" && names.spec.K3s == nil {
 		put(submap(im.adds, "k3s"), "version", text(version))
 	}
+	im.describeCluster(from.partOf(file.Spec).GetCluster())
 	im.lacksSubnet = names.complete(from.GetHosts())
 	prune(im.adds)
 	im.check()

@@ -36,7 +36,12 @@ func describeRequest(request any) (what string, on []string) {
 		if len(req.GetDestroy()) > 0 {
 			what += ", destroying " + cutNames(req.GetDestroy())
 		}
+		if len(req.GetTakeOver()) > 0 {
+			what += ", taking over k3s in " + cutNames(req.GetTakeOver())
+		}
 		return cut(what, maxAuditText), on
+	case *controllerv1.InspectK3SRequest:
+		return cut(fmt.Sprint("k3s in the VMs ", req.GetVmids()), maxAuditText), auditTargets("host", req.GetHost())
 	case *controllerv1.StopGoalRequest:
 		return "goal " + cutName(req.GetGoalId()), nil
 	case *controllerv1.ExecRequest:

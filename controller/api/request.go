@@ -94,6 +94,7 @@ type planFields interface {
 	GetAllParts() bool
 	GetSshKeys() []string
 	GetPrune() bool
+	GetTakeOver() []string
 }
 
 // parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
@@ -109,7 +110,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
 		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets()),
-			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(),
+			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
 		},
 	}
 	if len(req.Text) > 0 {
@@ -128,6 +129,8 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	case err != nil || op == nil:
 	case op.Maintains(op.Host) && req.AllParts:
 		err = s.addSpecsOnHost(ctx, &req)
+	case op.Kind == assess.OpAdopt:
+		req.Options.Inspection.K3s = s.inspectForAdoption(ctx, req.Spec, op)
 	case op.Kind == assess.OpRestore:
 		err = s.findSnapshot(ctx, req.Spec, op)
 	case op.Kind == assess.OpSnapshot && op.Snapshot != nil:

@@ -133,7 +133,9 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		err = d.joiner.fill(ctx, s, req)
 	case homelabv1.Action_ACTION_STOP:
 		d.run.fillStop(s, w, req)
-	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK:
+	case homelabv1.Action_ACTION_CLEAN:
+		req.K3S, _ = k3sWant(d.run.sp, d.guests.all(), guest, nil) // for the install script; a guest that left the Spec has none
+	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_TAKEOVER:
 		req.ListsDeletes = true
 		err = d.updater.fillUpdate(ctx, s, req)
 	case homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH:

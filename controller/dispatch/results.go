@@ -50,6 +50,8 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 // noteProgress notes what the later steps of the run must know of a step. old is the guest's record before its result.
 func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old records.Guest) {
 	switch guest := s.GetGuest(); s.GetAction() {
+	case homelabv1.Action_ACTION_TAKEOVER:
+		rs.progress.soaked.set(guest, l.GetSoaked())
 	case homelabv1.Action_ACTION_UPDATE:
 		rs.progress.soaked.set(guest, l.GetSoaked())
 		if old.Role == spec.RoleServer {

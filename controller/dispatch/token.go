@@ -89,6 +89,9 @@ func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, e
 func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	s := req.GetStep()
 	changesToken := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == k3s.TokenSetting })
+	if s.GetAction() == homelabv1.Action_ACTION_TAKEOVER {
+		changesToken = !t.run.cluster.Rotated
+	}
 	if changesToken {
 		req.K3S.TokenId = t.run.cluster.TokenID
 	} else if action.Of(s.GetAction()).Subject != action.Etcd || !t.run.cluster.Rotated {

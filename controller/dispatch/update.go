@@ -70,5 +70,8 @@ func (u *updater) fillSoak(s *homelabv1.Step, req *agentv1.RunRequest) (err erro
 		req.Soak = nil
 	}
 	req.K3S, err = k3sWant(sp, u.guests.all(), g.Name, u.cluster.get())
+	if err == nil && u.guests.get(g.Name).Installation != nil && !u.run.upgrades(g.Name) {
+		req.K3S.Version = "" // the node keeps the version that another tool has installed
+	}
 	return err
 }

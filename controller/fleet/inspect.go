@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"cmp"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -137,4 +139,26 @@ func (f *Fleet) RunsController(host string) bool {
 		sameAddress := err == nil && its.Addr() == at.Addr()
 		return p.Role == pki.RoleController && (p.Name == host || sameAddress)
 	})
+}
+
+// InspectK3s reads the k3s in VMs of one host. For a VM that cannot be read, the result says why.
+func (f *Fleet) InspectK3s(ctx context.Context, host string, vmids []int32) map[int32]*homelabv1.K3SLook {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+
+	var resp *agentv1.InspectResponse
+	client, err := f.Agents.Client(host, f.AddressOf(host))
+	if err == nil {
+		resp, err = client.Inspect(ctx, &agentv1.InspectRequest{K3SVmids: vmids})
+	}
+	why := "the host agent of " + host + " is too old for that"
+	if err != nil && !rpc.IsUnknownCall(err) {
+		why = err.Error()
+	}
+
+	found := map[int32]*homelabv1.K3SLook{}
+	for _, vmid := range vmids {
+		found[vmid] = cmp.Or(resp.GetK3S()[vmid], &homelabv1.K3SLook{Looked: fact.Unknown(why)})
+	}
+	return found
 }

@@ -68,7 +68,11 @@ func (f *Fleet) otherSpecs(ctx context.Context, scope specs.Scope, sp *spec.Spec
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, assess.OtherSpec{Spec: one.Complete, Images: images, Destroyed: one.Destroyed})
+		cluster, err := f.Store.Cluster.Get(ctx, one.ID)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, assess.OtherSpec{Spec: one.Complete, Images: images, CAHash: cluster.GetCaHash(), Destroyed: one.Destroyed})
 	}
 	return all, nil
 }

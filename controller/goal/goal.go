@@ -27,6 +27,7 @@ type Goal struct {
 	Operation     *assess.Operation `json:"operation,omitempty"`
 	Destroy       map[string]bool   `json:"destroy,omitempty"`
 	IgnoreBudgets map[string]bool   `json:"ignoreBudgets,omitempty"`
+	TakeOver      []string          `json:"takeOver,omitempty"`
 	Delete        map[string]string `json:"delete,omitempty"`
 	NoRestart     bool              `json:"noRestart,omitempty"`
 	Prune         bool              `json:"prune,omitempty"`

@@ -136,6 +136,9 @@ type Guest struct {
 	NodeLabels []string          `json:"nodeLabels,omitempty"`
 	NodeTaints []string          `json:"nodeTaints,omitempty"`
 	Updating   bool              `json:"updating,omitempty"`
+	// Installation is the k3s that another tool has installed, as it was last seen; nil if there is none. It counts only
+	// while the guest cannot be asked.
+	Installation *homelabv1.K3SInstallation `json:"installation,omitempty"`
 	// Cordoned is true if a drain cordoned the Node. CordonManaged is true if the Node itself shows whether its
 	// cordon still comes from that drain. After a drain by an older agent it does not.
 	Cordoned      bool `json:"cordoned,omitempty"`

@@ -65,6 +65,13 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 			rec.NodeLabels = m.LabelsOn(node)
 			rec.NodeTaints = m.Taints
 		})
+	case homelabv1.Action_ACTION_TAKEOVER:
+		return managed(func(rec *Guest) {
+			g := r.sp.Guests[guest]
+			rec.gotK3s(r.sp, g)
+			rec.K3sFiles = k3s.InEffect(rec.Installation, r.sp.K3s.FilesOf(g.K3s))
+			rec.BackAt = res.Now
+		})
 	case homelabv1.Action_ACTION_UPDATE:
 		return managed(func(rec *Guest) {
 			rec.gotK3s(r.sp, r.sp.Guests[guest])
@@ -248,6 +255,7 @@ func (r *Guest) learn(a homelabv1.Action, l *agentv1.Learned, member bool, now t
 	r.SetEtcdMember(l.GetEtcdMember())
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:
+		r.Installation = nil
 		r.GivenUp = false
 		r.OlderCopy = false
 	case homelabv1.Action_ACTION_BOOT:

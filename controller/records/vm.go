@@ -76,6 +76,12 @@ func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
 		Name: s.GetGuest(), Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(),
 		Inside: map[string]string{change.SSHKeys: ""}, // the VM has none of our keys
 	}
+	if sameVM { // a repeated adoption does not undo a takeover
+		rec.Installation = old.Installation
+		rec.K3s = old.K3s
+		rec.K3sFiles = old.K3sFiles
+		rec.Updating = old.Updating
+	}
 	g := r.sp.Guests[s.GetGuest()]
 	if g == nil {
 		return rec

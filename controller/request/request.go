@@ -101,7 +101,8 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 	case op != nil && op.Kind == assess.OpUndo:
 		return nil // only the guest's old disk may be left
 	}
-	named := slices.Concat(op.On(), slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
+	takenOver := slices.DeleteFunc(slices.Clone(w.Request.TakeOver), func(name string) bool { return name == sp.Name })
+	named := slices.Concat(op.On(), takenOver, slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
 	i := slices.IndexFunc(named, func(name string) bool {
 		_, remembered := w.Guests[name]
 		return sp.Guests[name] == nil && !remembered

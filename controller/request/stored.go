@@ -14,6 +14,7 @@ func (s Stage) AsGoal() *goal.Goal {
 	g := &goal.Goal{
 		ID: s.GoalID, By: s.By, What: s.What, Command: s.Command, Part: s.Number, AllParts: s.AllParts, Confirmed: s.Approval,
 		Operation: o.Op, Destroy: o.Destroy, IgnoreBudgets: o.IgnoreBudgets, Delete: o.Delete, NoRestart: o.NoRestart, Prune: o.Prune, Escalate: o.Escalate,
+		TakeOver: o.TakeOver,
 	}
 	for _, sp := range s.Then {
 		g.Then = append(g.Then, sp.Name)
@@ -30,6 +31,7 @@ func StageOf(g *goal.Goal, sp *spec.Spec, set *specs.Set) Stage {
 		Spec: sp, AllParts: g.AllParts, GoalID: g.ID, By: g.By, What: g.What, Command: g.Command, Stored: g, Continues: true,
 		Options: fleet.PlanOptions{
 			Op: g.Operation, Destroy: g.Destroy, IgnoreBudgets: g.IgnoreBudgets, Delete: g.Delete, NoRestart: g.NoRestart, Prune: g.Prune, Escalate: g.Escalate,
+			TakeOver: g.TakeOver,
 		},
 	}
 	for _, name := range g.Then {

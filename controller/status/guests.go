@@ -34,6 +34,9 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.OwnCordon = st.OwnCordon(g)
 		s.LeftWithData = st.LeftWithData(g)
 		s.VerifyFailure = g.Record.GateFailure(st.Spec, g.Want)
+		if v := st.CheckDeclared(g); v.Blocks() {
+			s.UndeclaredNode = v.Note(g.Name, g.Want.Host)
+		}
 		s.MissingMounts = missingMounts(g)
 		for _, v := range st.Unclaimed(g) {
 			s.Unclaimed = append(s.Unclaimed, volumeMessage(v, s.GetNodeName()))

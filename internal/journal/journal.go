@@ -13,8 +13,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// K3sUnits are the systemd units of k3s, on servers and on agents.
-var K3sUnits = []string{"k3s", "k3s-agent"}
+// K3sUnits are the systemd units of k3s, on servers and on agents. Other tools use names such as k3s-node.
+var K3sUnits = []string{"k3s", "k3s-*"}
 
 // Query selects lines of a journal.
 type Query struct {

@@ -68,7 +68,7 @@ func readInstallation(sections map[string]Section) (in *Installation, unknown st
 	switch standardUnit := in.Unit == in.Role.Unit() && len(flags)+len(in.obstacles) == 0; {
 	case in.files[movingPath] != "":
 		in.Layout = homelabv1.K3SLayout_K3S_LAYOUT_MOVING
-	case standardUnit && strings.HasPrefix(in.files[ConfigPath], header):
+	case standardUnit && in.files[managedPath] != "" && strings.HasPrefix(in.files[ConfigPath], header):
 		in.Layout = homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
 	default:
 		in.Layout = homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN

@@ -45,6 +45,8 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	K3sIfAnyScript = prologue + noK3sCheck + k3sChecks + needChecks + "exit 0\n"
 	// NodesCheckScript lists the Nodes, if a server is active.
 	NodesCheckScript = prologue + FindUnits + nodesCheck + "exit 0\n"
+	// ImportScript checks k3s and lists the Nodes, in a VM that may have no k3s and need not be a guest.
+	ImportScript = InAdopted + prologue + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.

@@ -57,6 +57,22 @@ func Comparable(values map[string]any) map[string]string {
 // Setting is one changed setting. From is empty for an added setting, and To for a removed setting.
 type Setting struct{ Key, From, To string }
 
+// SameValue reports whether two values from Comparable mean the same. A list can be written in several ways.
+func SameValue(key, a, b string) bool {
+	if a == b || !repeatable(key) {
+		return a == b
+	}
+	return slices.Equal(listItems(key, a), listItems(key, b))
+}
+
+func listItems(key, value string) []string {
+	items := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune("[], ", r) })
+	if slices.Contains(setFlags, key) {
+		slices.Sort(items)
+	}
+	return items
+}
+
 // Differ lists the changes that turn a member's settings from have into want. It removes a setting
 // only if it is in written, the settings that we wrote earlier. Settings that a user added by hand
 // stay.
@@ -66,7 +82,7 @@ func Differ(have, want, written map[string]string) []Setting {
 	}
 	var all []Setting
 	for _, key := range slices.Sorted(maps.Keys(want)) {
-		if have[key] != want[key] {
+		if !SameValue(key, have[key], want[key]) {
 			all = append(all, Setting{key, have[key], want[key]})
 		}
 	}

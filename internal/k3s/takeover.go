@@ -18,12 +18,21 @@ const (
 	OriginalDir = "/var/lib/hl/k3s-original"
 	// movingPath exists until the takeover is finished or rolled back. It has the name of the old unit.
 	movingPath = OriginalDir + "/moving"
+	// managedPath exists once homelab may change the installation.
+	managedPath = OriginalDir + "/managed"
 	// stagedDir has the files of the new layout, under their full paths.
 	stagedDir = "/var/lib/hl/k3s-staged"
 	// carriedEnvPath has the variables of the old unit that the Spec does not set.
 	carriedEnvPath = "/etc/default/k3s-carried-over"
 	unitDir        = "/etc/systemd/system/"
 )
+
+// InAdopted precedes a probe of an adopted guest. The probe then reads the installation even if an earlier release of
+// homelab has made it, because nobody has confirmed its takeover.
+const InAdopted = "adopted=true\n"
+
+// MarkManagedScript makes a takeover needless, after a join has installed k3s in an adopted guest.
+const MarkManagedScript = "mkdir -p " + OriginalDir + " && echo k3s >" + managedPath
 
 // TakeoverStage is one script of a takeover.
 type TakeoverStage string
@@ -99,7 +108,10 @@ func (in *Installation) StagedFiles(ofSpec []*homelabv1.K3SFile) map[string]Secr
 	}
 }
 
+// Moving reports whether a takeover has begun, so that its files are staged and the old ones saved.
+func (in *Installation) Moving() bool { return in.Layout == homelabv1.K3SLayout_K3S_LAYOUT_MOVING }
+
 // Uninstalls reports whether the uninstall script of the role would remove the whole unit.
 func (in *Installation) Uninstalls() bool {
-	return slices.Equal(in.unit.paths, []string{unitDir + in.Role.Unit() + ".service"})
+	return !in.Moving() && slices.Equal(in.unit.paths, []string{unitDir + in.Role.Unit() + ".service"})
 }

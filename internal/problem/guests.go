@@ -34,6 +34,7 @@ func (j *judge) judgeGuests() {
 		unmounted := j.unmounted(g)
 		slow := j.slowEtcd(g)
 		j.missingMount(g)
+		undeclared := j.undeclaredNode(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			j.risks(g)
 			j.guestUpdates(g)
@@ -44,6 +45,9 @@ func (j *judge) judgeGuests() {
 		cause := j.causeOnHost(g, p)
 		if p.Kind == K3sDown {
 			cause = cmp.Or(cause, unmounted)
+		}
+		if fact.IsYes(g.GetLook().GetBooted()) {
+			cause = cmp.Or(cause, undeclared)
 		}
 		j.blame(p, cause)
 		j.blameSlowEtcd(p, slow)
@@ -63,6 +67,16 @@ func (j *judge) unmounted(g *controllerv1.GuestStatus) *Problem {
 		}
 	}
 	return nil
+}
+
+// undeclaredNode adds the problem of a node that the Spec does not describe as that node, or returns nil.
+func (j *judge) undeclaredNode(g *controllerv1.GuestStatus) *Problem {
+	note := g.GetUndeclaredNode()
+	if len(note.GetWaysOut()) == 0 {
+		return nil
+	}
+	title, _, _ := strings.Cut(note.GetText(), "\n")
+	return j.add(UndeclaredNode, guestSubject(g), remediation.Of(note.GetWaysOut())[0].Then(remediation.Apply), "%s", title)
 }
 
 // missingMount adds the problem of a guest that was never set up for a mount of the Spec. That does not stop its k3s.

@@ -70,6 +70,7 @@ const (
 	PartlySilent    Kind = "guest-partly-silent"
 	K3sAtRisk       Kind = "k3s-at-risk"
 	ImagesOutdated  Kind = "images-outdated"
+	UndeclaredNode  Kind = "undeclared-node"
 	VerifyFailed    Kind = "verify-failed"
 	RebootNeeded    Kind = "reboot-needed"
 
@@ -216,6 +217,7 @@ var Kinds = []KindInfo{
 	{PartlySilent, CheckGuests, "", Warning, later, "The guest works, but its SSH, its guest agent or its Kubernetes API does not answer", "`hlctl guests restart NAME`, or check its firewall"},
 	{K3sAtRisk, CheckGuests, "", Warning, later, "k3s works, but its disk is nearly full, its clock is wrong, or its certificates expire soon", "the command in the message"},
 	{ImagesOutdated, CheckGuests, "", Info, 0, "Guests wait for a new system disk: their image is newer now, or the Spec has changed what only a recreation changes, such as `cloudInit`", "`hlctl guests recreate --outdated`"},
+	{UndeclaredNode, CheckGuests, "", Warning, 0, "The guest is a node of the cluster, but its entry has no `k3s.role`, or another role or Node name. homelab does not restart the guest", "write the line in the message into the Spec, then `hlctl apply`"},
 	{VerifyFailed, CheckGuests, "", Warning, 0, "A command of `verify` or `k3s.verify` has failed, so [no other guest is interrupted](upkeep.md#the-gate)", "correct the cause or the Spec, then `hlctl apply`"},
 	{RebootNeeded, CheckGuests, "", Info, 0, "A guest or a host has updates that count only after a reboot", "`hlctl update NAME`"},
 	{UpdateFailed, CheckGuests, "", Warning, shortly, "The update of a guest or a host did not finish, or the machine did not work afterwards. In that case [no other gets those versions](upkeep.md#a-failed-update)", "repair the machine, then `hlctl update NAME`"},

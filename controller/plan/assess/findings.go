@@ -57,6 +57,9 @@ func (st *State) Findings() []Finding {
 	}
 	f.servers()
 	for _, g := range st.Guests {
+		if g.InTakeover() {
+			f.add("config", g.Name, "", true, "the takeover of its k3s installation was interrupted; %s", remediation.Apply.To("to finish it"))
+		}
 		if g.Disks().Missed() {
 			f.add("config", g.Name, "", true, "it runs without its data disks, which are in VM %d", g.Holder.VMID)
 		}
@@ -128,7 +131,8 @@ func (f *finder) members() {
 		case g == nil && e.GetLearner():
 			f.add("ghost-member", "", cluster.MemberName(e), true, "learner %s belongs to no guest of the Spec; k3s removes it after 5 minutes if it does not continue", cluster.MemberName(e))
 		case g == nil && f.Spec.K3s.Existing == nil:
-			f.add("ghost-member", "", cluster.MemberName(e), true, "etcd member %s belongs to no guest of the Spec, but counts as a voter", cluster.MemberName(e))
+			works := fact.IsYes(e.GetHealthy()) && slices.ContainsFunc(f.UnmanagedServers(), func(n *homelabv1.Node) bool { return n.GetEtcdName() == e.GetName() })
+			f.add("ghost-member", "", cluster.MemberName(e), !works, "etcd member %s belongs to no guest of the Spec, but counts as a voter", cluster.MemberName(e))
 		case g == nil:
 		case e.GetLearner():
 			f.add("learner", g.Name, cluster.MemberName(e), false, "its member %s has no vote yet", cluster.MemberName(e))
@@ -187,7 +191,7 @@ func (f *finder) nodes() {
 			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; %s", n.GetName(), v, f.Spec.K3s.Version, remediation.Plan.To("see"))
 		}
 		want := f.Spec.Guests[g.Name]
-		if n.GetServer() != want.IsServer() {
+		if n.GetServer() != want.IsServer() && !f.CheckDeclared(g).Blocks() {
 			f.add("config", g.Name, n.GetName(), true, "Node %s is %s, the Spec says %s; %s", n.GetName(), roleWord(n.GetServer()), roleWord(want.IsServer()), remediation.Recreate.To("to change it", g.Name))
 		}
 		if a := n.GetAddress(); a != "" && want.NICs[0].Address.IsValid() && a != want.NICs[0].Address.Addr().String() {
@@ -227,8 +231,8 @@ func (f *finder) servers() {
 		if k3s.TokenOutdated(k.GetTokenId(), f.Cluster.TokenID) {
 			oldToken = append(oldToken, g.Name)
 		}
-		if flags := k3s.Settings(k.GetConfigYaml()); flags != nil && k.GetConfigYaml() != "" {
-			configs[g.Name] = flags
+		if text, _ := f.settingsOf(g); text != "" && k3s.Settings(text) != nil {
+			configs[g.Name] = k3s.Settings(text)
 		}
 		if list := k.GetServingNames(); len(list) > 0 {
 			names[g.Name] = strings.Join(list, " ")
@@ -237,6 +241,11 @@ func (f *finder) servers() {
 	}
 	if len(oldToken) > 0 {
 		f.add("config", "", "", true, "the cluster's token was rotated, and k3s would not start again with the old one in %s; %s", strings.Join(oldToken, ", "), remediation.Apply.To("to give them the new one"))
+	}
+	for _, n := range f.UnmanagedServers() {
+		if text := n.GetSettingsYaml(); text != "" {
+			configs[n.GetName()] = k3s.Settings(text)
+		}
 	}
 	keys := map[string]bool{}
 	for _, flags := range configs {
@@ -247,7 +256,13 @@ func (f *finder) servers() {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		values := map[string][]string{}
 		for _, guest := range slices.Sorted(maps.Keys(configs)) {
-			values[configs[guest][key]] = append(values[configs[guest][key]], guest)
+			value := configs[guest][key]
+			for earlier := range values {
+				if k3s.SameValue(key, earlier, value) {
+					value = earlier
+				}
+			}
+			values[value] = append(values[value], guest)
 		}
 		if len(values) > 1 && keys[key] {
 			var parts []string

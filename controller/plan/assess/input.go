@@ -49,6 +49,8 @@ type Desired struct {
 	Destroy map[string]bool
 	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
 	IgnoreBudgets map[string]bool
+	// TakeOver names the guests, or the Spec, whose k3s installations a person lets homelab take over.
+	TakeOver []string
 	// Delete are guests that left the Spec and that this apply deletes, each with the reason for people.
 	Delete map[string]string
 	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time.

@@ -19,8 +19,7 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	want := dr.g.Stated
 	node := dr.st.Cluster.Node(dr.g.Want.NodeName())
 	member := dr.st.Spec.K3s != nil && want != nil && want.K3s != nil
-	ours := dr.g.VM != nil && dr.g.Record.Joined && !dr.g.Adopted()
-	if !member || !ours || (node == nil && !dr.g.K3sDead()) {
+	if !member || !dr.g.HasJoined() || (node == nil && !dr.g.K3sDead()) {
 		return nil
 	}
 	var all []*homelabv1.Change
@@ -31,14 +30,25 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	if dr.st.OldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.OfK3s()) {
 		all = append(all, &homelabv1.Change{Setting: k3s.TokenSetting, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
-	all = append(all, filesChanged(dr.st.Spec.K3s.FilesOf(want.K3s), dr.g.Record.K3sFiles)...)
-	all = append(all, staleLabels(dr.g, want.K3s.LabelList())...)
-	have := dr.st.k3sSettings.Of(dr.g.Look.GetK3S().GetConfigYaml())
-	if len(have) == 0 && dr.g.Look.GetK3S().GetConfigYaml() == "" {
-		return all // config.yaml was not read
+	files := dr.st.Spec.K3s.FilesOf(want.K3s)
+	writtenFiles := dr.g.Record.K3sFiles
+	writtenConfig := dr.g.Record.K3s
+	if dr.g.ForeignK3s() {
+		writtenFiles = nil
+		writtenConfig = nil
 	}
+	if in := dr.g.Installation(); in != nil && writtenFiles == nil {
+		writtenFiles = k3s.InEffect(in, files)
+	}
+	all = append(all, filesChanged(files, writtenFiles)...)
+	all = append(all, staleLabels(dr.g, want.K3s.LabelList())...)
+	settings, complete := dr.st.settingsOf(dr.g)
+	if settings == "" || !complete {
+		return all
+	}
+	have := dr.st.k3sSettings.Of(settings)
 	config := dr.st.Spec.K3s.ConfigOf(want.K3s)
-	for _, s := range k3s.Differ(have, k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config)), dr.g.Record.K3s) {
+	for _, s := range k3s.Differ(have, k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config)), writtenConfig) {
 		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: redact.Value(s.Key, s.From), To: redact.Value(s.Key, s.To), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
 		if c.GetFrom() == c.GetTo() {
 			c.To += " (another secret)"
@@ -107,14 +117,25 @@ func missingNames(st *State, g *Guest, config map[string]any) string {
 	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" || slices.Contains(has, name) }), " ")
 }
 
-// Critical compares the settings that all servers must share with those of a member in the Spec. An adopted
-// server may have more settings than its config.yaml shows.
+// Critical compares the settings that all servers must share with those of a member in the Spec.
 func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool) {
 	s := dr.g
-	config := dr.st.Spec.K3s.ConfigOf(member)
-	text := s.Look.GetK3S().GetConfigYaml()
-	have := dr.st.k3sSettings.Of(text)
-	differ = slices.DeleteFunc(k3s.CriticalDiffer(have, k3s.Comparable(config)), func(d k3s.Setting) bool { return s.Adopted() && d.From == "" })
+	text, complete := dr.st.settingsOf(s)
+	differ = dr.st.SharedDiffer(text, member, s.ForeignK3s())
+	differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool { return !complete && d.From == "" })
+
 	mayHaveJoined := s.Record.Joined || !s.FullyRecorded()
-	return differ, text != "" && have != nil && s.HoldsCluster() && mayHaveJoined
+	return differ, text != "" && dr.st.k3sSettings.Of(text) != nil && s.HoldsCluster() && mayHaveJoined
+}
+
+// SharedDiffer is Critical for the settings of any server. A foreign server does not follow the Spec, so the packaged
+// components that it disables count too.
+func (st *State) SharedDiffer(settings string, member *spec.Member, foreign bool) []k3s.Setting {
+	have := st.k3sSettings.Of(settings)
+	want := k3s.Comparable(st.Spec.K3s.ConfigOf(member))
+	differ := k3s.CriticalDiffer(have, want)
+	if foreign {
+		differ = append(differ, k3s.Reenables(have, want)...)
+	}
+	return differ
 }

@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // ClusterOf merges the servers' answers into the state of the k3s cluster. It is faster than Of while the
@@ -39,8 +40,14 @@ func clusterOf(want Desired, seen Observed, hosts []*inventory.Host) *cluster.St
 		}
 	}
 	slices.SortStableFunc(answers, func(a, b cluster.Answer) int { return strings.Compare(a.Who, b.Who) })
+	answers = slices.DeleteFunc(answers, func(a cluster.Answer) bool { return isStandalone(want.Spec.Guests[a.Who], a.Look) })
 	markOld(want, answers)
 	return cluster.Of(answers, seen.External, want.Spec.OwnCNI())
+}
+
+// isStandalone reports whether a guest without a role runs a k3s of its own, which no server of the Spec could join. g may be nil.
+func isStandalone(g *spec.Guest, k *homelabv1.K3SLook) bool {
+	return k.GetDatastore() == homelabv1.Datastore_DATASTORE_SQLITE && g != nil && g.K3s == nil
 }
 
 // clusterExists reports whether a new cluster would be a second one. An interrupted cluster-init does not

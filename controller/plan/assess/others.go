@@ -18,6 +18,7 @@ import (
 type OtherSpec struct {
 	Spec   *spec.Spec
 	Images map[string]records.Image
+	CAHash string // of its cluster; empty if it has none
 	// Destroyed is true if it has no guests until its next apply. It then reserves nothing that another Spec states.
 	Destroyed bool
 }

@@ -42,17 +42,5 @@ func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 	put("tags", words(g.Tags))
 	put("options", fmt.Sprint(g.Options))
 	put("backup", g.Backup)
-	if g.K3s != nil && sp.K3s != nil {
-		put("k3s.role", g.K3s.Role)
-		put("k3s.version", sp.K3s.Version)
-		put("k3s.config", sp.K3s.ConfigOf(g.K3s))
-		files := map[string]string{}
-		cluster := *sp.K3s
-		cluster.UpstreamVIPNames = true // stored digests have these names
-		for _, f := range cluster.FilesOf(g.K3s) {
-			files[f.Setting] = f.Sum()
-		}
-		put("files of k3s", files)
-	}
 	return all
 }

@@ -80,6 +80,8 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return decideStandby(p, g)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
 		takeBack(p, g, Unhealthy, g.WhyLockedOut()+"; its mark proves that it is ours, so that is repaired through its guest agent")
+	case g.Want.K3s != nil && g.Situation == assess.Booted && p.CheckDeclared(g).Blocks():
+		p.block(g, Nothing, p.CheckDeclared(g))
 	case needsSettingAside(p, g) && !p.Desired.Destroy[g.Name]:
 		if v := setAside(p, g, Unhealthy); v.Blocks() {
 			p.block(g, SetAside, v)

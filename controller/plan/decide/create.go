@@ -16,7 +16,7 @@ import (
 
 // create creates the guest's VM or completes its creation, and starts it unless it is a standby.
 func create(p *planner, g *assess.Guest) {
-	if v := cmp.Or(refuseRunning(p, g), checkDatastore(p, g), mayJoinExisting(p, g), mayCreate(p, g)); v.Blocks() {
+	if v := cmp.Or(refuseRunning(p, g), checkDatastore(p, g), mayJoinExisting(p, g), checkForeignServers(p, g), mayCreate(p, g)); v.Blocks() {
 		p.block(g, Create, v)
 		return
 	}

@@ -33,6 +33,7 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 	now := what == forRecreation || what == forDeletion
 	if now {
 		limit = safetyLimit(p, g, named)
+		f.Add(p.CheckDeclared(g))
 	}
 	f.Add(limit)
 	checkContents(p, g, named, &f)
@@ -68,6 +69,7 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 		f.Refuse("%s", why)
 	}
 	checkNewVM(p, g, f)
+	f.Add(p.CheckReproducible(g, assess.NewDisk))
 	if p.InCluster(g) {
 		f.Add(mayJoin(p, g))
 		if g.Want.IsServer() {

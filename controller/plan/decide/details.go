@@ -104,6 +104,7 @@ type OfflineChanges struct {
 // Restarting describes a restart of a VM, of its k3s, or of both.
 type Restarting struct {
 	VM, K3s     string        // the reasons; empty if that part does not restart
+	Takeover    string        // the reason of the takeover that comes first, or empty
 	NewAddress  bool          // the guest comes back with another address
 	SnapshotVia *assess.Guest // the server that takes a snapshot, if this is the first upgrade of the plan
 	DrainVia    *assess.Guest // nil if the Node is not drained

@@ -62,6 +62,10 @@ func raiseQuota(p *planner) {
 		if upToDate := len(changes) == 0 && !s.Record.Updating; upToDate || !p.policy.shows(s.Name) || p.started(s) {
 			continue
 		}
+		if s.ForeignK3s() {
+			p.note(s, blocker.Warning("its quota is not raised, because its k3s is not taken over").With(remediation.Manual("change etcd-arg with the tool that installed k3s")))
+			continue
+		}
 		if v := cmp.Or(refuseOlderAgent(s), refuseOtherChanges(changes)); v.Blocks() {
 			p.noteFleet(v.After("the quota of etcd is not raised: "))
 			return

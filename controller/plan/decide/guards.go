@@ -60,6 +60,9 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 // mayInterrupt returns why a guest must not be off for a moment: its cluster would lose its quorum, or that is
 // unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
 func mayInterrupt(p *planner, g *assess.Guest) blocker.Reason {
+	if v := p.CheckDeclared(g); v.Blocks() && !g.Off() && !g.Hangs() {
+		return v
+	}
 	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
 	if !p.InCluster(g) || p.Quorum.SurelyLost() || idle || isDown(g) {
 		return blocker.Reason{}

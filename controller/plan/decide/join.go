@@ -271,7 +271,7 @@ func mayInstall(p *planner, g *assess.Guest) blocker.Reason {
 	case p.leftAlone(g):
 		f.Add(blocker.Skipped("it is not running"))
 	case g.VM != nil:
-		f.Add(mayChange(p, g))
+		f.Add(cmp.Or(mayChange(p, g), p.CheckDeclared(g)))
 	}
 	if g.Situation != assess.Booted && !p.boots(g) && len(f) == 0 {
 		f.Unknown("it will not be running")

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"cmp"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -128,44 +130,67 @@ func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 	if next == nil || !next.IsMember() {
 		return blocker.Reason{}
 	}
+
 	var v blocker.Reason
-	for _, s := range p.servers {
-		differ, known := p.Drift(s).Critical(next.K3s)
-		if s.Name == g.Name || !known {
-			continue
-		}
-		differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool {
-			onlyForServers := !next.IsServer() && d.Key != "cluster-cidr"
-			serverGetsIt := p.updatesK3s(s) && k3s.WhyFixed(d.Key) == ""
-			return onlyForServers || serverGetsIt
+	for _, s := range compareServers(p, g) {
+		differ := slices.DeleteFunc(s.differ, func(d k3s.Setting) bool {
+			// A cluster that another tool built has its own range, and its workers need not know it.
+			concernsAgents := d.Key == "cluster-cidr" && (!s.foreign || d.To != "" || strings.Contains(d.From, ":"))
+			return !next.IsServer() && !concernsAgents
 		})
 		if len(differ) == 0 {
 			return blocker.Reason{}
 		}
-		if !v.Blocks() {
-			v = refuseSetting(p, s, differ[0])
-		}
+		v = cmp.Or(v, refuseSetting(p, s, differ[0]))
 	}
 	return v
 }
 
+// comparedServer is a server with the shared settings in which it differs from the Spec after this plan.
+type comparedServer struct {
+	name    string
+	foreign bool // no apply changes its settings
+	differ  []k3s.Setting
+}
+
+// compareServers compares a guest's entry with each other server whose settings are known, whoever manages it.
+func compareServers(p *planner, g *assess.Guest) (all []comparedServer) {
+	for _, s := range p.servers {
+		differ, known := p.Drift(s).Critical(g.Stated.K3s)
+		if s.Name != g.Name && known {
+			differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool { return p.updatesK3s(s) && k3s.WhyFixed(d.Key) == "" })
+			all = append(all, comparedServer{name: s.Name, foreign: s.ForeignK3s(), differ: differ})
+		}
+	}
+
+	for _, n := range p.UnmanagedServers() {
+		if settings := n.GetSettingsYaml(); settings != "" {
+			all = append(all, comparedServer{name: n.GetName(), foreign: true, differ: p.SharedDiffer(settings, g.Stated.K3s, true)})
+		}
+	}
+	return all
+}
+
 // refuseSetting refuses a critical setting that the server s does not have.
-func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) blocker.Reason {
+func refuseSetting(p *planner, s comparedServer, d k3s.Setting) blocker.Reason {
 	key := assess.ConfigPrefix + d.Key
 	text := action.ChangeText(&homelabv1.Change{Setting: key, From: d.From, To: d.To})
-	correct := p.Edit(key, "set %s to %s, as %s has it", key, d.From, s.Name)
+	correct := p.Edit(key, "set %s to %s, as %s has it", key, strings.ReplaceAll(d.From, " ", ", "), s.name)
 	if d.From == "" {
 		correct = p.Edit(key, "take %s out of the Spec", key)
 	}
-	correct.Value = d.From
+	correct.Value = strings.ReplaceAll(d.From, " ", ", ")
 	if !p.Desired.Operation.Is(assess.OpRestore) {
 		correct = correct.Then(remediation.Apply)
 	}
 	if why := k3s.WhyFixed(d.Key); why != "" {
 		return blocker.Refused(text + " is not possible in this cluster: " + why).With(correct)
 	}
+	if s.foreign {
+		return blocker.Refused(fmt.Sprintf("all servers must agree on %s, and the Spec differs from the server %s", d.Key, s.name)).With(correct)
+	}
 	correct.Purpose = "or " + correct.Purpose
-	return blocker.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s", s.Name, text)).With(remediation.Apply.To("first change the servers"), correct)
+	return blocker.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s", s.name, text)).With(remediation.Apply.To("first change the servers"), correct)
 }
 
 // refuseOldToken refuses to let a guest leave or join after k3s token rotate, until another server has the new token.

@@ -17,9 +17,12 @@ import (
 
 // k3sUpdate is a change of a member's k3s that needs a restart of k3s.
 type k3sUpdate struct {
-	reason  string // empty if there is none
-	changes []*homelabv1.Change
+	reason   string // empty if there is none
+	changes  []*homelabv1.Change
+	takeover string // the reason of the takeover that comes first; empty if there is none
 }
+
+func (u k3sUpdate) restarts() bool { return u.reason != "" || u.takeover != "" }
 
 // needsNewK3s reports whether a member's k3s is unhealthy and the Spec has other settings for it. They may be the
 // cure, so they come before any repair and wait for no other member. Another version is no such cure.
@@ -29,6 +32,8 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 		return false
 	case p.Desired.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
 		return false
+	case g.ForeignK3s():
+		return g.InTakeover() && g.Condition.Health != assess.Healthy
 	case !g.Condition.OfK3s(), k3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
 		return false
 	}
@@ -49,6 +54,23 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	if !covered || g.Want.Standby() || g.Situation != assess.Booted || p.started(g) {
 		return k3sUpdate{}
 	}
+
+	takeover := ""
+	switch {
+	case !g.ForeignK3s():
+	case !takesOver(p, g):
+		noteUnconfirmed(p, g, p.Drift(g).K3s())
+		return k3sUpdate{}
+	case checkTakeover(p, g).Blocks():
+		p.block(g, Restart, checkTakeover(p, g))
+		return k3sUpdate{}
+	case needs[g.Name].newK3s: // further changes wait until the node is healthy
+		return k3sUpdate{takeover: takeoverText(g)}
+	default:
+		takeover = takeoverText(g)
+		warnOfPendingSettings(p, g)
+	}
+
 	var changes []*homelabv1.Change
 	for _, c := range p.Drift(g).K3s() {
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
@@ -59,7 +81,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	}
 	reason := ChangeTexts(changes)
 	switch {
-	case len(changes) == 0 && !g.Record.Updating:
+	case len(changes) == 0 && !g.Record.Updating && takeover == "":
 		return k3sUpdate{}
 	case p.Cluster.Full(): // see raiseQuota
 		return k3sUpdate{}
@@ -68,19 +90,22 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 		return k3sUpdate{}
 	case !canReplaceManifests(p, g):
 		return k3sUpdate{}
+	case takeover != "":
 	case len(changes) == 0:
 		reason = "the interrupted update of k3s"
 	case action.LiveOnly(changes) && !g.Record.Updating:
 		p.add(Decision{Guest: g, Kind: Update, Cause: SpecChanged, Reason: reason, Details: Details{Changes: changes, Deletes: manifestDeletes(p, g)}})
 		return k3sUpdate{}
 	}
+
+	what := cmp.Or(reason, "the takeover of k3s")
 	switch v := cmp.Or(mayUpdate(p, g, changes, needs), p.policy.postpones(k3sRestart(g))); {
 	case !v.Blocks():
-		return k3sUpdate{reason: reason, changes: changes}
+		return k3sUpdate{reason: reason, changes: changes, takeover: takeover}
 	case v.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all members
-		p.noteFleet(v.After(reason + " is not possible: "))
+		p.noteFleet(v.After(what + " is not possible: "))
 	default:
-		p.note(g, v.After(reason+" is left for later: "))
+		p.note(g, v.After(what+" is left for later: "))
 	}
 	return k3sUpdate{}
 }
@@ -97,7 +122,7 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 	finishes := g.Want.IsServer() && action.Upgrades(changes) && upgradeHasBegun(p, g)
 	for _, other := range p.UnhealthyMembers {
 		switch c := other.Condition; {
-		case other.Name == g.Name && g.Record.Updating, finishes && !other.Want.IsServer():
+		case other.Name == g.Name && (g.Record.Updating || g.InTakeover()), finishes && !other.Want.IsServer():
 		case needs[other.Name].newK3s:
 			return blocker.Skipped(other.Name + " gets the new settings first, because it is unhealthy").With(remediation.Apply.To("once it is healthy"))
 		default:
@@ -111,7 +136,7 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 func RefusedVersion(st *assess.State) blocker.Reason {
 	p := newPlanner(st)
 	for _, g := range p.guests {
-		if v := mayChangeVersion(p, p.Drift(g).K3s()); v.Blocks() {
+		if v := mayChangeVersion(p, p.Drift(g).K3s()); v.Blocks() && (!g.ForeignK3s() || takesOver(p, g)) {
 			return v
 		}
 	}

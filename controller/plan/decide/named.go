@@ -73,6 +73,8 @@ func mayOperate(p *planner, g *assess.Guest, op assess.Operation) blocker.Reason
 		return blocker.Reason{}
 	case g.Blocked.Blocks():
 		return g.Blocked
+	case op.Is(assess.OpJoin, assess.OpRejoin, assess.OpRemove) && p.CheckDeclared(g).Blocks():
+		return p.CheckDeclared(g)
 	case op.Is(assess.OpDelete, assess.OpUndo), op.Is(assess.OpRemove) && g.Situation == assess.Absent:
 		return blocker.Reason{}
 	case g.VM == nil:

@@ -32,6 +32,9 @@ func noteGuests(p *planner) {
 		if g.Condition.Warning.Blocks() {
 			p.noteOn(g.Name, g.Want.Host, g.Condition.Warning)
 		}
+		if v := p.CheckDeclaration(g); v.Blocks() && g.Want.K3s == nil {
+			p.noteOn(g.Name, g.Want.Host, v.As(blocker.Warning))
+		}
 		noteDrift(p, g)
 		noteLookalikes(p, g)
 	}

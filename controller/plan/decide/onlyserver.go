@@ -89,7 +89,7 @@ func mayGiveSnapshot(p *planner, g *assess.Guest) blocker.Reason {
 func mayComeBackAlone(p *planner, g *assess.Guest) blocker.Reason {
 	const only = "it is the only server, and "
 	var f blocker.Reasons
-	if g.Adopted() {
+	if g.Adopted() && g.Installation() == nil {
 		f.Refuse(only + "its k3s may have settings that the Spec lacks, because it was adopted").Offer(addServer)
 	}
 	if changes := p.Drift(g).K3s(); len(changes) > 0 || g.Record.Updating {

@@ -32,7 +32,7 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case g.OlderCopy():
 		return adoptOlderCopy(p, g)
 	case g.Adopted():
-		v := mayChange(p, g)
+		v := cmp.Or(mayChange(p, g), checkAdoptedK3s(p, g))
 		if !v.Blocks() {
 			p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "again: the agent's SSH key is put into the guest if it is not there, and its host keys are read"})
 		}
@@ -51,6 +51,11 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	g = assess.AdoptedFrom(g, h, h.VMs[vmid])
 	if v := mayAdopt(p, g); v.Blocks() {
 		return v
+	}
+	if g.Adopted() {
+		if v := checkAdoptedK3s(p, g); v.Blocks() {
+			return v
+		}
 	}
 	p.note(g, blocker.Info(describeAdoption(g)))
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {

@@ -40,6 +40,7 @@ func drainHost(p *planner, op assess.Operation) {
 		return
 	}
 	pause := mayStopServers(p, h, stop)
+	pause = cmp.Or(checkAllDeclared(p, stop), pause)
 	switch {
 	case !pause.Blocks():
 	case op.WithoutQuorum:

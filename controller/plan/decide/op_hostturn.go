@@ -153,7 +153,7 @@ func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses 
 	if v := mayGoDown(p, h); v.Blocks() {
 		return false, v
 	}
-	if v := refusePendingAddresses(p, stop); v.Blocks() {
+	if v := cmp.Or(refusePendingAddresses(p, stop), checkAllDeclared(p, stop)); v.Blocks() {
 		return false, v
 	}
 	switch v := mayStopServers(p, h, stop); {

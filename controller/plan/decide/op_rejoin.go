@@ -24,6 +24,7 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	}
 	f.Add(g.Host.ClockOff())
 	f.Add(mayJoin(p, g))
+	f.Add(p.CheckReproducible(g, assess.SameDisk))
 	if v := f.Reason(); v.Blocks() {
 		return v
 	}

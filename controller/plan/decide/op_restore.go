@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -109,6 +110,21 @@ func mayRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 	if v := refuseUnlikeSnapshot(p, snap); v.Blocks() {
 		return v
 	}
+
+	var f blocker.Reasons
+	for _, g := range p.guests {
+		if !givenUp(p, g) && !nothingToWipe(g) {
+			f.Add(cmp.Or(p.CheckDeclared(g), p.CheckReproducible(g, assess.SameDisk)))
+		}
+	}
+	for _, n := range p.UnmanagedServers() {
+		if fact.IsYes(n.GetReady()) && !p.JoinsExisting() {
+			f.Refuse("the server %s is not a guest of the Spec, and would keep the old cluster running", n.GetName()).Offer(remediation.Manual("adopt it, or stop its k3s"))
+		}
+	}
+	if v := f.Reason(); v.Blocks() {
+		return v
+	}
 	return mayGiveUp(p)
 }
 
@@ -125,7 +141,7 @@ func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (v blocker.Reaso
 		case i < 0:
 			return blocker.Reason{}
 		default:
-			v = refuseSetting(p, s, differ[i])
+			v = refuseSetting(p, comparedServer{name: s.Name}, differ[i])
 		}
 	}
 	return v

@@ -3,6 +3,8 @@ package decide
 import (
 	"slices"
 
+	"cmp"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/action"
@@ -15,7 +17,7 @@ func restartGuests(p *planner, needs needs) {
 	updates := map[string]k3sUpdate{}
 	for _, g := range p.guests {
 		if n := needs[g.Name]; !n.recreate && !n.migrate {
-			if u := updateK3s(p, g, needs); u.reason != "" || len(u.changes) > 0 {
+			if u := updateK3s(p, g, needs); u.restarts() {
 				updates[g.Name] = u
 			}
 		}
@@ -26,11 +28,11 @@ func restartGuests(p *planner, needs needs) {
 	for _, g := range p.guests {
 		n := needs[g.Name]
 		u := updates[g.Name]
-		if needed := n.restart.reason != "" || u.reason != ""; !needed || p.started(g) || n.moves() {
+		if needed := n.restart.reason != "" || u.restarts(); !needed || p.started(g) || n.moves() {
 			continue
 		}
 		if v := mayRestart(p, g); v.Blocks() {
-			p.block(g, Restart, v.After("its restart is left for later ("+joinNonEmpty(n.restart.reason, u.reason)+"): "))
+			p.block(g, Restart, v.After("its restart is left for later ("+joinNonEmpty(n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
 			continue
 		}
 		for _, earlier := range soaking {
@@ -43,7 +45,9 @@ func restartGuests(p *planner, needs needs) {
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
 	}
 	for _, g := range p.guests {
-		if upgrades && action.Upgrades(updates[g.Name].changes) {
+		u := updates[g.Name]
+		beginsTakeover := u.takeover != "" && p.has(g, Restart) && !g.InTakeover()
+		if beginsTakeover || (upgrades && action.Upgrades(u.changes)) {
 			p.add(Decision{Guest: g, Kind: Check, Cause: SpecChanged, Reason: "that k3s " + p.Spec.K3s.Version + " is available, and fits on its disk"})
 		}
 	}
@@ -72,7 +76,7 @@ func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 // restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A member's pods move away first.
 func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
-	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g), Settings: d.Cause != Requested}
+	r := &Restarting{VM: vm.reason, K3s: k3s.reason, Takeover: k3s.takeover, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g), Settings: d.Cause != Requested}
 	d.Restarting = r
 	d.Changes = k3s.changes
 	d.Disrupts = RestartsK3s
@@ -128,7 +132,7 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 		}
 		n := needs[g.Name]
 		_, drained := p.Desired.Drained[g.Want.Host]
-		restarts := n.restart.reason != "" || updates[g.Name].reason != "" || n.follow != ""
+		restarts := n.restart.reason != "" || updates[g.Name].restarts() || n.follow != ""
 		interrupted := restarts || n.recreate || g.Target != nil || p.started(g)
 		if staysCordoned := interrupted || drained || g.Condition.Health != assess.Healthy; staysCordoned || p.leftAlone(g) || mayChange(p, g).Blocks() {
 			continue

@@ -35,6 +35,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 		f.Add(g.Host.ClockOff())
 	}
 	f.Add(mayJoin(p, g))
+	f.Add(p.CheckReproducible(g, assess.SameDisk))
 	assess.CheckK3sFiles(p.State, g, &f)
 	d.Starts = g.Situation == assess.Stopped
 	if d.Starts {

@@ -28,6 +28,9 @@ func (s *safeguards) enter(t *Task) {
 		}
 		s.installing = true
 	case decide.Restart:
+		if t.Restarting.Takeover != "" {
+			s.protect(t)
+		}
 		if action.Upgrades(t.Changes) && !s.upgrading { // later restarts wait for this one
 			s.protect(t)
 			s.upgrading = true

@@ -18,6 +18,11 @@ func restart(c *chain) {
 	if r.DrainVia != nil {
 		drainForRestart(c, r.DrainVia)
 	}
+	if r.Takeover != "" {
+		s := c.step(homelabv1.Action_ACTION_TAKEOVER, r.Takeover)
+		s.Restarts = true
+		s.PausesCluster = c.PausesCluster
+	}
 	if r.K3s != "" {
 		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
 		s.Changes = c.Changes

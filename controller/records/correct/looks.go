@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/change"
@@ -133,8 +135,24 @@ func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) 
 		rec.Mounts = mounts
 		g.changed = true
 	}
+	g.installation(look.GetK3S())
 	if inside := correctedInside(g.sp, g.stated, *rec, vm); inside != nil {
 		rec.Inside = inside
+		g.changed = true
+	}
+}
+
+// installation records the k3s that another tool has installed, and the Node name of an adopted guest.
+func (g *guest) installation(k *homelabv1.K3SLook) {
+	rec := &g.rec
+	in := k.GetInstallation()
+	if fact.IsYes(k.GetLooked()) && !proto.Equal(in, rec.Installation) {
+		rec.Installation = in
+		g.changed = true
+	}
+
+	if name := in.GetNodeName(); rec.Generation == 0 && name == g.stated.NodeName() && name != rec.NodeName {
+		rec.NodeName = name
 		g.changed = true
 	}
 }

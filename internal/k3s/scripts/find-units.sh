@@ -35,6 +35,6 @@ search_units() {
 	[ "$agent_unit" != "$server_unit" ] || server_unit=k3s-server
 }
 
-if [ -d /var/lib/hl/k3s-original ] || { [ ! -e /var/lib/hl/k3s-install.sh ] && [ -d /etc/rancher ]; }; then
+if [ -n "${adopted:-}" ] || [ -d /var/lib/hl/k3s-original ] || { [ ! -e /var/lib/hl/k3s-install.sh ] && [ -d /etc/rancher ]; }; then
 	search_units 2>/dev/null
 fi

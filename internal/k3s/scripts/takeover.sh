@@ -66,7 +66,7 @@ switch | retire)
 	;;
 finish)
 	sync
-	rm $original/moving
+	mv $original/moving $original/managed
 	rm -rf $staged
 	;;
 revert)
@@ -78,6 +78,6 @@ revert)
 	start_unit "$old_unit"
 	sync
 	rm $original/moving
-	rm -rf $staged $original/files
+	rm -rf $staged $original
 	;;
 esac

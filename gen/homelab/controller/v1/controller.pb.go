@@ -1237,9 +1237,12 @@ type GuestStatus struct {
 	// Its folders that have files of a volume, and belong to no claim. Their claim is the earlier one, or empty.
 	Unclaimed []*v1.LocalVolume `protobuf:"bytes,303,rep,name=unclaimed,proto3" json:"unclaimed,omitempty"`
 	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
-	Maintenance   *v1.Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Maintenance *v1.Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	// Says that the guest is a node of the cluster, and that its entry in the Spec has no role, or another role or Node name.
+	// Unset otherwise, and from older controllers.
+	UndeclaredNode *v1.Note `protobuf:"bytes,500,opt,name=undeclared_node,json=undeclaredNode,proto3" json:"undeclared_node,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GuestStatus) Reset() {
@@ -1548,6 +1551,13 @@ func (x *GuestStatus) GetUnclaimed() []*v1.LocalVolume {
 func (x *GuestStatus) GetMaintenance() *v1.Maintenance {
 	if x != nil {
 		return x.Maintenance
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetUndeclaredNode() *v1.Note {
+	if x != nil {
+		return x.UndeclaredNode
 	}
 	return nil
 }
@@ -7475,7 +7485,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\x80\v\n" +
+	"\x04part\"\xbc\v\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7522,7 +7532,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\bto_start\x18\xad\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoStart\x12.\n" +
 	"\bto_renew\x18\xae\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoRenew\x126\n" +
 	"\tunclaimed\x18\xaf\x02 \x03(\v2\x17.homelab.v1.LocalVolumeR\tunclaimed\x12:\n" +
-	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\"/\n" +
+	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x12:\n" +
+	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xee\b\n" +
@@ -8166,17 +8177,17 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
 	(*v1.LocalVolume)(nil),            // 115: homelab.v1.LocalVolume
 	(*v1.Maintenance)(nil),            // 116: homelab.v1.Maintenance
-	(*v1.Fact)(nil),                   // 117: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 118: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 119: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 120: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 121: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 122: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 123: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 124: homelab.v1.ImageType
-	(v1.Verification)(0),              // 125: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 126: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 127: homelab.v1.Note
+	(*v1.Note)(nil),                   // 117: homelab.v1.Note
+	(*v1.Fact)(nil),                   // 118: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 119: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 120: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 121: homelab.v1.Datastore
+	(*v1.EtcdMember)(nil),             // 122: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 123: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 124: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 125: homelab.v1.ImageType
+	(v1.Verification)(0),              // 126: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 127: homelab.v1.Orphan
 	(*v1.Disk)(nil),                   // 128: homelab.v1.Disk
 	(*v1.Snapshot)(nil),               // 129: homelab.v1.Snapshot
 	(*durationpb.Duration)(nil),       // 130: google.protobuf.Duration
@@ -8207,184 +8218,185 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	114, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
 	115, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
 	116, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	117, // 23: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	118, // 24: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	117, // 25: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	16,  // 26: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	15,  // 27: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	111, // 28: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	119, // 29: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	117, // 30: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	14,  // 31: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	96,  // 32: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	120, // 33: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	114, // 34: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	121, // 35: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	105, // 36: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 37: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 38: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	111, // 39: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	25,  // 40: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	72,  // 41: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	122, // 42: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 43: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	99,  // 44: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	100, // 45: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	88,  // 46: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	23,  // 47: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	18,  // 48: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	101, // 49: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	19,  // 50: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	111, // 51: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 52: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	24,  // 53: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	123, // 54: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	24,  // 55: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	111, // 56: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 57: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	124, // 58: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	125, // 59: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	111, // 60: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	111, // 61: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	107, // 62: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 63: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	106, // 64: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 65: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	111, // 66: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 67: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 68: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	24,  // 69: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	126, // 70: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	127, // 71: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 72: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	122, // 73: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	128, // 74: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	129, // 75: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	127, // 76: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	102, // 77: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	129, // 78: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	129, // 79: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	127, // 80: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	111, // 81: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 82: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	111, // 83: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	111, // 84: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	65,  // 85: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	58,  // 86: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	130, // 87: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 88: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	111, // 89: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	111, // 90: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	111, // 91: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 92: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 93: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	111, // 94: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	111, // 95: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	111, // 96: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 97: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 98: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 99: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	111, // 100: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	111, // 101: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	111, // 102: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 103: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 104: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 105: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 106: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	111, // 107: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 108: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 109: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	111, // 110: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 111: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	111, // 112: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	131, // 113: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 114: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	129, // 115: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	131, // 116: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 117: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 118: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	127, // 119: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	115, // 120: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	103, // 121: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	111, // 122: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	111, // 123: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 124: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	132, // 125: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 126: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 127: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 128: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 129: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 130: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 131: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 132: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 133: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 134: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 135: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 136: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 137: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 138: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 139: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 140: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 141: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 142: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 143: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 144: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 145: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 146: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 147: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 148: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 149: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 150: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 151: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 152: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 153: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 154: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 155: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 156: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 157: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 158: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 159: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	97,  // 160: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 161: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 162: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 163: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 164: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 165: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 166: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 167: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 168: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 169: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 170: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 171: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 172: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 173: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 174: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 175: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 176: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 177: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 178: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 179: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 180: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 181: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 182: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 183: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 184: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 185: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 186: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 187: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 188: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 189: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 190: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 191: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 192: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 193: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 194: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	98,  // 195: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	161, // [161:196] is the sub-list for method output_type
-	126, // [126:161] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	117, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	118, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	119, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	118, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	16,  // 27: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	15,  // 28: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	111, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	120, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	118, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	14,  // 32: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	96,  // 33: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	121, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	114, // 35: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	122, // 36: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	105, // 37: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 38: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 39: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	111, // 40: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	25,  // 41: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	72,  // 42: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	123, // 43: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 44: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	99,  // 45: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	100, // 46: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	88,  // 47: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	23,  // 48: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	18,  // 49: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	101, // 50: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	19,  // 51: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	111, // 52: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 53: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	24,  // 54: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	124, // 55: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	24,  // 56: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	111, // 57: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 58: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	125, // 59: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	126, // 60: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	111, // 61: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	111, // 62: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	107, // 63: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 64: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	106, // 65: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 66: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	111, // 67: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 68: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 69: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	24,  // 70: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	127, // 71: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	117, // 72: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 73: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	123, // 74: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	128, // 75: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	129, // 76: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	117, // 77: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	102, // 78: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	129, // 79: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	129, // 80: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	117, // 81: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	111, // 82: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 83: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	111, // 84: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	111, // 85: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	65,  // 86: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	58,  // 87: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	130, // 88: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 89: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	111, // 90: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	111, // 91: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	111, // 92: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 93: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 94: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	111, // 95: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	111, // 96: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	111, // 97: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 98: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 99: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 100: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	111, // 101: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	111, // 102: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	111, // 103: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 104: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 105: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 106: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 107: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	111, // 108: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 109: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 110: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	111, // 111: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 112: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	111, // 113: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	131, // 114: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 115: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	129, // 116: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	131, // 117: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 118: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 119: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	117, // 120: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	115, // 121: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	103, // 122: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	111, // 123: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	111, // 124: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 125: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	132, // 126: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 127: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 128: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 129: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 130: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 131: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 132: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 133: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 134: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 135: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 136: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 137: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 138: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 139: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 140: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 141: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 142: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 143: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 144: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 145: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 146: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 147: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 148: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 149: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 150: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 151: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 152: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 153: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 154: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 155: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 156: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 157: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 158: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 159: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 160: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	97,  // 161: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 162: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 163: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 164: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 165: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 166: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 167: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 168: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 169: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 170: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 171: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 172: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 173: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 174: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 175: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 176: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 177: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 178: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 179: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 180: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 181: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 182: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 183: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 184: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 185: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 186: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 187: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 188: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 189: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 190: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 191: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 192: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 193: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 194: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 195: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	98,  // 196: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	162, // [162:197] is the sub-list for method output_type
+	127, // [127:162] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/homeiac/homelab/agent/guest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// inspectVMLimit is the timeout for reading the k3s of one VM, and inspectedAtOnce the number of VMs that are read in
+// parallel. Each costs a qm process on the host.
+const (
+	inspectVMLimit  = 30 * time.Second
+	inspectedAtOnce = 4
+)
+
+// InspectVMs reads the k3s in VMs that need not be guests, through their guest agents. It changes nothing in them.
+func (i *Inspector) InspectVMs(ctx context.Context, vmids []int32) map[int32]*homelabv1.K3SLook {
+	var mu sync.Mutex
+	var all errgroup.Group
+	all.SetLimit(inspectedAtOnce)
+
+	found := map[int32]*homelabv1.K3SLook{}
+	for _, vmid := range vmids {
+		all.Go(func() error {
+			look, err := i.inspectVM(ctx, vmid)
+			if err != nil {
+				look = &homelabv1.K3SLook{Looked: fact.Unknown(err.Error())}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			found[vmid] = look
+			return nil
+		})
+	}
+	_ = all.Wait() // failures are part of the result
+	return found
+}
+
+func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLook, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectVMLimit)
+	defer cancel()
+
+	vm, _, err := i.Guests.At(ctx, vmid)
+	switch {
+	case err != nil:
+		return nil, err
+	case vm == nil || guest.IsOff(vm):
+		return nil, errors.New("the VM is not running")
+	case i.Guests.Agent(vm) == nil:
+		return nil, errors.New("no QEMU guest agent answers in the VM")
+	}
+
+	sh := guest.OpenAgent(i.Guests.Agent(vm), &homelabv1.Identity{Vmid: vmid, Uuid: vm.GetUuid(), Mark: vm.GetMark()})
+	res, err := sh.Run(ctx, k3s.ImportScript, nil)
+	if err != nil {
+		return nil, err
+	}
+	p, err := k3s.ParseProbe(res.Stdout)
+	if err != nil {
+		return nil, err
+	}
+
+	look := k3sLook(p, nil, i.Now())
+	look.Nodes = nodesView(p.Nodes)
+	return look, nil
+}

@@ -1,0 +1,185 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// takeover moves the k3s that another tool has installed in one guest to homelab's layout. The guest itself records how
+// far that has come, so a repeated step finishes an interrupted one.
+type takeover struct {
+	*k3sUnit
+	installer *installer
+	health    *memberCheck
+	script    []byte // k3s's install script
+}
+
+// takeOver restarts k3s from homelab's layout, at its version and with its settings. It puts the old installation back
+// unless the node stays healthy for its soak time.
+func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	if err := checkK3sRequest(req, false); err != nil {
+		return nil, err
+	}
+	unit := s.newUnit(req, e, "taking over")
+	if err := unit.connect(ctx); err != nil {
+		return nil, err
+	}
+	defer unit.close()
+
+	p, err := unit.probe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := unit.checkTakeover(ctx, p, req.GetK3S().GetCaHash()); err != nil {
+		return nil, err
+	}
+	if !p.Installation.Foreign() {
+		return step.Done(false, "homelab manages the k3s installation"), nil
+	}
+
+	req.K3S.Version = p.Version.Value
+	t, err := s.beginTakeover(ctx, req, unit, p.Installation)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.replace(ctx, req, s.SoakGrace); err != nil {
+		return nil, t.revert(ctx, err)
+	}
+	if err := t.runStage(ctx, k3s.FinishTakeover); err != nil {
+		return nil, err
+	}
+
+	r := step.Done(true, "k3s %s runs as the unit %s; the old files are saved in %s", p.Version.Value, unit.role.Unit(), k3s.OriginalDir)
+	r.Learned.Soaked = req.GetSoak() != nil
+	return r, nil
+}
+
+// checkTakeover returns an error unless the guest runs the node that the plan means, in a layout that can be moved.
+func (u *k3sUnit) checkTakeover(ctx context.Context, p k3s.Probe, caHash string) error {
+	found := p.Installation.Description()
+	switch {
+	case !p.Version.Known:
+		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s cannot be checked: %s", p.Version.Reason)
+	case u.blind():
+		return errdefs.Errorf(errdefs.ErrUnavailable, "a server cannot be checked without SSH: %w", u.sh.SSHError())
+	case found == nil:
+		return errdefs.Errorf(errdefs.ErrRefused, "no systemd unit runs k3s in this guest")
+	case p.Installation.Moving():
+	case len(found.GetObstacles()) > 0:
+		return errdefs.Errorf(errdefs.ErrRefused, "k3s cannot be taken over: %s", strings.Join(found.GetObstacles(), "; "))
+	case p.Installation.Role != u.role || found.GetNodeName() != u.want.GetNodeName():
+		return errdefs.Errorf(errdefs.ErrRefused, "k3s now runs as %s with the Node name %s; %v", p.Installation.Role, found.GetNodeName(), remediation.Plan.See())
+	}
+	return u.checkCluster(ctx, caHash)
+}
+
+// beginTakeover stages the new files and saves the old ones, unless an earlier attempt has. k3s is not affected yet.
+func (s *Steps) beginTakeover(ctx context.Context, req *agentv1.RunRequest, unit *k3sUnit, in *k3s.Installation) (*takeover, error) {
+	t := &takeover{k3sUnit: unit, installer: s.newInstaller(unit, req), health: &memberCheck{k3sUnit: unit, k3s: req.GetK3S(), keepsVersion: true}}
+	t.installer.installed = true
+
+	var err error
+	if t.script, err = t.installer.sources.script(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.ready(); err != nil {
+		return nil, err
+	}
+	if in.Moving() {
+		return t, nil
+	}
+
+	t.progress("saving the unit " + in.Unit + " and its settings")
+	staged := in.StagedFiles(req.GetK3S().GetFiles())
+	for _, file := range slices.Sorted(maps.Keys(staged)) {
+		if err := t.write(ctx, "config", file, 0o600, strings.NewReader(staged[file].Reveal())); err != nil {
+			return nil, err
+		}
+	}
+	return t, t.run(ctx, "keep", in.SaveScript())
+}
+
+func (t *takeover) runStage(ctx context.Context, stage k3s.TakeoverStage) error {
+	return t.run(ctx, string(stage), stage.Script(t.role))
+}
+
+// placeFiles gives the guest the new configuration and the new unit. It starts and stops nothing.
+func (t *takeover) placeFiles(ctx context.Context) error {
+	if err := t.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(t.script)); err != nil {
+		return err
+	}
+	if err := t.runStage(ctx, k3s.PlaceFiles); err != nil {
+		return err
+	}
+	_, err := t.installer.runScript(ctx, k3s.StartNever)
+	return err
+}
+
+// replace switches to the new unit, and watches the node.
+func (t *takeover) replace(ctx context.Context, req *agentv1.RunRequest, grace time.Duration) error {
+	if err := t.placeFiles(ctx); err != nil {
+		return err
+	}
+	// A worker may have joined with a bootstrap token or a short agent token, which would later count as outdated.
+	if token := tokenOf(req); t.role == k3s.Agent && !token.IsZero() {
+		if err := t.writeToken(ctx, token); err != nil {
+			return err
+		}
+	}
+
+	t.progress("restarting k3s as the unit " + t.role.Unit())
+	if err := t.runStage(ctx, k3s.SwitchUnits); err != nil {
+		return err
+	}
+	if err := t.health.await(ctx, t.installer.timeForChecks(), false); err != nil {
+		return err
+	}
+	return t.health.soak(ctx, req.GetSoak().AsDuration(), grace)
+}
+
+// revert puts the old installation back, and returns the failure. An agent that is shutting down leaves the takeover to
+// the next run.
+func (t *takeover) revert(ctx context.Context, cause error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return cause
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
+	defer cancel()
+	_ = t.connect(ctx)
+
+	t.progress("rolling back to the old unit")
+	if err := t.runStage(ctx, k3s.UndoTakeover); err != nil {
+		return fmt.Errorf("%w\nthe rollback failed too, and the old files are in %s: %w", cause, k3s.OriginalDir, err)
+	}
+	if err := t.health.await(ctx, revertLimit/2, false); err != nil {
+		return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, but the node is not healthy with its old unit either: %w", cause, err)
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, and the node is healthy with its old unit", cause)
+}
+
+// addUninstaller takes over a k3s that is stopped, so that k3s's own uninstall script can remove it.
+func (s *Steps) addUninstaller(ctx context.Context, req *agentv1.RunRequest, in *session, found *k3s.Installation) error {
+	t, err := s.beginTakeover(ctx, req, &k3sUnit{session: in, role: found.Role}, found)
+	if err != nil {
+		return err
+	}
+	if err := t.placeFiles(ctx); err != nil {
+		return err
+	}
+	if err := t.runStage(ctx, k3s.RetireUnit); err != nil {
+		return err
+	}
+	return t.runStage(ctx, k3s.FinishTakeover)
+}

@@ -1,0 +1,159 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Inspect reads the k3s in VMs of one host.
+type Inspect func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error)
+
+// ReadK3s looks into the VMs, except those that homelab knows as nodes of its own making. If any has k3s, it also looks into
+// the file's servers, which show the cluster that the file means.
+func ReadK3s(vms []VM, file *File, inspect Inspect) {
+	anyK3s := false
+	for i, vm := range vms {
+		if m, err := mark.Parse(vm.GetMark()); err == nil && m.Generation > 0 {
+			continue
+		}
+		vms[i].K3s = inspect.one(vm.Host.GetName(), vm.GetVmid())
+		anyK3s = anyK3s || vms[i].K3s.GetInstallation() != nil
+	}
+	if !anyK3s || file.Spec == nil {
+		return
+	}
+
+	for _, g := range file.Spec.Guests {
+		if g.IsServer() && g.Host != "" && g.VMID != 0 {
+			file.clusters = append(file.clusters, inspect.one(g.Host, int32(g.VMID)).GetInstallation().GetCaHash())
+		}
+	}
+}
+
+func (inspect Inspect) one(host string, vmid int32) *homelabv1.K3SLook {
+	found, err := inspect(host, []int32{vmid})
+	if err != nil {
+		why, _, _ := strings.Cut(err.Error(), "\n")
+		return &homelabv1.K3SLook{Looked: fact.Unknown(why)}
+	}
+	return found[vmid]
+}
+
+func (g *Guest) installation() *homelabv1.K3SInstallation { return g.VM.K3s.GetInstallation() }
+
+func (g *Guest) role() k3s.Role { return k3s.RoleOf(g.installation().GetRole()) }
+
+// describeCluster gives the guests that are nodes of the Spec's cluster their roles and settings. status is that cluster
+// as the controller sees it, or nil.
+func (im *Import) describeCluster(status *controllerv1.ClusterStatus) {
+	cluster := im.chooseCluster()
+	var nodes []*Guest
+	var unread []string
+	for _, g := range im.Guests {
+		switch in := g.installation(); {
+		case g.VM.K3s != nil && !fact.IsYes(g.VM.K3s.GetLooked()):
+			g.note("could not look inside for k3s: %s", g.VM.K3s.GetLooked().GetReason())
+			unread = append(unread, g.Name)
+		case in == nil:
+		case in.GetCaHash() == "":
+			g.note("it has a k3s %s that homelab cannot manage: %s", g.role(), cmp.Or(strings.Join(in.GetObstacles(), "; "), "k3s has never run"))
+		case in.GetCaHash() == cluster:
+			nodes = append(nodes, g)
+		default:
+			g.note("it runs a k3s %s of another cluster, so it has no role here and is restarted without a drain", g.role())
+		}
+	}
+
+	if len(nodes) > 0 {
+		im.writeNodes(nodes, status.GetNodes())
+	}
+	if len(unread) > 0 {
+		im.Findings = append(im.Findings, fmt.Sprintf("Could not look inside %s. If one is a k3s node, start the VM and its QEMU guest agent, and import it again.", human.Abbreviate(unread, 5)))
+	}
+}
+
+// chooseCluster returns the hash of the CA of the Spec's cluster. A Spec without a cluster gets the one with the most VMs.
+func (im *Import) chooseCluster() (largest string) {
+	size := map[string]int{}
+	for _, g := range im.Guests {
+		ca := g.installation().GetCaHash()
+		if ca == "" {
+			continue
+		}
+		if g.VM.Node == g.installation().GetNodeName() || slices.Contains(im.file.clusters, ca) {
+			return ca
+		}
+
+		size[ca]++
+		if size[ca] > size[largest] {
+			largest = ca
+		}
+	}
+
+	if im.file.hasCluster() {
+		return ""
+	}
+	return largest
+}
+
+// hasCluster reports whether the file has nodes already. Their shared settings are then not changed.
+func (f File) hasCluster() bool {
+	if f.Spec == nil || f.Spec.K3s == nil {
+		return false
+	}
+	return f.Spec.K3s.Existing != nil || slices.ContainsFunc(slices.Collect(maps.Values(f.Spec.Guests)), (*spec.Guest).IsServer)
+}
+
+// writeNodes writes the entries of the nodes, and the section k3s. listed are Nodes that are known already.
+func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
+	byName := map[string]*homelabv1.Node{}
+	for _, g := range nodes {
+		listed = slices.Concat(listed, g.VM.K3s.GetNodes().GetNodes())
+	}
+	for _, n := range listed {
+		byName[n.GetName()] = n
+	}
+
+	shared := sharedSettings(nodes, byName)
+	if im.file.hasCluster() {
+		shared = im.file.Spec.K3s
+	} else {
+		writeShared(submap(im.adds, "k3s"), shared)
+	}
+	for _, g := range nodes {
+		name := g.installation().GetNodeName()
+		g.writeNode(shared, byName[name])
+		g.noteLimits(shared)
+		delete(byName, name)
+	}
+
+	im.Findings = append(im.Findings, "Found k3s on "+strings.Join(describeNodes(nodes), ", ")+".")
+	if len(byName) > 0 && !im.file.hasCluster() {
+		others := strings.Join(slices.Sorted(maps.Keys(byName)), ", ")
+		im.Findings = append(im.Findings, "These Nodes are not imported, so homelab leaves them alone: "+others+". Servers among them still count for the quorum.")
+	}
+}
+
+var datastoreNames = map[homelabv1.Datastore]string{
+	homelabv1.Datastore_DATASTORE_ETCD:     " on embedded etcd",
+	homelabv1.Datastore_DATASTORE_SQLITE:   " on SQLite",
+	homelabv1.Datastore_DATASTORE_EXTERNAL: " on an external database",
+}
+
+func describeNodes(nodes []*Guest) (all []string) {
+	for _, g := range nodes {
+		all = append(all, fmt.Sprintf("%s (%s%s)", g.Name, g.role(), datastoreNames[g.VM.K3s.GetDatastore()]))
+	}
+	return all
+}

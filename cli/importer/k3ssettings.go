@@ -1,0 +1,177 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func (g *Guest) settings() k3s.Values { return k3s.ParseValues(g.installation().GetSettingsYaml()) }
+
+// sharedSettings returns what the nodes have in common, as the section k3s of a Spec. Of a setting that all servers must
+// share, it takes the first server's value.
+func sharedSettings(nodes []*Guest, listed map[string]*homelabv1.Node) *spec.K3s {
+	first := nodes[0].installation()
+	k := &spec.K3s{Config: map[string]any{}}
+	k.Env = maps.Clone(first.GetEnv())
+	k.Registries = first.GetRegistriesYaml()
+	k.Servers.Config = commonConfig(nodes, k3s.Server)
+	k.Agents.Config = commonConfig(nodes, k3s.Agent)
+
+	var newest k3s.Version
+	var names []string
+	for _, g := range nodes {
+		in := g.installation()
+		maps.DeleteFunc(k.Env, func(name, value string) bool { return in.GetEnv()[name] != value })
+		if in.GetRegistriesYaml() != k.Registries {
+			k.Registries = ""
+		}
+		running := cmp.Or(listed[in.GetNodeName()].GetVersion(), g.VM.K3s.GetVersion())
+		if v, err := k3s.ParseVersion(running); err == nil && v.Compare(newest) > 0 {
+			newest = v
+			k.Version = running
+		}
+
+		for key, value := range g.settings().SpecConfig(g.role()) {
+			if k3s.Shared(key) && k.Config[key] == nil {
+				k.Config[key] = value
+			}
+		}
+		if g.role() == k3s.Server {
+			names = append(names, g.settings()["tls-san"]...)
+		}
+	}
+
+	// A server's certificate has its own address anyway.
+	for _, n := range listed {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == n.GetAddress() })
+	}
+	if len(names) > 0 {
+		k.Config["tls-san"] = slices.Compact(slices.Sorted(slices.Values(names)))
+	}
+	return k
+}
+
+// commonConfig returns the settings that all nodes of a role have, except those that belong to the cluster or to one Node.
+func commonConfig(nodes []*Guest, role k3s.Role) (common map[string]any) {
+	for _, g := range nodes {
+		if g.role() != role {
+			continue
+		}
+		own := g.settings().SpecConfig(role)
+		if common == nil {
+			common = own
+		}
+		maps.DeleteFunc(common, func(key string, value any) bool {
+			return k3s.Shared(key) || k3s.IsPerNode(key) || fmt.Sprint(own[key]) != fmt.Sprint(value)
+		})
+	}
+	return common
+}
+
+// writeShared fills the section k3s.
+func writeShared(section *yaml.Node, k *spec.K3s) {
+	if k.Version != "" {
+		put(section, "version", text(k.Version))
+	}
+	putMapping(section, "config", k.Config)
+	putMapping(submap(section, "servers"), "config", k.Servers.Config)
+	putMapping(submap(section, "agents"), "config", k.Agents.Config)
+	putMapping(section, "env", k.Env)
+
+	var registries map[string]any
+	_ = yaml.Unmarshal([]byte(k.Registries), &registries) // the agent has encoded it
+	putMapping(section, "registries", registries)
+	prune(section)
+}
+
+// putMapping adds a mapping, unless it is empty.
+func putMapping[V any](into *yaml.Node, key string, values map[string]V) {
+	var n yaml.Node
+	if len(values) > 0 && n.Encode(values) == nil {
+		into.Style = 0
+		put(into, key, &n)
+	}
+}
+
+// writeNode writes the guest's role, and the settings that the section k3s does not give it. node may be nil.
+func (g *Guest) writeNode(shared *spec.K3s, node *homelabv1.Node) {
+	g.putRole(g.installation().GetRole(), g.installation().GetNodeName())
+	member := get(g.entry, "k3s")
+
+	ofRole := shared.Servers
+	if g.role() == k3s.Agent {
+		ofRole = shared.Agents
+	}
+	inherited := k3s.Comparable(shared.ConfigOf(&spec.Member{NodeSettings: ofRole}))
+	own := g.settings().SpecConfig(g.role())
+	for key, value := range own {
+		if k3s.SameValue(key, fmt.Sprint(value), inherited[key]) {
+			delete(own, key)
+		} else if k3s.Shared(key) {
+			g.noteUnwritten("%s: %s differs from k3s.config, and all servers must agree on it", key, k3s.FlowYAML(value))
+			delete(own, key)
+		}
+	}
+
+	labels, taints := g.settings().OnNode(node)
+	byKey := map[string]string{}
+	for _, label := range labels {
+		key, value, _ := strings.Cut(label, "=")
+		byKey[key] = value
+	}
+	putMapping(member, "labels", byKey)
+	if len(taints) > 0 {
+		put(member, "taints", texts(taints))
+	}
+	putMapping(member, "config", own)
+}
+
+// noteUnwritten notes a setting that the Spec does not reproduce, and the consequence.
+func (g *Guest) noteUnwritten(format string, args ...any) {
+	g.note("k3s: "+format, args...)
+	g.note("k3s keeps the settings below, but the Spec lacks them, so a recreation, rejoin or restore that would lose them is refused")
+}
+
+// noteLimits notes what the Spec cannot say about the guest's k3s.
+func (g *Guest) noteLimits(shared *spec.K3s) {
+	in := g.installation()
+	for _, name := range in.GetSecrets() {
+		g.noteUnwritten("%s holds a secret", name)
+	}
+	for name, value := range in.GetEnv() {
+		if shared.Env[name] != value {
+			g.noteUnwritten("the variable %s is not the same on all nodes", name)
+		}
+	}
+	for _, file := range in.GetFiles() {
+		g.noteUnwritten("the file %s exists only in this VM", file)
+	}
+
+	switch {
+	case shared.RegistriesFile != "":
+	case in.GetRegistryCredentials():
+		g.noteUnwritten("registries.yaml holds credentials; copy it to each host, and set k3s.registries to that path")
+	case k3s.HasRegistries(in) && shared.Registries == "":
+		g.noteUnwritten("registries.yaml is not the same on all nodes")
+	}
+
+	for _, obstacle := range in.GetObstacles() {
+		g.note("homelab cannot take over or upgrade its k3s: %s", obstacle)
+	}
+	switch g.VM.K3s.GetDatastore() {
+	case homelabv1.Datastore_DATASTORE_SQLITE:
+		g.note("it uses SQLite, so the cluster has no snapshots and no second server until you convert it to etcd")
+	case homelabv1.Datastore_DATASTORE_EXTERNAL:
+		g.note("it uses an external database, which homelab does not support, so adopt refuses it")
+	default:
+	}
+}

@@ -1,0 +1,189 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// Installation returns the k3s that another tool has installed in the guest, or nil. While the guest cannot be asked,
+// that is the one that was last seen.
+func (g *Guest) Installation() *homelabv1.K3SInstallation {
+	if k := g.Look.GetK3S(); fact.IsYes(k.GetLooked()) || g.VM == nil || g.Record.Generation != g.Owner.Generation {
+		return k.GetInstallation()
+	}
+	return g.Record.Installation
+}
+
+// ForeignK3s reports whether the guest's k3s must be taken over before homelab changes it.
+func (g *Guest) ForeignK3s() bool {
+	if in := g.Installation(); in != nil {
+		return in.GetLayout() != homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
+	}
+	return g.Adopted()
+}
+
+// InTakeover reports whether the takeover of the guest's k3s has begun and not ended.
+func (g *Guest) InTakeover() bool {
+	return g.Installation().GetLayout() == homelabv1.K3SLayout_K3S_LAYOUT_MOVING
+}
+
+// settingsOf returns the settings of a guest's k3s as YAML, or "" if they are unknown. complete is false if k3s may have more.
+func (st *State) settingsOf(g *Guest) (text string, complete bool) {
+	file := g.Look.GetK3S().GetConfigYaml()
+	if !g.ForeignK3s() {
+		return file, true
+	}
+	effective := cmp.Or(g.Installation().GetSettingsYaml(), st.Node(g).GetSettingsYaml())
+	return cmp.Or(effective, file), effective != ""
+}
+
+// UnmanagedServers returns the Nodes of the servers that belong to no guest.
+func (st *State) UnmanagedServers() (all []*homelabv1.Node) {
+	for _, n := range st.Cluster.Servers() {
+		if st.GuestOfNode(n.GetName()) == nil && st.DroppedWithNode(n.GetName()) == "" {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// Reinstallation says how much of a guest is replaced when its k3s is installed again.
+type Reinstallation int
+
+// The kinds of a Reinstallation.
+const (
+	SameDisk Reinstallation = iota // a rejoin or a restore
+	NewDisk                        // a recreation
+)
+
+// CheckReproducible refuses to install a node's k3s again from the Spec, if that would lose a setting that another tool gave it.
+func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason {
+	in := g.Installation()
+	member := st.Spec.K3s != nil && g.Stated != nil && g.Stated.K3s != nil
+	if !member || (in == nil && !g.ForeignK3s()) {
+		return blocker.Reason{}
+	}
+
+	text, _ := st.settingsOf(g)
+	settings := k3s.ParseValues(cmp.Or(in.GetSettingsYaml(), text))
+	lines := slices.Concat(st.missingConfig(g, settings), st.missingOfNode(g, settings), st.missingFiles(g))
+	inexpressible := st.inexpressible(g, settings, how)
+
+	var f blocker.Reasons
+	if len(lines) > 0 {
+		f.Refuse("k3s in %s has settings that the Spec lacks, and a new installation would lose them:\n  %s", g.Name, strings.Join(lines, "\n  ")).Offer(
+			st.Edit("k3s", "add these keys to the Spec").Then(remediation.Apply))
+	}
+	if len(inexpressible) > 0 {
+		f.Refuse("the Spec cannot reproduce the k3s in %s:\n  %s", g.Name, strings.Join(inexpressible, "\n  ")).Offer(
+			remediation.Manual("remove these settings from k3s's files in the guest, and add them again afterwards"),
+			remediation.Delete.To("or, to give up the guest with these settings", g.Name).Then(remediation.Apply))
+	}
+	return f.Reason()
+}
+
+// missingConfig returns the lines that give the Spec a node's settings. Once homelab manages the installation, a value
+// that the Spec has changed or removed is no loss.
+func (st *State) missingConfig(g *Guest, settings k3s.Values) (lines []string) {
+	wanted := k3s.Comparable(st.Spec.K3s.ConfigOf(g.Stated.K3s))
+	config := settings.SpecConfig(g.Stated.K3s.Role)
+	have := k3s.Comparable(config)
+
+	for _, key := range slices.Sorted(maps.Keys(have)) {
+		want := strings.TrimSpace(wanted[key] + " " + wanted[key+"+"])
+		managed := !g.ForeignK3s() && want+g.Record.K3s[key] != ""
+		switch {
+		case managed, k3s.SameValue(key, have[key], want):
+		case k3s.Shared(key):
+			lines = append(lines, ConfigPrefix+key+": "+k3s.FlowYAML(config[key]))
+		default:
+			lines = append(lines, "guests."+g.Name+"."+ConfigPrefix+key+": "+k3s.FlowYAML(config[key]))
+		}
+	}
+	return lines
+}
+
+// missingOfNode is missingConfig for labels, taints and the names in a server's certificate.
+func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
+	m := g.Stated.K3s
+	without := func(have, known []string) []string {
+		return slices.DeleteFunc(slices.Clone(have), func(one string) bool { return slices.Contains(known, one) })
+	}
+
+	labels, taints := settings.OnNode(st.Node(g))
+	for _, label := range without(labels, m.LabelList()) {
+		key, value, _ := strings.Cut(label, "=")
+		lines = append(lines, fmt.Sprintf("guests.%s.k3s.labels: {%s: %q}", g.Name, key, value))
+	}
+	if missing := without(taints, m.Taints); len(missing) > 0 {
+		lines = append(lines, "guests."+g.Name+".k3s.taints: "+k3s.FlowYAML(missing))
+	}
+
+	known := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.ConfigOf(m)}.TLSSAN()
+	for _, s := range st.Servers {
+		known = append(known, st.Node(s).GetAddress(), s.Stated.NICs[0].Address.Addr().String())
+	}
+	if missing := without(settings["tls-san"], known); len(missing) > 0 && g.Stated.IsServer() {
+		lines = append(lines, ConfigPrefix+"tls-san: "+k3s.FlowYAML(missing))
+	}
+	return lines
+}
+
+// missingFiles is missingConfig for the environment and registries.yaml.
+func (st *State) missingFiles(g *Guest) (lines []string) {
+	in := g.Installation()
+	k := st.Spec.K3s
+	for _, name := range slices.Sorted(maps.Keys(in.GetEnv())) {
+		value, stated := k.Env[name]
+		managed := !g.ForeignK3s() && (stated || strings.EqualFold(name, "no_proxy")) // homelab completes that one
+		if !managed && value != in.GetEnv()[name] {
+			lines = append(lines, "k3s.env."+name+": "+k3s.FlowYAML(in.GetEnv()[name]))
+		}
+	}
+
+	files := k.FilesOf(g.Stated.K3s)
+	same := k.Registries != "" && (!g.ForeignK3s() || k3s.InEffect(in, files)["registries"] == k3s.Sums(files)["registries"])
+	if k3s.HasRegistries(in) && k.RegistriesFile == "" && !same {
+		lines = append(lines, "k3s.registries: PATH  # of a copy of its registries.yaml on each host")
+	}
+	return lines
+}
+
+// inexpressible describes the parts of an installation for which the Spec has no key.
+func (st *State) inexpressible(g *Guest, settings k3s.Values, how Reinstallation) []string {
+	in := g.Installation()
+	all := slices.Clone(in.GetObstacles())
+	comesBack := func(text string) bool { return how == NewDisk && strings.Contains(g.Stated.CloudInit, text) }
+
+	config := st.Spec.K3s.ConfigOf(g.Stated.K3s)
+	for _, name := range in.GetSecrets() {
+		if stated := config[name] != nil || st.Spec.K3s.Env[name] != ""; !stated && !comesBack(name) {
+			all = append(all, name+" holds a secret")
+		}
+	}
+	for _, file := range in.GetFiles() {
+		if lost := how == NewDisk || k3s.RemovedWithK3s(file); lost && !comesBack(file) {
+			all = append(all, "k3s reads "+file+", which would be lost (cloudInit.write_files can give it to a new VM)")
+		}
+	}
+
+	// A join takes the Node's address from the first interface.
+	nics := g.Stated.NICs
+	first, _, _ := strings.Cut(settings.Get("node-ip"), ",")
+	if address, err := netip.ParseAddr(first); err == nil && len(nics) > 1 && address != nics[0].Address.Addr() {
+		if network := st.Spec.Networks[nics[0].Network]; network == nil || !network.Subnet.Contains(address) {
+			all = append(all, "node-ip "+first+" is not in the guest's first network")
+		}
+	}
+	return all
+}
