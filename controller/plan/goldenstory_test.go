@@ -105,7 +105,7 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 // inspected reads inspection.yaml: the packages of guests, and what depends on hosts.
 func (s *story) inspected(t *testing.T, text []byte) {
 	t.Helper()
-	var r struct{ Guests, Hosts map[string]any }
+	var r struct{ Guests, Hosts, K3s map[string]any }
 	read(t, text, &r)
 	found := assess.Inspection{Guests: map[string]*homelabv1.Packages{}, Hosts: map[string]*homelabv1.HostInspection{}}
 	for name, given := range r.Guests {
@@ -115,6 +115,11 @@ func (s *story) inspected(t *testing.T, text []byte) {
 	for name, given := range r.Hosts {
 		found.Hosts[name] = &homelabv1.HostInspection{}
 		fill(t, found.Hosts[name].ProtoReflect(), given)
+	}
+	found.K3s = map[string]*homelabv1.K3SLook{}
+	for name, given := range r.K3s {
+		found.K3s[name] = &homelabv1.K3SLook{}
+		fill(t, found.K3s[name].ProtoReflect(), given)
 	}
 	s.want.Inspection = found
 }
@@ -275,6 +280,7 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 		Escalate      bool
 		Delete        map[string]string
 		Prune         bool
+		TakeOver      []string        `yaml:"takeOver"`
 		OfOthers      map[string]bool `yaml:"ofOthers"`
 		NoRestart     bool            `yaml:"noRestart"`
 		IgnoreBudgets map[string]bool `yaml:"ignoreBudgets"`
@@ -290,6 +296,7 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 	s.want.Escalate = a.Escalate
 	s.want.Delete = a.Delete
 	s.want.Prune = a.Prune
+	s.want.TakeOver = a.TakeOver
 	s.want.OfOthers = a.OfOthers
 	if a.Snapshot.Name != "" {
 		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}

@@ -189,7 +189,7 @@ var table = []struct {
 		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5*time.Minute + EndPodsLimit,
 	}},
 	{homelabv1.Action_ACTION_TAKEOVER, Info{
-		Mark: "~", Sentence: "take over k3s in %s", Phase: "taking over k3s", ShortPhase: "takeover", PlanName: "take over k3s", Done: "k3s taken over", Sum: "k3s to take over on %s",
+		Mark: "~", Sentence: "take over k3s in %s", Phase: "taking over k3s", ShortPhase: "takeover", PlanName: "take over", Done: "k3s taken over", Sum: "k3s to take over on %s",
 		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
 	}},

@@ -40,7 +40,7 @@ func guideParts(t *testing.T) (parts []guidePart) {
 		return string(text)
 	}
 	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(read("README.md"), -1)
-	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-1 {
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-2 { // takeover.md needs another cluster; see takeover_test.go
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
 	for _, page := range listed {

@@ -3,14 +3,9 @@
 package e2e
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // printedCommands returns the commands with sudo as a person would copy them from the screen.
@@ -18,45 +13,10 @@ func printedCommands(r result) string {
 	return strings.Join(regexp.MustCompile(`sudo .*`).FindAllString(r.stdout, -1), "\n")
 }
 
-// sqliteServerByHand creates VM 201 without homelab, and installs a default server with the unit k3s-main.
-func sqliteServerByHand(l *lab) {
-	if _, err := exec.LookPath("ssh"); err != nil {
-		lacks(l.t, "ssh")
-	}
-	home := l.host("pve1", "root")
-	if err := os.MkdirAll(home, 0o755); err != nil {
-		l.t.Fatal(err)
-	}
-	for _, file := range []string{"pki/id_ed25519.pub", "files/lab.img"} {
-		if err := os.Link(l.path(file), filepath.Join(home, filepath.Base(file))); err != nil {
-			l.t.Fatal(err)
-		}
-	}
-
-	l.qm("pve1", strings.Fields(fmt.Sprintf(`create 201 --name main --memory 2048 --cores 2 --cpu host --agent 1 --onboot 1
-		--scsi0 local:0,import-from=/root/lab.img --ide2 local:cloudinit --boot order=scsi0 --net0 virtio,bridge=vmbr0
-		--ipconfig0 ip=%s.31/24,gw=%[1]s.254 --ciuser ubuntu --sshkeys /root/id_ed25519.pub`, l.net))...)
-	l.qm("pve1", "resize", "201", "scsi0", "8G")
-	l.qm("pve1", "start", "201")
-
-	script, err := os.ReadFile(l.path("files/install.sh"))
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	l.eventually(time.Minute, "k3s is installed by hand", func() (bool, string) {
-		ssh := exec.CommandContext(l.t.Context(), "ssh", "-F", l.path("hlctl.ssh_config"), "-o", "StrictHostKeyChecking=no",
-			"-o", "UserKnownHostsFile=/dev/null", "-o", "BatchMode=yes", "ubuntu@"+l.net+".31",
-			"sudo sh -ec 'apt-get update; apt-get install -y qemu-guest-agent; systemctl start qemu-guest-agent' && sudo INSTALL_K3S_NAME=main sh -s - server")
-		ssh.Stdin = strings.NewReader(string(script))
-		out, err := ssh.CombinedOutput()
-		return err == nil, string(out)
-	})
-}
-
 func TestAnSQLiteServerIsMaintainedAndThenConverted(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
-	sqliteServerByHand(l)
+	l.k3sByHand("main", 1, "INSTALL_K3S_NAME=main sh -s - server")
 	spec := l.edited(l.spec, func(d doc) {
 		clear(d)
 		d["apiVersion"] = "homelab/v1"

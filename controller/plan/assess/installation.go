@@ -67,10 +67,11 @@ const (
 )
 
 // CheckReproducible refuses to install a node's k3s again from the Spec, if that would lose a setting that another tool gave it.
+// A recreation that has begun has passed this check.
 func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason {
 	in := g.Installation()
 	member := st.Spec.K3s != nil && g.Stated != nil && g.Stated.K3s != nil
-	if !member || (in == nil && !g.ForeignK3s()) {
+	if !member || g.Record.Recreating || (in == nil && !g.ForeignK3s()) {
 		return blocker.Reason{}
 	}
 
@@ -131,7 +132,10 @@ func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
 
 	known := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.ConfigOf(m)}.TLSSAN()
 	for _, s := range st.Servers {
-		known = append(known, st.Node(s).GetAddress(), s.Stated.NICs[0].Address.Addr().String())
+		known = append(known, s.Stated.NICs[0].Address.Addr().String())
+	}
+	for _, n := range st.Cluster.Nodes {
+		known = append(known, n.GetAddress())
 	}
 	if missing := without(settings["tls-san"], known); len(missing) > 0 && g.Stated.IsServer() {
 		lines = append(lines, ConfigPrefix+"tls-san: "+k3s.FlowYAML(missing))

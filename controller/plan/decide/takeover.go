@@ -55,7 +55,7 @@ func takeoverText(g *assess.Guest) string {
 	if g.InTakeover() {
 		return "finish the interrupted takeover"
 	}
-	return fmt.Sprintf("save and replace the unit %s, and restart k3s with the same version, settings and data", g.Installation().GetUnit())
+	return fmt.Sprintf("save and replace the k3s unit %s.service, and restart k3s with the same version, settings and data", g.Installation().GetUnit())
 }
 
 // warnOfPendingSettings warns if somebody has changed k3s's files since its last start. The takeover puts them into effect.

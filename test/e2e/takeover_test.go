@@ -1,0 +1,184 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// k3sByHand creates the VM 200+n at the address 30+n without homelab. install gets k3s's install script as its input.
+func (l *lab) k3sByHand(name string, n int, install string) {
+	l.t.Helper()
+	if _, err := exec.LookPath("ssh"); err != nil {
+		lacks(l.t, "ssh")
+	}
+	home := l.host("pve1", "root")
+	if err := os.MkdirAll(home, 0o755); err != nil {
+		l.t.Fatal(err)
+	}
+	for _, file := range []string{"pki/id_ed25519.pub", "files/lab.img"} {
+		if err := os.Link(l.path(file), filepath.Join(home, filepath.Base(file))); err != nil && !os.IsExist(err) {
+			l.t.Fatal(err)
+		}
+	}
+
+	vmid := strconv.Itoa(200 + n)
+	address := fmt.Sprint(l.net, ".", 30+n)
+	l.qm("pve1", strings.Fields(fmt.Sprintf(`create %s --name %s --memory 2048 --cores 2 --cpu host --agent 1 --onboot 1
+		--scsi0 local:0,import-from=/root/lab.img --ide2 local:cloudinit --boot order=scsi0 --net0 virtio,bridge=vmbr0
+		--ipconfig0 ip=%s/24,gw=%s.254 --ciuser ubuntu --sshkeys /root/id_ed25519.pub`, vmid, name, address, l.net))...)
+	l.qm("pve1", "resize", vmid, "scsi0", "8G")
+	l.qm("pve1", "start", vmid)
+
+	script, err := os.ReadFile(l.path("files/install.sh"))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.eventually(time.Minute, "k3s is installed by hand", func() (bool, string) {
+		ssh := exec.CommandContext(l.t.Context(), "ssh", "-F", l.path("hlctl.ssh_config"), "-o", "StrictHostKeyChecking=no",
+			"-o", "UserKnownHostsFile=/dev/null", "-o", "BatchMode=yes", "ubuntu@"+address,
+			"sudo sh -ec 'apt-get update; apt-get install -y qemu-guest-agent; systemctl start qemu-guest-agent' && sudo "+install)
+		ssh.Stdin = bytes.NewReader(script)
+		out, err := ssh.CombinedOutput()
+		return err == nil, string(out)
+	})
+}
+
+// clusterByHand builds a server with flags, and a worker with the unit k3s-node and no uninstall script. It returns the token.
+func (l *lab) clusterByHand() string {
+	token := rand.Text()
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik --secrets-encryption --token "+token)
+	l.k3sByHand("worker", 2, "INSTALL_K3S_NAME=node sh -s - agent --kubelet-arg max-pods=99 --server https://"+l.net+".31:6443 --token "+token+
+		" && sudo sh -c 'rm /usr/local/bin/k3s-*.sh'")
+	return token
+}
+
+// adoptCluster imports and adopts the cluster of clusterByHand, and returns its Spec.
+func (l *lab) adoptCluster() string {
+	l.t.Helper()
+	token := l.clusterByHand()
+	spec := l.path("imported.yaml")
+	l.mustSay(l.hlctl("import", "--all", "--write", "-f", spec), 0, "control (server on embedded etcd), worker (agent)")
+	if text, _ := os.ReadFile(spec); bytes.Contains(text, []byte(token)) {
+		l.t.Errorf("the imported Spec has the token:\n%s", text)
+	}
+
+	spec = l.edited(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "30s", "soak": "1s"} })
+	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
+	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
+	l.mustChangeNothing(spec)
+	return spec
+}
+
+// mustBeTakenOver checks that both nodes have our layout and their own settings, and never ran two k3s processes.
+func (l *lab) mustBeTakenOver() {
+	l.t.Helper()
+	l.inGuest("control", "grep traefik /etc/rancher/k3s/config.yaml && ! grep traefik /etc/systemd/system/k3s.service")
+	l.inGuest("worker", "grep max-pods=99 /etc/rancher/k3s/config.yaml && systemctl is-active k3s-agent && ! systemctl is-enabled k3s-node")
+	l.inGuest("worker", "test -e /var/lib/hl/k3s-original/files/etc/systemd/system/k3s-node.service")
+	l.inGuest("worker", "! journalctl | grep 'another k3s [p]rocess'")
+	l.mustBeHealthy("control", "worker")
+}
+
+func TestARunningClusterIsTakenOverAndUpgraded(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	spec := l.adoptCluster()
+	members := l.members()
+
+	l.mustDo(0, "guests", "restart", "worker")
+	l.mustSay(l.hlctl("k3s", "upgrade", "v1.35.1+k3s1", "--yes"), 3, "--take-over homelab")
+	l.inGuest("worker", "systemctl is-active k3s-node && test ! -e /etc/systemd/system/k3s-agent.service")
+
+	l.mustDo(0, "apply", "-f", spec, "--take-over", "worker")
+	l.mustChangeNothing(spec)
+	l.mustDo(0, "k3s", "upgrade", "v1.35.1+k3s1", "--take-over", "homelab")
+	l.mustBeTakenOver()
+	l.inGuest("worker", "k3s --version | grep v1.35.1")
+	if got := l.members(); !reflect.DeepEqual(got, members) {
+		t.Errorf("the etcd members are %v, want %v", got, members)
+	}
+}
+
+func TestATakeoverIsRolledBackAndARestoreNeedsNone(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	spec := l.adoptCluster()
+
+	const broken = "/etc/systemd/system/k3s-agent.service.d"
+	l.inGuest("worker", "mkdir -p "+broken+` && printf '[Service]\nExecStartPre=/bin/false\n' >`+broken+"/broken.conf")
+	l.mustSay(l.hlctl("apply", "-f", spec, "--yes", "--take-over", "worker"), 3, "rolled back, and the node is healthy")
+	l.inGuest("worker", "systemctl is-active k3s-node && systemctl is-enabled k3s-node && ! systemctl is-enabled k3s-agent && rm -r "+broken)
+	l.mustApply(spec, 0)
+
+	l.mustDo(0, "k3s", "snapshot", "--name", "before")
+	l.mustDo(0, "k3s", "restore", "before", "--confirm", "homelab")
+	l.mustBeTakenOver()
+	l.mustChangeNothing(spec)
+}
+
+func TestATakeoverSurvivesTheDeathOfItsAgentAtEachStage(t *testing.T) {
+	for _, stage := range []string{"config", "keep", "script", "place", "install", "switch", "finish"} {
+		t.Run(stage, func(t *testing.T) {
+			begin(t)
+			l := newLab(t, options{hosts: 1})
+			spec := l.adoptCluster()
+
+			for _, guest := range []string{"control", "worker"} {
+				command := []string{"apply", "-f", spec, "--take-over", guest}
+				reached := func(e eventDoc) bool {
+					return strings.HasPrefix(e.Step, "takeover/") && e.Call != nil && e.Call.Args[0] == stage
+				}
+				l.killIn(stage, reached, func(*applying) func(eventDoc) {
+					kill := l.killer(l.agentPID("pve1"))
+					return func(eventDoc) { kill() }
+				}, command...)
+				l.awaitOnline("pve1")
+				l.mustDo(0, command...)
+			}
+
+			l.mustBeTakenOver()
+			l.mustChangeNothing(spec)
+		})
+	}
+}
+
+func TestNodesThatAReleaseAdoptedAreNotRestarted(t *testing.T) {
+	begin(t)
+	forEachRelease(t, func(t *testing.T, r release) {
+		if filepath.Base(r.bin) != "743c08f" { // the last release that could not take k3s over
+			return
+		}
+		l := newReleasedLab(t, r)
+		l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
+		spec := l.path("imported.yaml")
+		l.mustSay(l.old("import", "--all", "--write", "-f", spec), 0)
+		spec = l.edited(spec, func(d doc) {
+			at(d, "guests", "control")["k3s"] = doc{"role": "server"}
+			d["k3s"] = doc{"version": "v1.35.1+k3s1", "config": doc{"debug": true}}
+		})
+		l.mustSay(l.old("guests", "adopt", "control", "-f", spec, "--yes"), 0)
+		l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
+		l.inGuest("control", "systemctl show -p MainPID k3s >/root/before")
+
+		for _, program := range [][2]string{{"controller", "controller-1"}, {"agent", "pve1"}} {
+			l.fault(program[0]+"-kill", program[1])
+			l.fault(program[0]+"-start", program[1])
+			l.awaitHosts()
+			l.mustSay(l.hlctl("plan", "-f", spec), 0, "not taken over yet")
+			l.mustDo(0, "guests", "adopt", "control", "-f", spec)
+			l.mustChangeNothing(spec)
+		}
+		l.inGuest("control", `[ "$(systemctl show -p MainPID k3s)" = "$(cat /root/before)" ]`)
+	})
+}
