@@ -1,13 +1,12 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
-
-	"cmp"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"cmp"
-
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"

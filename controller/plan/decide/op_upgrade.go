@@ -1,10 +1,9 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-
-	"cmp"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"

@@ -1,9 +1,8 @@
 package decide
 
 import (
-	"slices"
-
 	"cmp"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
