@@ -70,5 +70,8 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 
 	look := k3sLook(p, nil, i.Now())
 	look.Nodes = nodesView(p.Nodes)
+	if p.Nodes.Known {
+		look.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMLimit) // a Spec without an endpoint is valid too
+	}
 	return look, nil
 }

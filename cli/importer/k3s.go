@@ -129,6 +129,7 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 	if im.file.hasCluster() {
 		shared = im.file.Spec.K3s
 	} else {
+		shared.Endpoint = im.describeKubeVIPs(nodes, k3s.SettingValues(shared.Config["tls-san"]))
 		writeShared(submap(im.adds, "k3s"), shared)
 	}
 	for _, g := range nodes {

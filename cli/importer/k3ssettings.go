@@ -82,6 +82,9 @@ func writeShared(section *yaml.Node, k *spec.K3s) {
 	if k.Version != "" {
 		put(section, "version", text(k.Version))
 	}
+	if k.Endpoint != "" {
+		put(section, "endpoint", text(k.Endpoint))
+	}
 	putMapping(section, "config", k.Config)
 	putMapping(submap(section, "servers"), "config", k.Servers.Config)
 	putMapping(submap(section, "agents"), "config", k.Agents.Config)
