@@ -172,6 +172,7 @@ func alike(t *testing.T, list []byte) []k3s.Node {
 		n.Heartbeat = time.Time{}
 		n.BootID = ""
 		n.MachineID = ""
+		n.Settings = "" // the recorded cluster had other flags
 	}
 	return nodes
 }
