@@ -143,14 +143,21 @@ func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
 	return lines
 }
 
+// isManagedVariable reports whether homelab sets a variable of k3s, given the Spec's k3s.env. The install script gets a
+// proxy in both upper and lower case, together with a completed NO_PROXY, and stores all of these for the unit.
+func isManagedVariable(env map[string]string, name string) bool {
+	_, stated := env[name]
+	setsName := func(assignment string) bool { return strings.HasPrefix(assignment, name+"=") }
+	return stated || slices.ContainsFunc(k3s.Extras{Env: env}.Proxy(), setsName)
+}
+
 // missingFiles is missingConfig for the environment and registries.yaml.
 func (st *State) missingFiles(g *Guest) (lines []string) {
 	in := g.Installation()
 	k := st.Spec.K3s
 	for _, name := range slices.Sorted(maps.Keys(in.GetEnv())) {
-		value, stated := k.Env[name]
-		managed := !g.ForeignK3s() && (stated || strings.EqualFold(name, "no_proxy")) // homelab completes that one
-		if !managed && value != in.GetEnv()[name] {
+		managed := !g.ForeignK3s() && isManagedVariable(k.Env, name)
+		if !managed && k.Env[name] != in.GetEnv()[name] {
 			lines = append(lines, "k3s.env."+name+": "+k3s.FlowYAML(in.GetEnv()[name]))
 		}
 	}
