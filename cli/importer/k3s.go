@@ -140,6 +140,10 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 	}
 
 	im.Findings = append(im.Findings, "Found k3s on "+strings.Join(describeNodes(nodes), ", ")+".")
+	if get(im.file.root, "k3s") != nil && !im.file.hasCluster() {
+		im.Findings = append(im.Findings, im.file.Name+" already has a section k3s, so the cluster's version and settings are only in a comment. "+
+			"Move them into that section before you adopt a node.")
+	}
 	if len(byName) > 0 && !im.file.hasCluster() {
 		others := strings.Join(slices.Sorted(maps.Keys(byName)), ", ")
 		im.Findings = append(im.Findings, "These Nodes are not imported, so homelab leaves them alone: "+others+". Servers among them still count for the quorum.")

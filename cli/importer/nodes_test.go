@@ -63,6 +63,21 @@ func TestImportDescribesTheLargestCluster(t *testing.T) {
 	}
 }
 
+func TestImportSaysWhenTheClusterSettingsAreOnlyAComment(t *testing.T) {
+	withoutSection, _, _ := strings.Cut(home, "# The cluster.")
+	for text, want := range map[string]bool{home: true, withoutSection: false} {
+		server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "disable: traefik")
+		im, err := Make(File{Name: "homelab.yaml", Text: []byte(text)}, OfFleet(status()), []VM{server})
+		if err != nil {
+			t.Fatalf("Make: %v", err)
+		}
+
+		if got := strings.Contains(strings.Join(im.Findings, " "), "only in a comment"); got != want {
+			t.Errorf("the findings are %q; want a hint about the comment: %t", im.Findings, want)
+		}
+	}
+}
+
 func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {
 	vm := media()
 	vm.Mark = "a mark"
