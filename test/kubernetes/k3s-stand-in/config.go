@@ -3,16 +3,16 @@
 package main
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-
-	"go.yaml.in/yaml/v3"
 )
 
 const (
@@ -25,36 +25,66 @@ const (
 	adminKubeconfig = "/etc/rancher/k3s/k3s.yaml"
 )
 
-// config has the keys of config.yaml that the stand-in follows. It ignores the others.
+// config has the settings of a node. The stand-in accepts any flag, and ignores those that it does not know.
 type config struct {
-	Name        string     `yaml:"node-name"`
-	Address     netip.Addr `yaml:"node-ip"`
-	Server      string     `yaml:"server"`
-	TokenFile   string     `yaml:"token-file"`
-	SANs        []string   `yaml:"tls-san"`
-	Labels      []string   `yaml:"node-label"`
-	Taints      []string   `yaml:"node-taint"`
-	KubeletArgs []string   `yaml:"kubelet-arg"`
+	Name    string
+	Address netip.Addr
+	Server  string
 
+	args     []string // the command, the files' settings as flags, and the command line
+	flags    flags
 	password string // the last part of the token
 }
 
-func readConfig(file string) (config, error) {
-	var c config
-	text, err := readSettings(file)
+// readConfig combines the settings as k3s does. A variable only counts if its flag is not set.
+func readConfig(command string, commandLine []string) (config, error) {
+	file := cmp.Or(os.Getenv("K3S_CONFIG_FILE"), parseFlags(commandLine).last("config"), "/etc/rancher/k3s/config.yaml")
+	ofFiles, err := readSettings(file)
 	if err != nil {
+		return config{}, err
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		return config{}, err
+	}
+
+	c := config{args: slices.Concat([]string{command}, ofFiles, commandLine)}
+	c.flags = parseFlags(c.args)
+	c.Name = cmp.Or(c.flags.last("node-name"), os.Getenv("K3S_NODE_NAME"), hostname)
+	c.Server = cmp.Or(c.flags.last("server"), os.Getenv("K3S_URL"))
+	if c.Address, err = nodeAddress(c.flags); err != nil {
 		return c, err
 	}
-	if err := yaml.Unmarshal(text, &c); err != nil {
-		return c, fmt.Errorf("%s: %w", file, err)
-	}
-	if !c.Address.Is4() {
-		return c, errors.New("the stand-in needs an IPv4 address as node-ip")
-	}
-	text, err = os.ReadFile(c.TokenFile)
-	token := strings.TrimSpace(string(text))
+
+	token, err := readToken(c.flags)
 	c.password = token[strings.LastIndex(token, ":")+1:]
 	return c, err
+}
+
+// nodeAddress returns node-ip, or else the address of the guest's network card.
+func nodeAddress(f flags) (netip.Addr, error) {
+	if address := f.last("node-ip"); address != "" {
+		return netip.ParseAddr(address)
+	}
+
+	out, err := exec.Command("hostname", "--all-ip-addresses").Output()
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	first, _, _ := strings.Cut(string(out), " ")
+	return netip.ParseAddr(first)
+}
+
+// readToken returns the join token. A server that is given none uses the token of its last start, or a new one.
+func readToken(f flags) (string, error) {
+	if file := cmp.Or(f.last("token-file"), os.Getenv("K3S_TOKEN_FILE")); file != "" {
+		text, err := os.ReadFile(file)
+		return strings.TrimSpace(string(text)), err
+	}
+	if token := cmp.Or(f.last("token"), os.Getenv("K3S_TOKEN")); token != "" {
+		return token, nil
+	}
+	return readOrCreate(serverDir+"/token", rand.Text())
 }
 
 // joinHost returns the address of the server to join through.

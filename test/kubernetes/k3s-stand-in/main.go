@@ -11,7 +11,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -33,21 +32,18 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		return errors.New("name a command: server, agent or proxy")
 	}
-	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
-	file := flags.String("config", "/etc/rancher/k3s/config.yaml", "the settings")
-	reset := flags.Bool("cluster-reset", false, "restore a snapshot, and exit")
-	snapshot := flags.String("cluster-reset-restore-path", "", "that snapshot")
-	flags.Bool("etcd-s3", false, "ignored")
-	if err := flags.Parse(args[1:]); err != nil {
-		return err
-	}
-	c, err := readConfig(*file)
+
+	c, err := readConfig(args[0], args[1:])
 	if err != nil {
 		return err
 	}
+	if err := os.WriteFile("/proc/self/comm", []byte("k3s-"+args[0]), 0); err != nil {
+		return err
+	}
+
 	switch {
-	case args[0] == "server" && *reset:
-		return restore(ctx, c, *snapshot)
+	case args[0] == "server" && c.flags.last("cluster-reset") == "true":
+		return restore(ctx, c, c.flags.last("cluster-reset-restore-path"))
 	case args[0] == "server":
 		return runMember(ctx, c, (*member).startServer)
 	case args[0] == "agent":

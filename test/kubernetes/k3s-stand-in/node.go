@@ -45,26 +45,30 @@ func (m *member) startNode(ctx context.Context, endpoint string) error {
 	args := []string{
 		"--version=" + os.Getenv("STAND_IN_VERSION"), // sets the version that the Node reports
 		"--config-dir=" + settings, "--kubeconfig=" + kubeconfig,
-		"--hostname-override=" + m.Name, "--node-ip=" + m.Address.String(), "--node-labels=" + strings.Join(m.Labels, ","),
+		"--hostname-override=" + m.Name, "--node-ip=" + m.Address.String(), "--node-labels=" + strings.Join(m.flags["node-label"], ","),
 	}
-	if len(m.Taints) > 0 {
-		args = append(args, "--register-with-taints="+strings.Join(m.Taints, ","))
+	if taints := m.flags["node-taint"]; len(taints) > 0 {
+		args = append(args, "--register-with-taints="+strings.Join(taints, ","))
 	}
-	for _, arg := range m.KubeletArgs {
+	for _, arg := range m.flags["kubelet-arg"] {
 		args = append(args, "--"+arg)
 	}
 	m.spawn(ctx, "kubelet", args...)
-	m.parts.Go(func() error { return m.labelNode(ctx, kubeconfig) })
+	m.parts.Go(func() error { return m.markNode(ctx, kubeconfig) })
 	return m.startProxy(ctx, endpoint)
 }
 
-// labelNode sets the labels of node-label, as k3s does at each start. Only a new Node gets the taints of node-taint.
-func (m *member) labelNode(ctx context.Context, kubeconfig string) error {
-	if len(m.Labels) == 0 {
-		return nil
+// markNode sets the labels of node-label and records the arguments, as k3s does at each start. Only a new Node gets the
+// taints of node-taint.
+func (m *member) markNode(ctx context.Context, kubeconfig string) error {
+	mark := func(verb string, pairs ...string) error {
+		if len(pairs) == 0 {
+			return nil
+		}
+		args := append([]string{"--kubeconfig=" + kubeconfig, verb, "--overwrite", "node", m.Name}, pairs...)
+		return retry(ctx, "Waiting to "+verb+" this Node", func() error { return command(ctx, "kubectl", args...).Run() })
 	}
-	args := append([]string{"--kubeconfig=" + kubeconfig, "label", "--overwrite", "node", m.Name}, m.Labels...)
-	return retry(ctx, "Waiting to label this Node", func() error { return command(ctx, "kubectl", args...).Run() })
+	return errors.Join(mark("label", m.flags["node-label"]...), mark("annotate", "k3s.io/node-args="+nodeArgs(m.args)))
 }
 
 // startContainerd also imports the archives in agent/images. containerd ends with the stand-in, and its pods run on.

@@ -55,7 +55,7 @@ func (m *member) findAuthority(ctx context.Context) (authority, error) {
 }
 
 func (m *member) writeCredentials() error {
-	hosts := append([]string{"127.0.0.1", "10.43.0.1", m.Address.String()}, m.SANs...)
+	hosts := append([]string{"127.0.0.1", "10.43.0.1", m.Address.String()}, m.flags["tls-san"]...)
 	token := fmt.Sprintf("K10%s::server:%s\n", hash(m.ca.Cert), m.password)
 	return errors.Join(
 		m.ca.save(caName),

@@ -4,21 +4,20 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// listKeys are the keys of config that take one value or a list.
-var listKeys = map[string]bool{"tls-san": true, "node-label": true, "node-taint": true, "kubelet-arg": true}
-
 // settings are the values of config.yaml and its drop-ins.
-type settings map[string]any
+type settings map[string][]any
 
-// readSettings returns a file and those in the folder FILE.d as one YAML text.
-func readSettings(file string) ([]byte, error) {
+// readSettings returns a file and those in the folder FILE.d as flags. The file may be missing.
+func readSettings(file string) (args []string, err error) {
 	dropIns, err := filepath.Glob(file + ".d/*")
 	if err != nil {
 		return nil, err
@@ -28,11 +27,17 @@ func readSettings(file string) ([]byte, error) {
 		if ext := filepath.Ext(name); ext != ".yaml" && ext != ".yml" {
 			continue
 		}
-		if err := all.add(name); err != nil {
+		if err := all.add(name); err != nil && !os.IsNotExist(err) {
 			return nil, err
 		}
 	}
-	return yaml.Marshal(all)
+
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		for _, value := range all[key] {
+			args = append(args, fmt.Sprintf("--%s=%v", key, value))
+		}
+	}
+	return args, nil
 }
 
 // add reads a file. Its values replace earlier ones, except that KEY+ appends to a list.
@@ -41,20 +46,16 @@ func (s settings) add(file string) error {
 	if err != nil {
 		return err
 	}
-	var values settings
+	var values map[string]any
 	if err := yaml.Unmarshal(text, &values); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	for written, value := range values {
 		key, appends := strings.CutSuffix(written, "+")
-		switch {
-		case !listKeys[key]:
-			s[key] = value
-		case appends:
-			s[key] = append(asList(s[key]), asList(value)...)
-		default:
-			s[key] = asList(value)
+		if !appends {
+			delete(s, key)
 		}
+		s[key] = append(s[key], asList(value)...)
 	}
 	return nil
 }
