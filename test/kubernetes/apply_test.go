@@ -8,7 +8,7 @@ import (
 )
 
 func TestOneApplyBuildsAClusterAndASecondChangesNothing(t *testing.T) {
-	if siteHas("kubeconfig") {
+	if siteHas("kubeconfig") && !siteHas(foreignMark) {
 		t.Skip("it needs empty containers, and the site has a cluster")
 	}
 	c := useCluster(t)

@@ -4,6 +4,7 @@ package kubernetes
 
 import (
 	_ "embed"
+	"errors"
 	"os"
 	"regexp"
 	"strings"
@@ -36,6 +37,9 @@ func useCluster(t *testing.T) *cluster {
 	c := &cluster{t}
 	t.Cleanup(c.describeFailure)
 	prepareOnce.Do(func() {
+		if siteHas(foreignMark) {
+			c.emptySite()
+		}
 		if siteHas("homelab.yaml") {
 			c.restartDaemons()
 		} else {
@@ -49,6 +53,14 @@ func useCluster(t *testing.T) *cluster {
 		t.Fatal("the first test could not build the cluster")
 	}
 	return c
+}
+
+// emptySite replaces the site, and so ends its cluster.
+func (c *cluster) emptySite() {
+	c.t.Helper()
+	if err := errors.Join(theSite.open(keep), theSite.install()); err != nil {
+		c.t.Fatal(err)
+	}
 }
 
 func siteHas(name string) bool {
@@ -71,7 +83,7 @@ func (c *cluster) startLab() {
 func (c *cluster) build() {
 	c.t.Helper()
 	c.hlctl(0, apply)
-	c.script("client.sh")
+	c.script("client.sh", c.mustInGuest("server-1", "cat /var/lib/rancher/k3s/server/token"))
 	c.write("kubeconfig", c.must("hlctl", "kubeconfig"))
 }
 

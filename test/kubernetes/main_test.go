@@ -14,6 +14,9 @@ import (
 // theSite has the one cluster that the tests use in turn.
 var theSite site
 
+// keep is whether the site outlasts the run.
+var keep = os.Getenv("HOMELAB_E2E_KEEP") != ""
+
 func TestMain(m *testing.M) {
 	if err := runInSite(m); err != nil {
 		fmt.Fprintln(os.Stderr, "kubernetes:", err)
@@ -38,7 +41,6 @@ func runInSite(m *testing.M) (err error) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return fmt.Errorf("another run uses the site of this checkout: %w", err)
 	}
-	keep := os.Getenv("HOMELAB_E2E_KEEP") != ""
 	if !keep {
 		defer func() { err = errors.Join(err, theSite.remove()) }()
 	}

@@ -1,8 +1,8 @@
-# Starts a real kube-proxy in the client's network, so that the client reaches Services as a Node does.
+# Starts a real kube-proxy in the client's network, so that the client reaches Services as a Node does. Argument: the join token.
 # kube-proxy needs a Node's name, and borrows one. That matters only for Services with a local traffic policy.
 mkdir -p /run/site/client
 cd /run/site/client || exit
-hlctl exec server-1 -- sudo cat /var/lib/rancher/k3s/server/token >token
+echo "$1" >token
 cat >config.yaml <<'END'
 node-name: server-1
 node-ip: 10.77.0.250
