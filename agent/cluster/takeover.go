@@ -57,6 +57,12 @@ func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if err := t.replace(ctx, req, s.SoakGrace); err != nil {
 		return nil, t.revert(ctx, err)
 	}
+
+	// Without the marker, a k3s that is still starting after a reboot would count as a failed join, and be installed again.
+	marker := joinMarker{unit: unit}
+	if err := marker.write(ctx, asMember); err != nil {
+		return nil, err
+	}
 	if err := t.runStage(ctx, k3s.FinishTakeover); err != nil {
 		return nil, err
 	}

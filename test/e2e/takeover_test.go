@@ -104,6 +104,7 @@ func TestARunningClusterIsTakenOverAndUpgraded(t *testing.T) {
 	l.mustChangeNothing(spec)
 	l.mustDo(0, "k3s", "upgrade", "v1.35.1+k3s1", "--take-over", "homelab")
 	l.mustBeTakenOver()
+	l.inGuest("control", "grep ' server member' /var/lib/hl/joined-as")
 	l.inGuest("worker", "k3s --version | grep v1.35.1")
 	if got := l.members(); !reflect.DeepEqual(got, members) {
 		t.Errorf("the etcd members are %v, want %v", got, members)

@@ -32,6 +32,10 @@ func TestNoRequestFailsInATakeover(t *testing.T) {
 		}},
 		{"recreate", func(c *cluster) {
 			c.rollWithoutFailure("guests recreate control-3 --yes --destroy control-3", "machineID", []string{"server-3"})
+
+			// A server that homelab creates has the addresses of all servers in its certificate.
+			added := []string{"tls-san 10.77.0.101", "tls-san 10.77.0.102", "tls-san 10.77.0.103"}
+			settings["server-3"] = slices.Compact(slices.Sorted(slices.Values(append(added, settings["server-3"]...))))
 		}},
 	}
 	for _, stage := range stages {
@@ -115,9 +119,8 @@ func (c *cluster) processes() map[string]string {
 	return all
 }
 
-// joinFlag matches the flags that depend on the tool that joined a node. homelab adds the addresses of all servers to
-// tls-san. nodeSettings reads the node's name and address from the Node instead.
-var joinFlag = regexp.MustCompile(`^(cluster-init|config|node-ip|node-name|server|token|token-file|tls-san 10\.77\.0\.10[123])( |$)`)
+// joinFlag matches the flags that depend on the tool that joined a node. The name and the address are read from the Node.
+var joinFlag = regexp.MustCompile(`^(cluster-init|config|node-ip|node-name|server|token|token-file)( |$)`)
 
 // nodeSettings returns the flags with which each node runs, its address, and its limit for pods, which a flag sets.
 func (c *cluster) nodeSettings() map[string][]string {
