@@ -9,7 +9,47 @@ section() {
 	code=$?
 	printf '\n@@hl end %s %s\n' "$name" "$code"
 }
-set -- 'k3s-agent'
+# Sets server_unit and agent_unit to the units that run k3s in this guest. Other tools choose other names than the install
+# script does, so the units are searched unless homelab has installed k3s. found_units lists those that run or are enabled.
+# shellcheck disable=SC2034 # the scripts that follow use the variables
+server_unit=k3s agent_unit=k3s-agent found_units='' searched=''
+
+use_unit() {
+	if [ "$1" = server ]; then server_unit=$2; else agent_unit=$2; fi
+}
+
+search_units() {
+	searched=true
+	# shellcheck disable=SC2013 # the names of units have no spaces
+	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
+		found=${file##*/} found_role=server
+		found=${found%.service}
+		if grep -qE "(/k3s|^)[[:space:]]+['\"]?agent" "$file"; then found_role=agent; fi
+		if systemctl is-enabled -q "$found"; then
+			found_units="$found_units $found"
+		elif [ -n "$found_units" ]; then
+			continue
+		fi
+		use_unit $found_role "$found"
+	done
+
+	# The process has the last word. A k3s in a container is in no service's own cgroup.
+	for found_role in agent server; do
+		# shellcheck disable=SC2013
+		for file in $(grep -lsx "k3s-$found_role" /proc/[0-9]*/comm); do
+			found=$(sed -n 's|.*/system.slice/\([^/]*\)\.service$|\1|p' "${file%comm}cgroup" | head -n 1)
+			[ -n "$found" ] || continue
+			found_units="$found_units $found"
+			use_unit $found_role "$found"
+		done
+	done
+	[ "$agent_unit" != "$server_unit" ] || server_unit=k3s-server
+}
+
+if [ -n "${adopted:-}" ] || [ -d /var/lib/hl/k3s-original ] || { [ ! -e /var/lib/hl/k3s-install.sh ] && [ -d /etc/rancher ]; }; then
+	search_units 2>/dev/null
+fi
+set -- "$agent_unit"
 unit=$1
 section stop 60 systemctl stop "$unit"
 # shellcheck disable=SC2154 # section sets code

@@ -9,8 +9,81 @@ section() {
 	code=$?
 	printf '\n@@hl end %s %s\n' "$name" "$code"
 }
-section unit-server 5 systemctl is-active k3s
-section unit-agent 5 systemctl is-active k3s-agent
+# Sets server_unit and agent_unit to the units that run k3s in this guest. Other tools choose other names than the install
+# script does, so the units are searched unless homelab has installed k3s. found_units lists those that run or are enabled.
+# shellcheck disable=SC2034 # the scripts that follow use the variables
+server_unit=k3s agent_unit=k3s-agent found_units='' searched=''
+
+use_unit() {
+	if [ "$1" = server ]; then server_unit=$2; else agent_unit=$2; fi
+}
+
+search_units() {
+	searched=true
+	# shellcheck disable=SC2013 # the names of units have no spaces
+	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
+		found=${file##*/} found_role=server
+		found=${found%.service}
+		if grep -qE "(/k3s|^)[[:space:]]+['\"]?agent" "$file"; then found_role=agent; fi
+		if systemctl is-enabled -q "$found"; then
+			found_units="$found_units $found"
+		elif [ -n "$found_units" ]; then
+			continue
+		fi
+		use_unit $found_role "$found"
+	done
+
+	# The process has the last word. A k3s in a container is in no service's own cgroup.
+	for found_role in agent server; do
+		# shellcheck disable=SC2013
+		for file in $(grep -lsx "k3s-$found_role" /proc/[0-9]*/comm); do
+			found=$(sed -n 's|.*/system.slice/\([^/]*\)\.service$|\1|p' "${file%comm}cgroup" | head -n 1)
+			[ -n "$found" ] || continue
+			found_units="$found_units $found"
+			use_unit $found_role "$found"
+		done
+	done
+	[ "$agent_unit" != "$server_unit" ] || server_unit=k3s-server
+}
+
+if [ -n "${adopted:-}" ] || [ -d /var/lib/hl/k3s-original ] || { [ ! -e /var/lib/hl/k3s-install.sh ] && [ -d /etc/rancher ]; }; then
+	search_units 2>/dev/null
+fi
+# Prints the unit and the files of a k3s that another tool has installed. k3s erases its arguments and its environment
+# from /proc, so only the unit has them. The output contains secrets.
+# shellcheck disable=SC2154 # find-units.sh sets the variables
+print_installation() {
+	role=$1 unit=$2
+	text=$(timeout -k 1 5 systemctl cat "$unit" 2>/dev/null) || return 1
+	env_files=$(printf '%s\n' "$text" | sed -n "s|%N|$unit|; s|^ *EnvironmentFile *= *-\{0,1\}||p")
+
+	# Any YAML file that the unit names may be the configuration file.
+	# shellcheck disable=SC2086
+	named=$({ printf '%s\n' "$text"; cat /dev/null $env_files 2>/dev/null; } | grep -oE "/[^ '\"=]+\.ya?ml")
+	set -- /proc/sys/kernel/hostname
+	for place in $env_files $named /etc/rancher/k3s/config.yaml /etc/rancher/k3s/registries.yaml /etc/rancher/node/id \
+		/var/lib/rancher/k3s/agent/server-ca.crt /var/lib/rancher/k3s/server/tls/server-ca.crt \
+		/var/lib/rancher/k3s/agent/etc/containerd/*.tmpl /var/lib/hl/k3s-original/moving /var/lib/hl/k3s-original/managed /var/lib/hl/k3s-files; do
+		for file in "$place" "$place".d/*; do
+			case " $* " in *" $file "*) continue ;; esac
+			[ ! -f "$file" ] || set -- "$@" "$file"
+		done
+	done
+
+	# shellcheck disable=SC2086
+	section installation 2 echo "$role" "$unit" $found_units
+	section installation-unit 5 systemctl cat "$unit"
+	section installation-files 5 grep -aH '' "$@"
+}
+
+if [ -n "$searched" ]; then
+	case "$found_units " in
+	*" $agent_unit ") print_installation agent "$agent_unit" ;;
+	*) print_installation server "$server_unit" || print_installation agent "$agent_unit" ;;
+	esac
+fi
+section unit-server 5 systemctl is-active "$server_unit"
+section unit-agent 5 systemctl is-active "$agent_unit"
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh
 section version 10 k3s --version
 section token-sum 2 sh -c 'read -r t </etc/rancher/k3s/token; [ -n "$t" ] && [ "$t" = "${t#K10*::node:}" ] && printf %s "${t#K10*::*:}" | sha256sum'
@@ -48,8 +121,9 @@ section cloud-init 5 cat /run/cloud-init/status.json
 section cloud-init-result 5 cat /run/cloud-init/result.json
 section cloud-init-files 5 ls -d /run/cloud-init/disabled /etc/cloud/cloud-init.disabled /etc/cloud /usr/bin/cloud-init /var/lib/cloud/instance/sem/config_ssh_authkey_fingerprints
 set -- 'k3s' 'kubectl' 'get' 'nodes,persistentvolumes' '-o' 'json' '--show-managed-fields'
+# shellcheck disable=SC2154 # find-units.sh sets the variables
 # The arguments are the command that lists the Nodes.
-state=$(timeout -k 1 5 systemctl is-active k3s)
+state=$(timeout -k 1 5 systemctl is-active "$server_unit")
 if [ "$state" = active ]; then
 	section nodes 10 "$@" --request-timeout=8s
 else
