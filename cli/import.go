@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/rpc"
 )
 
 // importDoc is one guest of an import in JSON.
@@ -152,6 +153,9 @@ func inspectK3s(ctx context.Context, env *command.Env, vms []importer.VM, file *
 
 	importer.ReadK3s(vms, file, func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error) {
 		resp, err := client.Ask(ctx, c.InspectK3S, &controllerv1.InspectK3SRequest{Host: host, Vmids: vmids})
+		if rpc.IsUnknownCall(err) {
+			return nil, errors.New("the controller is too old for that")
+		}
 		return resp.GetK3S(), err
 	})
 	return ctx.Err()

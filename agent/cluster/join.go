@@ -251,7 +251,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 			return false, err
 		}
 	}
-	if was && !j.init && p.Installation.Foreign() {
+	if was && !j.init && p.Installation != nil {
 		return true, j.awaitForeign(ctx, p)
 	}
 	startsAgain := j.marker.joined && !j.init && isStarting(p, j.role)
@@ -337,7 +337,7 @@ func (j *joining) awaitReturn(ctx context.Context) error {
 }
 
 // awaitForeign waits for a node whose k3s another tool has installed, and starts that k3s if needed. An installation
-// would replace the unit, and lose the settings in it.
+// would lose the settings that the Spec lacks, also after a takeover.
 func (j *joining) awaitForeign(ctx context.Context, p k3s.Probe) error {
 	j.health.keepsVersion = true
 	why, _ := j.explain(ctx)

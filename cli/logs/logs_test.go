@@ -70,7 +70,7 @@ func TestWhatJournalctlIsAsked(t *testing.T) {
 	for args, want := range map[string]string{
 		"guests logs k3s-1":                       "--lines=100",
 		"guests logs k3s-1 -n 5 -u ssh --unit=qa": "--unit=ssh --unit=qa --lines=5",
-		"k3s logs k3s-1 --since 2026-11-25":       "--unit=k3s --unit=k3s-agent --since=@1795564800",
+		"k3s logs k3s-1 --since 2026-11-25":       "--unit=k3s --unit=k3s-* --since=@1795564800",
 	} {
 		clitest.Wants(t, r.Run(strings.Fields(args)...), 0)
 		if diff := cmp.Diff(common+want, strings.Join(r.Ran, " ")); diff != "" {
