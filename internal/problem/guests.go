@@ -76,7 +76,9 @@ func (j *judge) undeclaredNode(g *controllerv1.GuestStatus) *Problem {
 		return nil
 	}
 	title, _, _ := strings.Cut(note.GetText(), "\n")
-	return j.add(UndeclaredNode, guestSubject(g), remediation.Of(note.GetWaysOut())[0].Then(remediation.Apply), "%s", title)
+	fix := remediation.Of(note.GetWaysOut())[0]
+	fix.Because = "" // the title says it
+	return j.add(UndeclaredNode, guestSubject(g), fix.Then(remediation.Apply), "%s", title)
 }
 
 // missingMount adds the problem of a guest that was never set up for a mount of the Spec. That does not stop its k3s.

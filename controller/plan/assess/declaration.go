@@ -26,7 +26,9 @@ func (st *State) K3sOf(g *Guest) (*homelabv1.K3SInstallation, *homelabv1.K3SLook
 // the Spec's cluster, it returns a warning.
 func (st *State) CheckDeclaration(g *Guest) blocker.Reason {
 	in, look := st.K3sOf(g)
-	if (in == nil && !g.Adopted()) || (in != nil && in.GetCaHash() == "") || LacksK3s(look) {
+	hasNoData := LacksK3s(look) || (in != nil && in.GetCaHash() == "")
+	mayHaveOtherDataDir := len(in.GetObstacles()) > 0
+	if (in == nil && !g.Adopted()) || (hasNoData && !mayHaveOtherDataDir) {
 		return blocker.Reason{}
 	}
 	role := k3s.RoleOf(in.GetRole())
@@ -86,7 +88,7 @@ func (st *State) nodeAt(g *Guest) (found *homelabv1.Node) {
 // otherSpecWith returns the name of the other Spec whose cluster has that CA, or "".
 func (st *State) otherSpecWith(caHash string) string {
 	for _, other := range st.Desired.Others {
-		if other.CAHash == caHash && caHash != st.Desired.Cluster.GetCaHash() {
+		if caHash != "" && other.CAHash == caHash && caHash != st.Desired.Cluster.GetCaHash() {
 			return other.Spec.Name
 		}
 	}
@@ -96,12 +98,13 @@ func (st *State) otherSpecWith(caHash string) string {
 // isOwnCluster reports whether an installation belongs to the cluster that the Spec means. A Spec without servers names
 // none. A restart then harms any k3s that has an etcd member, or that several of its guests share.
 func (st *State) isOwnCluster(g *Guest, in *homelabv1.K3SInstallation, look *homelabv1.K3SLook) bool {
+	unknown := in.GetCaHash() == "" // any cluster may be the one
 	if recorded := st.Desired.Cluster.GetCaHash(); recorded != "" {
-		return recorded == in.GetCaHash()
+		return unknown || recorded == in.GetCaHash()
 	}
 	sameCluster := func(other *Guest) bool {
 		theirs, _ := st.K3sOf(other)
-		return theirs.GetCaHash() == in.GetCaHash()
+		return theirs != nil && (unknown || theirs.GetCaHash() == in.GetCaHash())
 	}
 	if len(st.Servers) > 0 || st.JoinsExisting() {
 		return slices.ContainsFunc(st.Servers, sameCluster)

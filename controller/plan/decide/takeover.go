@@ -101,20 +101,23 @@ func checkAdoptedK3s(p *planner, g *assess.Guest) blocker.Reason {
 	declaration := p.CheckDeclaration(g)
 	leave := remediation.Manual("remove its entry from the Spec; homelab then leaves the VM alone")
 
-	switch {
-	case declaration.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED:
-		return declaration
-	case g.Want.K3s != nil && look.GetDatastore() == homelabv1.Datastore_DATASTORE_EXTERNAL:
-		return blocker.Refused("this server uses an external database (datastore-endpoint), which homelab can neither check nor back up").With(leave)
-	case g.Want.K3s != nil && len(in.GetObstacles()) > 0 && in.GetCaHash() == "":
-		return blocker.Refused("homelab can neither check nor take over this k3s installation: " + strings.Join(in.GetObstacles(), "; ")).With(leave)
+	undeclared := declaration.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED
+	isNode := undeclared || g.Want.K3s != nil
 
-	case declaration.Blocks():
-		p.note(g, declaration)
+	switch {
+	case isNode && look.GetDatastore() == homelabv1.Datastore_DATASTORE_EXTERNAL:
+		return blocker.Refused("this server uses an external database (datastore-endpoint), which homelab can neither check nor back up").With(leave)
+	case isNode && len(in.GetObstacles()) > 0 && in.GetCaHash() == "":
+		return blocker.Refused("homelab can neither check nor take over this k3s installation: " + strings.Join(in.GetObstacles(), "; ")).With(leave)
+	case undeclared:
+		return declaration
+
 	case look != nil && !fact.IsYes(look.GetLooked()):
 		p.note(g, blocker.Warning("homelab could not check whether the VM runs k3s"+blocker.Because(look.GetLooked())))
 	case len(in.GetObstacles()) > 0:
 		p.note(g, refuseObstacles(in).As(blocker.Warning))
+	case declaration.Blocks():
+		p.note(g, declaration)
 	case in.GetLayout() == homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN:
 		p.note(g, blocker.Info(fmt.Sprintf("k3s %s keeps running as the unit %s; homelab changes it only after --take-over", look.GetVersion(), in.GetUnit())))
 	}
