@@ -817,7 +817,10 @@ type Step struct {
 	// without that.
 	GuardsWorkloads bool `protobuf:"varint,261,opt,name=guards_workloads,json=guardsWorkloads,proto3" json:"guards_workloads,omitempty"`
 	// Whether the step first waits for workloads that an earlier run has moved, and that are not back.
-	Gated         bool `protobuf:"varint,262,opt,name=gated,proto3" json:"gated,omitempty"`
+	Gated bool `protobuf:"varint,262,opt,name=gated,proto3" json:"gated,omitempty"`
+	// The result of the safety check in the plan, for a step that drains a Node or stops a VM, a k3s or a host.
+	// If it is missing, the step accepts no risk.
+	Safety        *SafetyCheck `protobuf:"bytes,540,opt,name=safety,proto3" json:"safety,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1244,6 +1247,95 @@ func (x *Step) GetGated() bool {
 	return false
 }
 
+func (x *Step) GetSafety() *SafetyCheck {
+	if x != nil {
+		return x.Safety
+	}
+	return nil
+}
+
+// SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
+type SafetyCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The risks that the plan has warned of, as HAZARD or HAZARD:SUBJECT, such as "storage:tank". The list is sorted.
+	Accepted []string `protobuf:"bytes,1,rep,name=accepted,proto3" json:"accepted,omitempty"`
+	// Whether the step belongs to a repair or an emergency exit, which a new risk does not stop.
+	Urgent bool `protobuf:"varint,2,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// Whether the VM keeps running.
+	KeepsVm bool `protobuf:"varint,3,opt,name=keeps_vm,json=keepsVm,proto3" json:"keeps_vm,omitempty"`
+	// Whether the VM boots again from the same system disk.
+	Reboots bool `protobuf:"varint,4,opt,name=reboots,proto3" json:"reboots,omitempty"`
+	// Whether the plan has no drain for a running node because Kubernetes was down.
+	SkipsDrain    bool `protobuf:"varint,5,opt,name=skips_drain,json=skipsDrain,proto3" json:"skips_drain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SafetyCheck) Reset() {
+	*x = SafetyCheck{}
+	mi := &file_homelab_v1_plan_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SafetyCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SafetyCheck) ProtoMessage() {}
+
+func (x *SafetyCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_plan_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SafetyCheck.ProtoReflect.Descriptor instead.
+func (*SafetyCheck) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SafetyCheck) GetAccepted() []string {
+	if x != nil {
+		return x.Accepted
+	}
+	return nil
+}
+
+func (x *SafetyCheck) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
+func (x *SafetyCheck) GetKeepsVm() bool {
+	if x != nil {
+		return x.KeepsVm
+	}
+	return false
+}
+
+func (x *SafetyCheck) GetReboots() bool {
+	if x != nil {
+		return x.Reboots
+	}
+	return false
+}
+
+func (x *SafetyCheck) GetSkipsDrain() bool {
+	if x != nil {
+		return x.SkipsDrain
+	}
+	return false
+}
+
 // Note says what the plan leaves unchanged, and why.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1267,7 +1359,7 @@ type Note struct {
 
 func (x *Note) Reset() {
 	*x = Note{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[3]
+	mi := &file_homelab_v1_plan_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1371,7 @@ func (x *Note) String() string {
 func (*Note) ProtoMessage() {}
 
 func (x *Note) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[3]
+	mi := &file_homelab_v1_plan_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1384,7 @@ func (x *Note) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Note.ProtoReflect.Descriptor instead.
 func (*Note) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Note) GetKind() NoteKind {
@@ -1364,7 +1456,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[4]
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1468,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[4]
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1481,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Decision) GetGuest() string {
@@ -1450,7 +1542,7 @@ type NewGuest struct {
 
 func (x *NewGuest) Reset() {
 	*x = NewGuest{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1554,7 @@ func (x *NewGuest) String() string {
 func (*NewGuest) ProtoMessage() {}
 
 func (x *NewGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1567,7 @@ func (x *NewGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewGuest.ProtoReflect.Descriptor instead.
 func (*NewGuest) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NewGuest) GetRole() Role {
@@ -1565,7 +1657,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[6]
+	mi := &file_homelab_v1_plan_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1669,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[6]
+	mi := &file_homelab_v1_plan_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1682,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Plan) GetSteps() []*Step {
@@ -1703,7 +1795,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[7]
+	mi := &file_homelab_v1_plan_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1807,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[7]
+	mi := &file_homelab_v1_plan_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1820,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Choice) GetSection() string {
@@ -1789,7 +1881,7 @@ type NextPart struct {
 
 func (x *NextPart) Reset() {
 	*x = NextPart{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[8]
+	mi := &file_homelab_v1_plan_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1893,7 @@ func (x *NextPart) String() string {
 func (*NextPart) ProtoMessage() {}
 
 func (x *NextPart) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[8]
+	mi := &file_homelab_v1_plan_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1906,7 @@ func (x *NextPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextPart.ProtoReflect.Descriptor instead.
 func (*NextPart) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NextPart) GetPreview() *Plan {
@@ -1875,7 +1967,7 @@ type SpecChange struct {
 
 func (x *SpecChange) Reset() {
 	*x = SpecChange{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[9]
+	mi := &file_homelab_v1_plan_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1979,7 @@ func (x *SpecChange) String() string {
 func (*SpecChange) ProtoMessage() {}
 
 func (x *SpecChange) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[9]
+	mi := &file_homelab_v1_plan_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1992,7 @@ func (x *SpecChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecChange.ProtoReflect.Descriptor instead.
 func (*SpecChange) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SpecChange) GetName() string {
@@ -1960,7 +2052,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[10]
+	mi := &file_homelab_v1_plan_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2064,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[10]
+	mi := &file_homelab_v1_plan_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2077,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SettingChange) GetKey() string {
@@ -2030,7 +2122,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
 	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
-	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xec\x0e\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x9e\x0f\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2097,10 +2189,18 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"pveCluster\x12\x13\n" +
 	"\x04node\x18\x84\x02 \x01(\tR\x04node\x12*\n" +
 	"\x10guards_workloads\x18\x85\x02 \x01(\bR\x0fguardsWorkloads\x12\x15\n" +
-	"\x05gated\x18\x86\x02 \x01(\bR\x05gated\x1a;\n" +
+	"\x05gated\x18\x86\x02 \x01(\bR\x05gated\x120\n" +
+	"\x06safety\x18\x9c\x04 \x01(\v2\x17.homelab.v1.SafetyCheckR\x06safety\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
+	"\vSafetyCheck\x12\x1a\n" +
+	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x16\n" +
+	"\x06urgent\x18\x02 \x01(\bR\x06urgent\x12\x19\n" +
+	"\bkeeps_vm\x18\x03 \x01(\bR\akeepsVm\x12\x18\n" +
+	"\areboots\x18\x04 \x01(\bR\areboots\x12\x1f\n" +
+	"\vskips_drain\x18\x05 \x01(\bR\n" +
+	"skipsDrain\"\xf8\x01\n" +
 	"\x04Note\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.homelab.v1.NoteKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -2259,7 +2359,7 @@ func file_homelab_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_homelab_v1_plan_proto_goTypes = []any{
 	(Action)(0),                   // 0: homelab.v1.Action
 	(ChangeCost)(0),               // 1: homelab.v1.ChangeCost
@@ -2268,66 +2368,68 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*Change)(nil),                // 4: homelab.v1.Change
 	(*KeptDisk)(nil),              // 5: homelab.v1.KeptDisk
 	(*Step)(nil),                  // 6: homelab.v1.Step
-	(*Note)(nil),                  // 7: homelab.v1.Note
-	(*Decision)(nil),              // 8: homelab.v1.Decision
-	(*NewGuest)(nil),              // 9: homelab.v1.NewGuest
-	(*Plan)(nil),                  // 10: homelab.v1.Plan
-	(*Choice)(nil),                // 11: homelab.v1.Choice
-	(*NextPart)(nil),              // 12: homelab.v1.NextPart
-	(*SpecChange)(nil),            // 13: homelab.v1.SpecChange
-	(*SettingChange)(nil),         // 14: homelab.v1.SettingChange
-	nil,                           // 15: homelab.v1.Step.StoragesEntry
-	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(*WayOut)(nil),                // 17: homelab.v1.WayOut
-	(CloneKind)(0),                // 18: homelab.v1.CloneKind
-	(ImageType)(0),                // 19: homelab.v1.ImageType
-	(*TemplateDisk)(nil),          // 20: homelab.v1.TemplateDisk
-	(*Loss)(nil),                  // 21: homelab.v1.Loss
-	(*Packages)(nil),              // 22: homelab.v1.Packages
-	(Cause)(0),                    // 23: homelab.v1.Cause
-	(Role)(0),                     // 24: homelab.v1.Role
-	(*HostDrain)(nil),             // 25: homelab.v1.HostDrain
-	(*Impact)(nil),                // 26: homelab.v1.Impact
+	(*SafetyCheck)(nil),           // 7: homelab.v1.SafetyCheck
+	(*Note)(nil),                  // 8: homelab.v1.Note
+	(*Decision)(nil),              // 9: homelab.v1.Decision
+	(*NewGuest)(nil),              // 10: homelab.v1.NewGuest
+	(*Plan)(nil),                  // 11: homelab.v1.Plan
+	(*Choice)(nil),                // 12: homelab.v1.Choice
+	(*NextPart)(nil),              // 13: homelab.v1.NextPart
+	(*SpecChange)(nil),            // 14: homelab.v1.SpecChange
+	(*SettingChange)(nil),         // 15: homelab.v1.SettingChange
+	nil,                           // 16: homelab.v1.Step.StoragesEntry
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*WayOut)(nil),                // 18: homelab.v1.WayOut
+	(CloneKind)(0),                // 19: homelab.v1.CloneKind
+	(ImageType)(0),                // 20: homelab.v1.ImageType
+	(*TemplateDisk)(nil),          // 21: homelab.v1.TemplateDisk
+	(*Loss)(nil),                  // 22: homelab.v1.Loss
+	(*Packages)(nil),              // 23: homelab.v1.Packages
+	(Cause)(0),                    // 24: homelab.v1.Cause
+	(Role)(0),                     // 25: homelab.v1.Role
+	(*HostDrain)(nil),             // 26: homelab.v1.HostDrain
+	(*Impact)(nil),                // 27: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
-	16, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
-	17, // 2: homelab.v1.KeptDisk.ways_out:type_name -> homelab.v1.WayOut
+	17, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
+	18, // 2: homelab.v1.KeptDisk.ways_out:type_name -> homelab.v1.WayOut
 	0,  // 3: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	18, // 4: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	19, // 5: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
-	20, // 6: homelab.v1.Step.template_disk:type_name -> homelab.v1.TemplateDisk
+	19, // 4: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	20, // 5: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	21, // 6: homelab.v1.Step.template_disk:type_name -> homelab.v1.TemplateDisk
 	4,  // 7: homelab.v1.Step.changes:type_name -> homelab.v1.Change
 	5,  // 8: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	21, // 9: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	15, // 10: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	22, // 9: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	16, // 10: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
 	4,  // 11: homelab.v1.Step.moves:type_name -> homelab.v1.Change
-	22, // 12: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
-	2,  // 13: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	16, // 14: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	23, // 15: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	17, // 16: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 17: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 18: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	17, // 19: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	9,  // 20: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	24, // 21: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 22: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	7,  // 23: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	13, // 24: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	25, // 25: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	12, // 26: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	11, // 27: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	8,  // 28: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	26, // 29: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	10, // 30: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	10, // 31: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	14, // 32: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	23, // 12: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
+	7,  // 13: homelab.v1.Step.safety:type_name -> homelab.v1.SafetyCheck
+	2,  // 14: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	17, // 15: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	24, // 16: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	18, // 17: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 18: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 19: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	18, // 20: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 21: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	25, // 22: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 23: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 24: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 25: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	26, // 26: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 27: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 28: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 29: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	27, // 30: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 31: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 32: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 33: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -2348,7 +2450,7 @@ func file_homelab_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_plan_proto_rawDesc), len(file_homelab_v1_plan_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
