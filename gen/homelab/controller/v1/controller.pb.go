@@ -2232,6 +2232,8 @@ type StatusResponse struct {
 	Selftest *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
 	// Why this controller's heartbeat has failed several times in a row, without its URL; empty if it arrives, or if there is none.
 	HeartbeatFailed string `protobuf:"bytes,360,opt,name=heartbeat_failed,json=heartbeatFailed,proto3" json:"heartbeat_failed,omitempty"`
+	// The failed updates that block package versions, by machine (guest/NAME or host/NAME). It includes deleted machines. Empty from older controllers.
+	BlockingUpdates map[string]*v1.Maintenance `protobuf:"bytes,560,rep,name=blocking_updates,json=blockingUpdates,proto3" json:"blocking_updates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2418,6 +2420,13 @@ func (x *StatusResponse) GetHeartbeatFailed() string {
 		return x.HeartbeatFailed
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetBlockingUpdates() map[string]*v1.Maintenance {
+	if x != nil {
+		return x.BlockingUpdates
+	}
+	return nil
 }
 
 // SelftestStatus is the state of hlctl selftest.
@@ -2608,7 +2617,7 @@ type SpecState struct {
 	Destroyed bool `protobuf:"varint,5,opt,name=destroyed,proto3" json:"destroyed,omitempty"`
 	// Whether it came from a backup, and was not applied since.
 	Recovered bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
-	// Whether heal waits because of that.
+	// Whether heal is switched on but must wait, because the Spec came from a backup, or because a goal or a restore is unfinished.
 	HealWaits bool `protobuf:"varint,6,opt,name=heal_waits,json=healWaits,proto3" json:"heal_waits,omitempty"`
 	// The goal that was interrupted, and that goes on by itself; unset for none, and while it runs.
 	Goal *GoalStatus `protobuf:"bytes,7,opt,name=goal,proto3" json:"goal,omitempty"`
@@ -7591,7 +7600,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xb2\v\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xf7\f\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -7618,7 +7627,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\tset_aside\x18\x13 \x03(\tR\bsetAside\x12I\n" +
 	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x12B\n" +
 	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x12*\n" +
-	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x1aX\n" +
+	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x12f\n" +
+	"\x10blocking_updates\x18\xb0\x04 \x03(\v2:.homelab.controller.v1.StatusResponse.BlockingUpdatesEntryR\x0fblockingUpdates\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
@@ -7627,7 +7637,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aX\n" +
 	"\vAdviceEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.homelab.controller.v1.AdviceR\x05value:\x028\x01\"R\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.homelab.controller.v1.AdviceR\x05value:\x028\x01\x1a[\n" +
+	"\x14BlockingUpdatesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\x05value:\x028\x01\"R\n" +
 	"\x0eSelftestStatus\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x15\n" +
@@ -8058,7 +8071,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -8162,83 +8175,84 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	nil,                               // 99: homelab.controller.v1.StatusResponse.FirstSeenEntry
 	nil,                               // 100: homelab.controller.v1.StatusResponse.SilentControllersEntry
 	nil,                               // 101: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 102: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 103: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*v1.Plan)(nil),                   // 104: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 105: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 106: homelab.v1.Event
-	(*v1.Summary)(nil),                // 107: homelab.v1.Summary
-	(v1.Power)(0),                     // 108: homelab.v1.Power
-	(v1.Role)(0),                      // 109: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 110: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 111: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 112: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 113: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 115: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 116: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 117: homelab.v1.Note
-	(*v1.Fact)(nil),                   // 118: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 119: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 120: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 121: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 122: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 123: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 124: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 125: homelab.v1.ImageType
-	(v1.Verification)(0),              // 126: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 127: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 128: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 129: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 130: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 131: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 132: homelab.v1.K3sLook
+	nil,                               // 102: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 103: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 104: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 105: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 106: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 107: homelab.v1.Event
+	(*v1.Summary)(nil),                // 108: homelab.v1.Summary
+	(v1.Power)(0),                     // 109: homelab.v1.Power
+	(v1.Role)(0),                      // 110: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 111: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 112: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 113: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 114: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 115: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 116: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 117: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 118: homelab.v1.Note
+	(*v1.Fact)(nil),                   // 119: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 120: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 121: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 122: homelab.v1.Datastore
+	(*v1.EtcdMember)(nil),             // 123: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 124: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 125: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 126: homelab.v1.ImageType
+	(v1.Verification)(0),              // 127: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 128: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 129: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 130: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 131: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 132: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 133: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	104, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	105, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	105, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	106, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	106, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	104, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	107, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	104, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	108, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	107, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	105, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	108, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	105, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	109, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	109, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	110, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	111, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	111, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	112, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	110, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	111, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	112, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	112, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	113, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	113, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	114, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	114, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	115, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	116, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	117, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	118, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	119, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	118, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	114, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	115, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	115, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	116, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	117, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	118, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	119, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	120, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	119, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	16,  // 27: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	15,  // 28: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	111, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	120, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	118, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	112, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	121, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	119, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	14,  // 32: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
 	96,  // 33: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	121, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	114, // 35: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	122, // 36: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	105, // 37: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	122, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	115, // 35: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	123, // 36: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	106, // 37: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 38: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	13,  // 39: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	111, // 40: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	112, // 40: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	25,  // 41: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	72,  // 42: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	123, // 43: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	124, // 43: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	11,  // 44: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
 	99,  // 45: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
 	100, // 46: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
@@ -8247,156 +8261,158 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	18,  // 49: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
 	101, // 50: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
 	19,  // 51: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	111, // 52: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 53: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	24,  // 54: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	124, // 55: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	24,  // 56: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	111, // 57: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 58: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	125, // 59: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	126, // 60: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	111, // 61: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	111, // 62: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	107, // 63: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 64: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	106, // 65: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 66: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	111, // 67: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 68: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 69: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	24,  // 70: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	127, // 71: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	117, // 72: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 73: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	123, // 74: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	128, // 75: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	129, // 76: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	117, // 77: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	102, // 78: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	129, // 79: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	129, // 80: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	117, // 81: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	111, // 82: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 83: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	111, // 84: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	111, // 85: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	65,  // 86: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	58,  // 87: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	130, // 88: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 89: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	111, // 90: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	111, // 91: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	111, // 92: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 93: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 94: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	111, // 95: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	111, // 96: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	111, // 97: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 98: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 99: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 100: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	111, // 101: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	111, // 102: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	111, // 103: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 104: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 105: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 106: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 107: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	111, // 108: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 109: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 110: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	111, // 111: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 112: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	111, // 113: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	131, // 114: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 115: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	129, // 116: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	131, // 117: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 118: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 119: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	117, // 120: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	115, // 121: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	103, // 122: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	111, // 123: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	111, // 124: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 125: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	132, // 126: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 127: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 128: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 129: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 130: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 131: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 132: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 133: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 134: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 135: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 136: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 137: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 138: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 139: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 140: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 141: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 142: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 143: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 144: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 145: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 146: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 147: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 148: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 149: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 150: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 151: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 152: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 153: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 154: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 155: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 156: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 157: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 158: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 159: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 160: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	97,  // 161: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 162: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 163: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 164: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 165: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 166: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 167: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 168: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 169: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 170: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 171: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 172: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 173: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 174: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 175: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 176: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 177: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 178: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 179: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 180: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 181: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 182: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 183: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 184: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 185: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 186: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 187: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 188: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 189: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 190: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 191: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 192: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 193: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 194: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 195: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	98,  // 196: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	162, // [162:197] is the sub-list for method output_type
-	127, // [127:162] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	102, // 52: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	112, // 53: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	115, // 54: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	24,  // 55: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	125, // 56: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	24,  // 57: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	112, // 58: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	115, // 59: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	126, // 60: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	127, // 61: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	112, // 62: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	112, // 63: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	108, // 64: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 65: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	107, // 66: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 67: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	112, // 68: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 69: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 70: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	24,  // 71: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	128, // 72: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	118, // 73: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 74: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	124, // 75: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	129, // 76: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	130, // 77: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	118, // 78: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	103, // 79: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	130, // 80: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	130, // 81: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	118, // 82: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	112, // 83: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 84: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	112, // 85: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	112, // 86: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	65,  // 87: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	58,  // 88: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	131, // 89: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 90: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	112, // 91: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	112, // 92: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	112, // 93: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 94: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 95: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	112, // 96: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	112, // 97: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	112, // 98: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 99: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 100: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 101: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	112, // 102: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	112, // 103: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	112, // 104: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 105: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 106: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 107: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 108: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	112, // 109: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 110: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 111: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	112, // 112: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 113: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	112, // 114: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	132, // 115: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 116: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	130, // 117: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	132, // 118: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 119: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 120: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	118, // 121: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	116, // 122: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	104, // 123: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	112, // 124: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	112, // 125: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 126: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	117, // 127: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	133, // 128: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 129: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 130: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 131: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 132: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 133: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 134: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 135: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 136: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 137: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 138: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 139: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 140: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 141: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 142: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 143: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 144: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 145: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 146: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 147: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 148: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 149: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 150: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 151: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 152: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 153: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 154: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 155: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 156: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 157: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 158: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 159: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 160: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 161: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 162: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	97,  // 163: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 164: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 165: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 166: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 167: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 168: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 169: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 170: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 171: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 172: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 173: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 174: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 175: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 176: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 177: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 178: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 179: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 180: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 181: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 182: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 183: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 184: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 185: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 186: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 187: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 188: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 189: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 190: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 191: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 192: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 193: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 194: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 195: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 196: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 197: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	98,  // 198: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	164, // [164:199] is the sub-list for method output_type
+	129, // [129:164] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -8425,7 +8441,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   100,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
