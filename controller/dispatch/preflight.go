@@ -50,6 +50,11 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 		allowed = plan.AllowedAgain
 	}
 	want, seen := p.run.inputs(w)
+	if action.Interrupts(s) && !s.GetSafety().GetUrgent() {
+		if want.Inspection, err = p.inspect(ctx); err != nil {
+			return fleet.State{}, err
+		}
+	}
 	if err := RequireYes(allowed(want, seen, s, p.run.fleet.Now())); err != nil {
 		return fleet.State{}, err
 	}
@@ -63,6 +68,20 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 	}
 	p.passed.set(s.GetId(), true)
 	return w, nil
+}
+
+// inspect reads again what depends on the host that goes down, if there is one. The plan's own inspection is from before the steps.
+func (p *preflight) inspect(ctx context.Context) (assess.Inspection, error) {
+	op := p.run.state.Request.Op
+	if !op.Is(assess.OpDrain, assess.OpHostTurn) {
+		return assess.Inspection{}, nil
+	}
+
+	found, err := p.run.fleet.Inspect(ctx, fleet.Machines{Hosts: []string{op.Host}})
+	if err == nil && p.run.fleet.InspectionIncomplete(op.Host, found) {
+		err = UnknownError("the agent of " + op.Host + " has not said what depends on that host")
+	}
+	return found, err
 }
 
 // checkLoss returns an error if the plan destroys the guest's VM, and that may take more than the plan named.

@@ -42,7 +42,8 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		req.Named = d.run.state.Request.Op != nil // an apply frees only disks whose time is over
 		return req, d.disks.fillRollbackDiskVM(s, req)
 	case action.Host:
-		return req, nil
+		_, err := d.preflight.check(ctx, s)
+		return req, err
 	case action.VM, action.Cluster, action.Etcd:
 	}
 	if records.RenamesHolder(s) {

@@ -118,8 +118,16 @@ func covers(shown, s *homelabv1.Step) bool {
 	if s.GetDestroys() && !sameVM {
 		return false
 	}
+	if risksMore(shown.GetSafety(), s.GetSafety()) {
+		return false
+	}
 	losesMore := loss.Unlisted(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
 	return !losesMore && within(s.GetDeletes(), shown.GetDeletes()) && within(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
+}
+
+// risksMore reports whether a step accepts a risk that the confirmed step did not. Older releases have recorded no risks.
+func risksMore(shown, now *homelabv1.SafetyCheck) bool {
+	return shown != nil && !now.GetUrgent() && !within(now.GetAccepted(), shown.GetAccepted())
 }
 
 func within(names, all []string) bool {
@@ -135,6 +143,9 @@ func Digest(p *homelabv1.Plan) string {
 	for _, s := range p.GetNext().GetPreview().GetSteps() {
 		for _, kernel := range s.GetPackages().GetUnneededKernels() {
 			lines = append(lines, effect(s)+" "+kernel)
+		}
+		for _, risk := range s.GetSafety().GetAccepted() {
+			lines = append(lines, effect(s)+" "+risk)
 		}
 		if NeedsApproval(s) {
 			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), slices.Concat(s.GetDeletes(), s.GetPackages().GetRemovals())))

@@ -53,6 +53,9 @@ func appendStep(line []byte, s *homelabv1.Step) []byte {
 	if kernels := s.GetPackages().GetUnneededKernels(); len(kernels) > 0 {
 		line = append(append(line, asSet(kernels)...), 0)
 	}
+	if risks := s.GetSafety().GetAccepted(); len(risks) > 0 {
+		line = append(append(line, asSet(risks)...), 0)
+	}
 	if build := s.GetTemplateDisk().GetBuild(); build != "" {
 		line = append(append(line, build...), 0)
 	}

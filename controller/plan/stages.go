@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -173,7 +174,9 @@ func downTitle(host string, installs, reboots bool) string {
 func (b *stageBuilder) specsOn(host string) []*assess.State {
 	all := slices.DeleteFunc(slices.Clone(b.specs), func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
 	used := slices.DeleteFunc(slices.Clone(all), func(st *assess.State) bool {
-		return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool { return g.Want.Host == host && g.VM != nil })
+		return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
+			return slices.ContainsFunc(st.Fleet.Ours[g.Name], func(at inventory.Place) bool { return at.Host == host })
+		})
 	})
 	if len(used) == 0 {
 		return all[:1]

@@ -43,7 +43,7 @@ const (
 	MayChange
 	// MayMigrate checks that the guest can be migrated.
 	MayMigrate
-	// MayStop checks that the reason for stopping or draining the guest still holds.
+	// MayStop checks that the reason for stopping or draining the machine still holds.
 	MayStop
 	// MayTakeAway checks that the guest can still be recreated or deleted.
 	MayTakeAway
@@ -203,7 +203,7 @@ var table = []struct {
 		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + 2*Slack, ExtraTime: shutdownTime,
 	}},
 	{homelabv1.Action_ACTION_REBOOT, Info{
-		Subject: Host, Mark: "~", Sentence: "begin the reboot%s", Phase: "rebooting", Done: "reboots", Sum: "%s to reboot", Limit: Slack,
+		Subject: Host, Mark: "~", Sentence: "begin the reboot%s", Phase: "rebooting", Done: "reboots", Sum: "%s to reboot", Check: MayStop, Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_LEAVE, Info{
 		Subject: Cluster, Mark: "!", Sentence: "take %s out of the cluster", Phase: "leaving", Done: "left the cluster", Sum: "to leave the cluster",
@@ -455,3 +455,18 @@ func Leading(soFar homelabv1.Action, s *homelabv1.Step) homelabv1.Action {
 
 // OnlySets reports whether a step changes settings, and restarts nothing.
 func OnlySets(s *homelabv1.Step) bool { return len(s.GetChanges()) > 0 && !s.GetRestarts() }
+
+// Interrupts reports whether a step drains a Node, or stops a VM, a k3s or a host. Such a step passes the safety check just before it
+// runs. That includes every Disruptive action that is not listed as an exception here.
+func Interrupts(s *homelabv1.Step) bool {
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_REBOOT:
+		return true
+	case homelabv1.Action_ACTION_INSTALL, homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_DESTROY:
+		return false // another step stops the guest
+	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_MOVE:
+		return s.GetRestarts()
+	default:
+		return Of(s.GetAction()).Disruptive
+	}
+}

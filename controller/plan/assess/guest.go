@@ -280,3 +280,8 @@ func (g *Guest) HostInService() bool { return g.Host != nil && g.Host.InService(
 func (g *Guest) MayHaveBooted() bool {
 	return g.Situation == Unseen || (g.VM != nil && !g.NeverBooted())
 }
+
+// IsDown reports whether a guest, or its k3s, is known not to work.
+func (g *Guest) IsDown() bool {
+	return g.Off() || g.Hangs() || (g.K3sDead() && fact.IsNo(g.K3sActive()))
+}

@@ -107,3 +107,11 @@ func (st *State) InAnySpec(r *Instance) bool {
 	m, err := mark.Parse(r.VM.GetMark())
 	return r.Guest != nil || (err == nil && st.InOtherSpec(m.Guest))
 }
+
+// MaxNamed is how many VMs a line of a message names.
+const MaxNamed = 6
+
+// MayStop reports whether homelab itself stops an instance before its host goes down.
+func (st *State) MayStop(r *Instance) bool {
+	return r.Guest != nil && !st.PowerProtection(r.Host, r.VMID, r.VM).Blocks()
+}

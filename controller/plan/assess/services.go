@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -22,7 +23,14 @@ type Service struct {
 }
 
 // ServicesOf returns what others need from a host. A host outside its PVE cluster may use it too.
-func (st *State) ServicesOf(h *inventory.Host) (all []Service) {
+func (st *State) ServicesOf(h *inventory.Host) []Service {
+	if _, cached := st.services[h]; !cached {
+		st.services[h] = findServices(st, h)
+	}
+	return st.services[h]
+}
+
+func findServices(st *State, h *inventory.Host) (all []Service) {
 	providers := providersAround(st, h)
 	if h.Obs == nil || len(providers) == 0 {
 		return nil
@@ -138,4 +146,15 @@ func (st *State) NASOf(g *Guest) (all []*Guest) {
 		}
 	}
 	return all
+}
+
+// NameUsers names the users of a storage that match.
+func (s Service) NameUsers(match func(*Instance) bool) string {
+	var names []string
+	for _, r := range s.Users {
+		if match(r) {
+			names = append(names, r.String()+" on "+r.Host)
+		}
+	}
+	return blocker.JoinFirst(names, MaxNamed)
 }

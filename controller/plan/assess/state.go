@@ -29,6 +29,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -73,6 +74,8 @@ type State struct {
 	othersAt       map[netip.Addr]string              // built at its first use
 	k3sSettings    k3s.KnownSettings                  // cache of parsed config.yaml files
 	manifests      k3s.Manifests                      // cache of the Spec's parsed manifests
+	blocks         func() []Block
+	services       map[*inventory.Host][]Service // cache for ServicesOf
 }
 
 // Of assesses a fleet. Each part below reads only the parts above it.
@@ -83,6 +86,8 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.Fleet = inventory.New(inventory.Input{
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
+	st.blocks = sync.OnceValue(func() []Block { return findBlocks(st) })
+	st.services = map[*inventory.Host][]Service{}
 	markDrained(st, seen)
 	st.Cluster = clusterOf(want, seen, st.Fleet.Order)
 	st.Work = workOf(st)

@@ -4,7 +4,7 @@
 // A rule is a function that adds decisions to a ledger. A later rule may read earlier decisions: a member joins
 // only if the plan starts it, for example. Every decision passes the policy (policy.go) as it is added, so later
 // rules never see a decision that heal or --no-restart holds back. A rule that prepares a decision with others asks
-// the policy first.
+// the policy first. A decision that stops a VM, a k3s or a host also passes the safety check (safety.go).
 //
 // apply.go lists the rules of an apply by priority. Each operation has a file op_NAME.go. The functions whose
 // names begin with "may" or "refuse" return the reason against something, or the zero Reason. recheck.go
@@ -104,12 +104,11 @@ type planner struct {
 	runningAt    func() map[string][]string // State.RunningAt, which few plans need
 	overlap      func() string              // State.ClusterOverlap
 	blockedGates func() []blockedGate       // findBlockedGates
-	holds        func() []hold              // findHolds
 }
 
 func newPlanner(st *assess.State) *planner {
 	p := &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
 	p.blockedGates = sync.OnceValue(func() []blockedGate { return findBlockedGates(p) })
-	p.holds = sync.OnceValue(func() []hold { return findHolds(p) })
+	p.checkSafety = func(d *Decision) blocker.Reason { return admitOutage(p, d) }
 	return p
 }

@@ -27,6 +27,8 @@ type Decision struct {
 	Doubt FailureRisk // of the guest, if the decision is a turn
 	// Pods is set if the decision ends the pods on its guest's Node.
 	Pods *PodEnd
+	// Safety is set by the ledger if the decision takes something down.
+	Safety *homelabv1.SafetyCheck
 	Startup
 	Details
 }

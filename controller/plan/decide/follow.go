@@ -47,7 +47,7 @@ func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 		f.Add(g.Host.ClockOff())
 	}
 	if p.HealthyVoter(g) {
-		f.Add(mayInterrupt(p, g))
+		f.Add(mayInterrupt(p, g, Follow, RestartsK3s))
 	} else if p.Quorum.Apart.Blocks() {
 		p.noteFleet(p.Quorum.Apart)
 		f.Add(blocker.Skipped("it waits for the quorum of its cluster"))

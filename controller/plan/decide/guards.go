@@ -57,37 +57,14 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 	return names
 }
 
-// mayInterrupt returns why a guest must not be off for a moment: its cluster would lose its quorum, or that is
-// unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
-func mayInterrupt(p *planner, g *assess.Guest) blocker.Reason {
-	if v := p.CheckDeclared(g); v.Blocks() && !g.Off() && !g.Hangs() {
-		return v
+// mayInterrupt returns why a guest must not be down for a moment, for a decision of that kind.
+func mayInterrupt(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
+	if p.demoted != "" && p.HealthyVoter(g) && !oneOfTwo(p, g) {
+		if _, v := mayLeave(p, g); v.Blocks() {
+			return v
+		}
 	}
-	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
-	if !p.InCluster(g) || p.Quorum.SurelyLost() || idle || isDown(g) {
-		return blocker.Reason{}
-	}
-	l, v := mayLeave(p, g)
-	voteUnknown := g.Want.IsServer() && !fact.IsYes(p.Cluster.Etcd) && len(p.Cluster.Servers()) > 1
-	unknownToCluster := !l.Any() && fact.IsYes(p.Cluster.API) && !voteUnknown
-	onlyServer := l.Member != nil && p.Cluster.Voters == 1
-	if unknownToCluster || onlyServer {
-		return blocker.Reason{}
-	}
-	if off := restingVoters(p); len(off) > 0 && v.Blocks() {
-		return v.With(remediation.Start.To("first start the servers that are off", off...))
-	}
-	return v
-}
-
-// mayPause is mayInterrupt for a restart that a person wants. One of two healthy servers may have that too, although
-// Kubernetes then pauses. It could never be changed otherwise. It gets no new address, because etcd needs a quorum to learn that.
-func mayPause(p *planner, g *assess.Guest) blocker.Reason {
-	mayMoveAway := hasOtherAddress(g) && !p.Desired.Operation.Is(assess.OpUpdate)
-	if oneOfTwo(p, g) && !mayMoveAway && !hasPendingAddress(g) {
-		return blocker.Reason{}
-	}
-	return mayInterrupt(p, g)
+	return checkOutage(p, Decision{Guest: g, Kind: kind, Disrupts: disrupts})
 }
 
 // hasPendingAddress reports whether Proxmox has another address for the guest's next start. The Spec may no longer say so.
@@ -117,23 +94,8 @@ func refusePendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// restingVoters returns the voters that were stopped on purpose, and may be started.
-func restingVoters(p *planner) (names []string) {
-	for _, s := range p.Quorum.Voters {
-		if s.Situation == assess.Stopped && s.Record.Resting && !s.Want.Standby() {
-			names = append(names, s.Name)
-		}
-	}
-	return names
-}
-
-// isDown reports whether a guest, or its k3s, is known not to work.
-func isDown(g *assess.Guest) bool {
-	return g.Off() || g.Hangs() || (g.K3sDead() && fact.IsNo(g.K3sActive()))
-}
-
-// mayRestart is mayPause for a restart that nobody asked for by name. The guest must also be reachable.
-func mayRestart(p *planner, g *assess.Guest) blocker.Reason {
+// mayRestart is mayInterrupt for a restart that nobody asked for by name. The guest must also be reachable.
+func mayRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
 	if !reachable(p, g) {
 		return blocker.Skipped("it has not booted" + blocker.Because(g.Look.GetBooted()))
 	}
@@ -143,7 +105,7 @@ func mayRestart(p *planner, g *assess.Guest) blocker.Reason {
 	if v := mayChange(p, g); v.Blocks() {
 		return v
 	}
-	return cmp.Or(mayUseDisks(g), mayPause(p, g), mayPassGate(p, g))
+	return cmp.Or(mayUseDisks(g), mayInterrupt(p, g, kind, disrupts), mayPassGate(p, g))
 }
 
 // reachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong

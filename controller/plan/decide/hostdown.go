@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -9,87 +8,10 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/fencing"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // What it means for Proxmox, and for the VMs of other people, when a host goes down.
-
-// mayGoDown returns why others cannot do without a host now.
-func mayGoDown(p *planner, h *inventory.Host) blocker.Reason {
-	var f blocker.Reasons
-	f.Add(mayLoseVotes(p, h, true))
-	f.Add(mayLoseStorages(p, h, func(assess.Service) bool { return true }))
-	f.Add(awaitOtherHosts(p, h))
-	return f.Reason()
-}
-
-// mayLoseVotes warns if Proxmox has no quorum without a host. It refuses that if HA would then reset another host.
-func mayLoseVotes(p *planner, h *inventory.Host, reboots bool) blocker.Reason {
-	votes := p.Desired.Inspection.Hosts[h.Name].GetVotes()
-	qdevice := qdeviceOn(p, h)
-	left := fencing.VotesLeft(votes, qdevice != "")
-	text := fmt.Sprintf("without %s Proxmox has no quorum (%d of %d needed votes)", h.Name, left, votes.GetNeeded())
-	switch {
-	case votes == nil:
-		return blocker.Reason{}
-	case !fact.IsYes(votes.GetKnown()):
-		text = "it is unknown whether Proxmox keeps its quorum without " + h.Name + blocker.Because(votes.GetKnown())
-	case left >= votes.GetNeeded(), left == 0 && votes.GetOwn() >= votes.GetNeeded(): // or there is no other host
-		if qdevice != "" {
-			p.noteHost(h.Name, blocker.Warning(qdevice+"; Proxmox keeps its quorum"))
-		}
-		return blocker.Reason{}
-	}
-	moreVotes := remediation.Manual("switch on the hosts that are off, or give the cluster a QDevice")
-	if qdevice != "" {
-		text += "\n" + qdevice
-		moreVotes = remediation.Manual("move the QDevice to a machine outside the cluster")
-	}
-	why := whyHAResets(p, h, reboots)
-	if why == "" {
-		p.noteHost(h.Name, blocker.Warning(text+"\nwithout a quorum, the VMs on the other hosts keep running, but none starts"))
-		return blocker.Reason{}
-	}
-	return blocker.Refused(text+"\n"+why).With(moreVotes,
-		remediation.OnHost(h.Name, "or, from pve-ha-manager 5.1.3, release the watchdogs until arm-ha", "ha-manager crm-command disarm-ha freeze"),
-		remediation.OnHost(h.Name, "or set all resources to ignored, and wait about 10 minutes until each lrm is idle", "ha-manager status"))
-}
-
-// qdeviceOn says that the QDevice goes down with a host, or returns "".
-func qdeviceOn(p *planner, h *inventory.Host) string {
-	for _, s := range p.ServicesOf(h) {
-		if s.Storage == "" && !s.Unknown {
-			return "the QDevice runs on " + serverOf(h, s) + ", so its vote is lost too"
-		}
-	}
-	return ""
-}
-
-// whyHAResets says why other hosts would reset themselves without a quorum, or returns "". Before a drain, a person may still take
-// care of the HA resources on the host itself.
-func whyHAResets(p *planner, h *inventory.Host, reboots bool) string {
-	found := p.Desired.Inspection.Hosts[h.Name]
-	var managed []string
-	for _, r := range found.GetHaResources() {
-		if reboots || r.GetNode() != h.Obs.GetNodeName() {
-			managed = append(managed, r.GetId())
-		}
-	}
-	switch w := found.GetWatchdogs(); {
-	case len(w.GetArmed()) > 0:
-		return "HA's watchdog is armed on " + blocker.JoinFirst(w.GetArmed(), maxUnmanaged) + ", and resets a host after a minute without a quorum"
-	case w.GetArmedByShutdown():
-		return "HA would move its guests to the other hosts (shutdown_policy=migrate), which would then reset themselves"
-	case fencing.Threatens(found) && len(managed) > 0:
-		return "HA manages " + blocker.JoinFirst(managed, maxUnmanaged) + ", so the other hosts would reset themselves"
-	}
-	return ""
-}
-
-// maxUnmanaged is how many VMs of other people a line names.
-const maxUnmanaged = 6
 
 // warnOfOtherVMs names the VMs and containers that run on a host and are in no Spec. what says what becomes of them.
 func warnOfOtherVMs(p *planner, h *inventory.Host, what string) {
@@ -97,7 +19,7 @@ func warnOfOtherVMs(p *planner, h *inventory.Host, what string) {
 	if len(all) == 0 {
 		return
 	}
-	text := "these are not in the Spec, and " + what + ": " + blocker.JoinFirst(describeUnmanaged(all), maxUnmanaged)
+	text := "these are not in the Spec, and " + what + ": " + blocker.JoinFirst(describeUnmanaged(all), assess.MaxNamed)
 	if len(stayOff) > 0 {
 		text += "\nwithout onboot, these do not start again with the host: " + strings.Join(describeUnmanaged(stayOff), ", ")
 	}

@@ -61,9 +61,9 @@ func findAbsence(p *planner, host string, awaited []records.Awaited) (found abse
 func (a absence) String() string {
 	switch {
 	case len(a.missing) > 0:
-		return "Proxmox has not started " + blocker.JoinFirst(describeUnmanaged(a.missing), maxUnmanaged)
+		return "Proxmox has not started " + blocker.JoinFirst(describeUnmanaged(a.missing), assess.MaxNamed)
 	case len(a.delayed) > 0:
-		return "the start delay of " + blocker.JoinFirst(describeUnmanaged(a.delayed), maxUnmanaged) + " has not passed"
+		return "the start delay of " + blocker.JoinFirst(describeUnmanaged(a.delayed), assess.MaxNamed) + " has not passed"
 	}
 	return ""
 }
@@ -106,7 +106,7 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 			if len(found.missing) == 1 {
 				name = fmt.Sprint(found.missing[0].VMID)
 			}
-			text := "not back since " + host + " went down: " + blocker.JoinFirst(describeUnmanaged(found.missing), maxUnmanaged)
+			text := "not back since " + host + " went down: " + blocker.JoinFirst(describeUnmanaged(found.missing), assess.MaxNamed)
 			v := blocker.Refused(text + "\nif that is one of a pair, the other may go down with " + h.Name).With(way)
 			if p.Desired.Operation.Is(assess.OpDrain) {
 				return v

@@ -12,8 +12,9 @@ import (
 
 // ledger collects the decisions and notes of one plan, and answers questions about them.
 type ledger struct {
-	result Result
-	policy policy
+	result      Result
+	policy      policy
+	checkSafety func(*Decision) blocker.Reason // admitOutage
 	// guests and servers are those of the State, as the decisions so far leave them.
 	guests, servers []*assess.Guest
 
@@ -55,6 +56,15 @@ func (l *ledger) admit(d *Decision) *Decision {
 	if v := l.policy.postpones(*d); v.Blocks() {
 		return l.block(d.Guest, d.Kind, v)
 	}
+	switch v := l.checkSafety(d); {
+	case !v.Blocks():
+	case d.Guest == nil:
+		l.noteHost(d.Host.Name, v)
+		return d
+	default:
+		return l.block(d.Guest, d.Kind, v)
+	}
+
 	if d.Becomes != nil {
 		l.replace(d.Becomes)
 	}

@@ -17,10 +17,6 @@ func protectionOf(p *planner, g *assess.Guest) blocker.Reason {
 	return p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM)
 }
 
-func weStop(p *planner, r *assess.Instance) bool {
-	return r.Guest != nil && !protectionOf(p, r.Guest).Blocks()
-}
-
 // mayGoWithHost is mayChange without the protections.
 func mayGoWithHost(g *assess.Guest) blocker.Reason {
 	return cmp.Or(g.Host.Blocked, assess.LockOrTask(g.VM, g.VM.GetTasks()))
@@ -35,7 +31,7 @@ func whyLeftToProxmox(p *planner, g *assess.Guest, services []assess.Service) st
 		if s.By == nil || s.By.Guest != g {
 			continue
 		}
-		if users := usersOf(s, func(r *assess.Instance) bool { return r.Host == g.Host.Name && !weStop(p, r) }); users != "" {
+		if users := s.NameUsers(func(r *assess.Instance) bool { return r.Host == g.Host.Name && !p.MayStop(r) }); users != "" {
 			return "it serves the disks of " + users
 		}
 	}

@@ -93,7 +93,11 @@ func mayMove(p *planner, g *assess.Guest, migrates bool) blocker.Reason {
 
 func checkMigration(p *planner, g *assess.Guest, route *assess.Migration, f *blocker.Reasons) {
 	if g.Situation != assess.Stopped { // a failed migration may cost a server
-		f.Add(mayInterrupt(p, g))
+		disrupts := MovesVM
+		if route.Stops != "" {
+			disrupts = StopsVM
+		}
+		f.Add(mayInterrupt(p, g, Migrate, disrupts))
 	}
 	f.Add(mayUseDisks(g))
 	checkNetworkData(p, g, f)

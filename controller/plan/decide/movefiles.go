@@ -60,7 +60,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 		d.Disrupts = RestartsK3s
 		texts = append(texts, fmt.Sprintf("%s has files: they are copied onto %s and verified, the disk is mounted there, and the originals are removed", c.GetTo(), slot))
 	}
-	if v := mayRestart(p, g); v.Blocks() {
+	if v := mayRestart(p, g, MoveFiles, RestartsK3s); v.Blocks() {
 		return v
 	}
 	if d.Disrupts != NoDisruption {
@@ -69,7 +69,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 			users = "k3s and the pods and " + users
 		}
 		texts = append(texts, users+" stopped meanwhile")
-		announcePause(p, &d)
+		d.PausesCluster = oneOfTwo(p, g)
 		d.Restarting = &Restarting{DrainVia: drainVia(p, g)}
 		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.OwnCordon(g))
 	}

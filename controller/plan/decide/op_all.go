@@ -76,7 +76,7 @@ func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 	}
 	for _, h := range p.Fleet.Order {
 		for _, s := range p.ServicesOf(h) {
-			users := usersOf(s, func(r *assess.Instance) bool { return !slices.Contains(stop, r.Guest) })
+			users := s.NameUsers(func(r *assess.Instance) bool { return !slices.Contains(stop, r.Guest) })
 			if users != "" && s.By != nil && slices.Contains(stop, s.By.Guest) {
 				keep(s.By.Guest, "it serves the disks of "+users)
 			}

@@ -2,7 +2,6 @@ package decide
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // drainHost stops the guests of a host, or moves them away.
@@ -24,31 +22,22 @@ func drainHost(p *planner, op assess.Operation) {
 	if len(stop) == 0 && slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Host == h && p.leftAlone(g) }) {
 		return // all its guests would keep running, so the host is not recorded as drained
 	}
-	if v := mayLoseVotes(p, h, false); v.Blocks() {
-		p.noteHost(h.Name, v)
-		return
-	}
 	var move []*assess.Guest
 	if op.Migrate {
 		stop, move = findOtherHosts(p, stop)
 	}
-	stopsServer := func(s assess.Service) bool {
-		return s.By != nil && slices.Contains(stop, s.By.Guest) && whyLeftToProxmox(p, s.By.Guest, p.ServicesOf(h)) == ""
-	}
-	if v := cmp.Or(mayLoseStorages(p, h, stopsServer), refusePendingAddresses(p, stop)); v.Blocks() {
+
+	if v := refusePendingAddresses(p, stop); v.Blocks() {
 		p.noteHost(h.Name, v)
 		return
 	}
-	pause := mayStopServers(p, h, stop)
-	pause = cmp.Or(checkAllDeclared(p, stop), pause)
-	switch {
-	case !pause.Blocks():
-	case op.WithoutQuorum:
-		p.noteHost(h.Name, pause.As(blocker.Warning))
-	default:
-		p.noteHost(h.Name, pause.With(remediation.Drain.To("to drain it anyway", h.Name, "--without-quorum")))
+	stopped := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return whyLeftToProxmox(p, g, p.ServicesOf(h)) != "" })
+	outage := checkHostOutage(p, assess.Shutdown{Host: h, Guests: stopped, Migrating: move})
+	if outage.blocked.Blocks() {
+		p.noteHost(h.Name, outage.blocked)
 		return
 	}
+
 	if v := awaitOtherHosts(p, h); v.Blocks() {
 		p.noteHost(h.Name, v.As(blocker.Warning))
 	}
@@ -56,7 +45,7 @@ func drainHost(p *planner, op assess.Operation) {
 	for _, g := range move {
 		migrate(p, g, HostDrained, h.Name+" is drained", restartNeed{})
 	}
-	stopWithHost(p, h, stop, h.Name+" is drained", pause.Blocks())
+	stopWithHost(p, h, stop, h.Name+" is drained", outage.pausesCluster())
 	if p.idle() && len(stop) == 0 {
 		p.noteHost(h.Name, blocker.Unchanged("no guest runs on it"))
 	}
@@ -174,46 +163,6 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Migration, moved *asse
 		}
 	}
 	return best, moved, strings.Join(reasons[:min(len(reasons), 3)], "")
-}
-
-// mayStopServers returns why the cluster cannot do without the servers that stop with a host. Those that left the Spec go down
-// with it too.
-func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) blocker.Reason {
-	if p.Cluster.Full() && slices.ContainsFunc(stop, p.InCluster) {
-		return blocker.Refused("no pod can move to another host until etcd takes writes again")
-	}
-	servers := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !p.InCluster(g) || !g.HoldsCluster() })
-	for _, s := range p.Quorum.Dropped() {
-		if s.Host == h && s.VM != nil && s.NotStopped() {
-			servers = append(servers, s)
-		}
-	}
-	for _, s := range p.servers {
-		if movedByHA(p, s) == h.Name {
-			servers = append(servers, s)
-		}
-	}
-	mayHavePods := func(g *assess.Guest) bool { return p.InCluster(g) && !isDown(g) }
-	if why := p.ClusterSilence(); why != "" && len(servers) == 0 && slices.ContainsFunc(stop, mayHavePods) {
-		return blocker.Skipped("no pod can move to another host now: " + why)
-	}
-	if len(servers) == 0 || p.Quorum.SurelyLost() {
-		return blocker.Reason{}
-	}
-	names := strings.Join(slices.Sorted(slices.Values(namesOf(servers))), ", ")
-	if v := p.Cluster.MayJoin(); v.Blocks() {
-		return v.After("it is unknown whether the cluster works without " + names + ": ")
-	}
-	until := fmt.Sprintf(" until %s is back", h.Name)
-	switch t := p.Quorum.Without(servers); {
-	case t.Voters == 1 && t.Up == 0:
-		return blocker.Refused(names + " is the only server of the cluster: Kubernetes does not answer" + until)
-	case !t.Holds():
-		return blocker.Refused(fmt.Sprintf("without %s the cluster has no quorum (%s): Kubernetes does not answer%s", names, t.Afterwards(), until))
-	case t.Spare() == 0:
-		p.noteHost(h.Name, blocker.Warning(fmt.Sprintf("no other server may fail%s (%s)", until, t.Afterwards())))
-	}
-	return blocker.Reason{}
 }
 
 func namesOf(guests []*assess.Guest) (names []string) {

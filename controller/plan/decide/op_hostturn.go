@@ -9,7 +9,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -104,7 +103,7 @@ func mayHostGet(p *planner, h *inventory.Host, installs, reboots bool) blocker.R
 	pk := p.HostPackages(h)
 	var gets records.PackageSet
 	if reboots {
-		gets = afterBoot(p, machine, pk)
+		gets = p.AfterBoot(machine, pk)
 	}
 	if installs {
 		gets = gets.And(records.Pending(pk))
@@ -150,21 +149,15 @@ func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses 
 	if v := awaitUndrain(p, h); v.Blocks() {
 		return false, v
 	}
-	if v := mayGoDown(p, h); v.Blocks() {
+	if v := refusePendingAddresses(p, stop); v.Blocks() {
 		return false, v
 	}
-	if v := cmp.Or(refusePendingAddresses(p, stop), checkAllDeclared(p, stop)); v.Blocks() {
-		return false, v
-	}
-	switch v := mayStopServers(p, h, stop); {
-	case !v.Blocks():
-		return false, v
-	case !alwaysPauses(p, h):
-		return false, v.With(remediation.Status.To("first repair the cluster; to see how"))
-	default:
-		p.noteHost(h.Name, v.As(blocker.Warning))
-		return true, blocker.Reason{}
-	}
+
+	outage := checkHostOutage(p, assess.Shutdown{Host: h, Reboots: true})
+	var against blocker.Reasons
+	against.Add(outage.blocked)
+	against.Add(awaitOtherHosts(p, h))
+	return outage.pausesCluster(), against.Reason()
 }
 
 // awaitUndrain returns why no host reboots while another is back, and its guests may still be off or cordoned.
@@ -176,18 +169,6 @@ func awaitUndrain(p *planner, h *inventory.Host) blocker.Reason {
 		}
 	}
 	return blocker.Reason{}
-}
-
-// alwaysPauses reports whether all voters outside a host are healthy. The cluster then is as well as it can be, and the host could
-// never reboot without a pause.
-func alwaysPauses(p *planner, h *inventory.Host) bool {
-	t := p.Cluster.Tally()
-	for _, s := range p.Quorum.Voters {
-		if s.Host == h && hasVote(p, s) && !fact.IsYes(p.EtcdMember(s).GetHealthy()) {
-			t.Up++
-		}
-	}
-	return !p.Cluster.MayJoin().Blocks() && t.Up == t.Voters
 }
 
 // awaitHost returns why the guests of a host that reboots are not started yet, or no longer awaited.

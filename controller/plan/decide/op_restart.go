@@ -10,14 +10,14 @@ import (
 // restartGuest stops a guest and starts it again. It does not stop a guest that it could not start. A guest that runs
 // takes its turn, and its Node is drained. Those that are down restart together, because together they may make a quorum.
 func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
-	if v := cmp.Or(mayPause(p, g), removedFromCluster(p, g), mayPassGate(p, g)); v.Blocks() {
+	if v := cmp.Or(mayInterrupt(p, g, Restart, StopsVM), removedFromCluster(p, g), mayPassGate(p, g)); v.Blocks() {
 		return v
 	}
 	back, v := heldDisks(p, g)
 	if v.Blocks() {
 		return v
 	}
-	if clusterDown := p.InCluster(g) && p.Quorum.TooFewRun; back == nil && !isDown(g) && !clusterDown {
+	if clusterDown := p.InCluster(g) && p.Quorum.TooFewRun; back == nil && !g.IsDown() && !clusterDown {
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
 		return blocker.Reason{}
 	}

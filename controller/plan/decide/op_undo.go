@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -16,7 +17,7 @@ import (
 // present disk's etcd member and node password.
 func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	swap := &DiskSwap{Back: p.DiskForUndo(g)}
-	if v := mayUndo(p, g, swap.Back); v.Blocks() {
+	if v := cmp.Or(mayUndo(p, g, swap.Back), mayInterrupt(p, g, Undo, StopsVM)); v.Blocks() {
 		return v
 	}
 	l, v := mayUndoMember(p, g, swap.Back)

@@ -106,6 +106,7 @@ func finishTurn(p *planner, guests []*assess.Guest) bool {
 // installIn adds the updates of guests, and reports whether there are any.
 func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts bool) (installs bool) {
 	for _, g := range guests {
+		restarts := restarts && !defersRestart(p, g)
 		if v := mayUpdateGuest(p, g, op, restarts); v.Blocks() {
 			p.note(g, v)
 			continue
@@ -133,6 +134,20 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 	return installs
 }
 
+// defersRestart reports whether the safety check leaves the restart after an update to a person, and notes why.
+func defersRestart(p *planner, g *assess.Guest) bool {
+	pk := p.Packages(g)
+	if !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "" {
+		return false
+	}
+	d := &Decision{Guest: g, Kind: Install, Disrupts: StopsVM}
+	why := judge(p, d, shutdownOf(p, d)).deferred
+	if why.Blocks() {
+		p.note(g, why.As(blocker.Warning).After("the restart is deferred: "))
+	}
+	return why.Blocks()
+}
+
 // mayUpdateGuest returns why a guest gets no turn. What cannot have updates is only a remark, unless a person has named it.
 func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts bool) blocker.Reason {
 	unfit := blocker.Refused
@@ -145,7 +160,7 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 	machine := records.GuestMachine(g.Name)
 	gets := records.Pending(pk)
 	if restarts {
-		gets = afterBoot(p, machine, pk).And(gets)
+		gets = p.AfterBoot(machine, pk).And(gets)
 	}
 	held := mayGet(p, machine, gets)
 	unconfirmed := p.Desired.Inspection.Unconfirmed[g.Name]
@@ -181,7 +196,7 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
 		return blocker.Refused("its update " + removalsText(pk) + ", which a person must confirm").With(remediation.Update.To("to see the plan", g.Name))
 	case restarts:
-		return mayRestart(p, g).After("it is not updated: ")
+		return mayRestart(p, g, Install, StopsVM).After("it is not updated: ")
 	}
 	return cmp.Or(mayChange(p, g), mayPassGate(p, g)).After("it is not updated: ")
 }
@@ -202,7 +217,7 @@ func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 	if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
 		return mayChange(p, g)
 	}
-	return mayRestart(p, g)
+	return mayRestart(p, g, Install, RestartsK3s)
 }
 
 // CordonedByOthers returns why the controller does not update by itself now: a person, or a program such as kured, works on a Node.

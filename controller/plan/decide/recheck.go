@@ -24,6 +24,10 @@ import (
 // Recheck returns why a step must not be carried out now.
 func Recheck(st *assess.State, s *homelabv1.Step) blocker.Reason {
 	p := newPlanner(st)
+	if s.GetAction() == homelabv1.Action_ACTION_REBOOT {
+		return recheckReboot(p, s)
+	}
+
 	g := p.Guest(s.GetGuest())
 	if g == nil {
 		return blocker.Refused("guest " + s.GetGuest() + " no longer exists")
@@ -35,7 +39,17 @@ func Recheck(st *assess.State, s *homelabv1.Step) blocker.Reason {
 	if l, unseen := p.Leaving(g); s.GetAction() == homelabv1.Action_ACTION_DRAIN && !l.Any() {
 		v = cmp.Or(v, unseen) // a drain must know the Node, and who has cordoned it
 	}
+	if !v.Blocks() {
+		v = recheckOutage(p, g, s)
+	}
 	return doubtWhileSilent(p, g, v)
+}
+
+func recheckReboot(p *planner, s *homelabv1.Step) blocker.Reason {
+	if h := p.Fleet.Hosts[s.GetHost()]; !fact.IsYes(h.Obs.GetVmsKnown()) {
+		return blocker.Skipped("it is unknown which VMs run on " + h.Name)
+	}
+	return recheckOutage(p, nil, s)
 }
 
 // doubtWhileSilent turns a refusal into "unknown" while a running server does not answer, because the others count it as
@@ -55,7 +69,7 @@ func doubtWhileSilent(p *planner, g *assess.Guest, v blocker.Reason) blocker.Rea
 func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(guest)
-	if g == nil || !p.InCluster(g) || !g.HoldsCluster() || isDown(g) {
+	if g == nil || !p.InCluster(g) || !g.HoldsCluster() || g.IsDown() {
 		return blocker.Reason{}
 	}
 	member := p.EtcdMember(g)
@@ -71,24 +85,6 @@ func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 		return doubtWhileSilent(p, g, blocker.Refused(t.Afterwards()))
 	}
 	return blocker.Reason{}
-}
-
-// recheckWithHost returns why a guest must not go down with its host now. The servers of a host stop together, so they are
-// counted together.
-func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
-	v := mayChange(p, g)
-	isLast := s.GetAction() == homelabv1.Action_ACTION_STOP
-	if s.GetAction() == homelabv1.Action_ACTION_DRAIN && protectionOf(p, g).Blocks() {
-		v = mayGoWithHost(g)
-		isLast = true
-	}
-	stopsVoter := isLast && !s.GetRestarts() && g.HoldsCluster()
-	lossAccepted := s.GetPausesCluster() || p.Desired.Operation.WithoutQuorum
-	if v.Blocks() || !stopsVoter || lossAccepted {
-		return v
-	}
-	together := slices.DeleteFunc(slices.Clone(p.servers), func(o *assess.Guest) bool { return o.Host != g.Host || o.VM == nil })
-	return mayStopServers(p, g.Host, together)
 }
 
 func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
@@ -140,12 +136,15 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		if target := p.Fleet.Hosts[s.GetTarget()]; target != nil {
 			return recheckMigration(p, assess.MovingTo(g, target))
 		}
-		return recheckWithHost(p, g, s)
+		if s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+			return mayGoWithHost(g)
+		}
+		return mayChange(p, g)
 	case assess.OpRestart:
 		if v := mayChange(p, g); v.Blocks() {
 			return v
 		}
-		return mayPause(p, g)
+		return mayInterrupt(p, g, Restart, RestartsK3s)
 	case assess.OpRemove, assess.OpRejoin, assess.OpUndo:
 		v := mayChange(p, g)
 		takesOut := check != action.MayChange && !action.Of(s.GetAction()).NeedsHolder // disks move only after it has left
@@ -155,6 +154,8 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		return v
 	}
 	switch {
+	case s.GetAction() == homelabv1.Action_ACTION_RESTART && fact.IsYes(p.EtcdMember(g).GetHealthy()):
+		return cmp.Or(mayChange(p, g), mayInterrupt(p, g, RestartK3s, RestartsK3s))
 	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull():
 		return mayChange(p, g)
 	case check == action.MayMigrate && g.Target != nil:
@@ -162,7 +163,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	case s.GetRestarts() && action.Of(s.GetAction()).NeedsHolder: // its VM is stopped
 		return mayChange(p, g)
 	case s.GetRestarts():
-		return mayRestart(p, g)
+		return mayRestart(p, g, Restart, RestartsK3s)
 	}
 	what := forRecreation
 	if p.Deletes(g.Name) {

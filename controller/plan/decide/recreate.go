@@ -111,7 +111,7 @@ func gentlerWay(p *planner, g *assess.Guest) remediation.Way {
 	if way := ToWake("to keep its disk and only start it", g); way.Command == remediation.Start {
 		return way
 	}
-	if mayInterrupt(p, g).Blocks() {
+	if mayInterrupt(p, g, Restart, RestartsK3s).Blocks() {
 		return remediation.Way{}
 	}
 	return ToWake("to keep its disk and only restart it", g)

@@ -315,7 +315,7 @@ func repairInPlace(p *planner, g *assess.Guest, r repair) {
 	f.Add(mayChange(p, g))
 	f.Add(mayUseDisks(g))
 	if r.kind == RestartK3s && !g.K3sDead() {
-		f.Add(mayInterrupt(p, g))
+		f.Add(mayInterrupt(p, g, RestartK3s, RestartsK3s))
 	}
 	if v := f.Reason(); v.Blocks() {
 		p.block(g, r.kind, v)

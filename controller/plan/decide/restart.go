@@ -30,7 +30,7 @@ func restartGuests(p *planner, needs needs) {
 		if needed := n.restart.reason != "" || u.restarts(); !needed || p.started(g) || n.moves() {
 			continue
 		}
-		if v := mayRestart(p, g); v.Blocks() {
+		if v := mayRestart(p, g, Restart, n.restart.disruption()); v.Blocks() {
 			p.block(g, Restart, v.After("its restart is left for later ("+joinNonEmpty(n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
 			continue
 		}
@@ -57,7 +57,7 @@ func restartGuests(p *planner, needs needs) {
 func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	behind := slices.IndexFunc(p.Servers, func(s *assess.Guest) bool {
 		has := p.Node(s).GetVersion()
-		upgrades := action.Upgrades(updates[s.Name].changes) && !mayRestart(p, s).Blocks()
+		upgrades := action.Upgrades(updates[s.Name].changes) && !mayRestart(p, s, Restart, needs[s.Name].restart.disruption()).Blocks()
 		follows := needs[s.Name].recreate || upgrades
 		return has != "" && has != p.Spec.K3s.Version && !follows
 	})
@@ -78,7 +78,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	r := &Restarting{VM: vm.reason, K3s: k3s.reason, Takeover: k3s.takeover, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g), Settings: d.Cause != Requested}
 	d.Restarting = r
 	d.Changes = k3s.changes
-	d.Disrupts = RestartsK3s
+	d.Disrupts = vm.disruption()
 	if k3s.reason != "" {
 		d.Deletes = manifestDeletes(p, g)
 	}
@@ -86,12 +86,11 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		r.SnapshotVia = snapshotBeforeUpgrade(p)
 	}
 	if vm.reason != "" {
-		d.Disrupts = StopsVM
 		d.Offline = offlineChanges(p, g, vm.offline)
 		d.Starts = true
 		d.Boots = decideBoot(p, g)
 	}
-	announcePause(p, &d)
+	d.PausesCluster = d.PausesCluster || oneOfTwo(p, g)
 	added := p.add(d)
 	if d.Starts {
 		added.Rejoin = rejoinReason(p, d.Outcome())
@@ -105,14 +104,11 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	}
 }
 
-// announcePause marks the restart of one of two servers as a pause of the cluster, and warns of any pause.
-func announcePause(p *planner, d *Decision) {
-	if d.Guest.Want.IsServer() && oneOfTwo(p, d.Guest) {
-		d.PausesCluster = true
+func (n restartNeed) disruption() Disruption {
+	if n.reason == "" {
+		return RestartsK3s
 	}
-	if d.PausesCluster {
-		p.note(d.Guest, blocker.Warning("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
-	}
+	return StopsVM
 }
 
 // hasOtherAddress reports whether the Spec gives the guest's first interface another address than it has.

@@ -132,12 +132,3 @@ func checkForeignServers(p *planner, g *assess.Guest) blocker.Reason {
 	}
 	return refuseOtherSettings(p, g)
 }
-
-// checkAllDeclared refuses to stop guests with their host, if one of them is a node that would not be drained.
-func checkAllDeclared(p *planner, stop []*assess.Guest) blocker.Reason {
-	var f blocker.Reasons
-	for _, g := range stop {
-		f.Add(p.CheckDeclared(g))
-	}
-	return f.Reason()
-}

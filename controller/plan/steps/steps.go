@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/rollout"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 )
 
 // recipes has the recipe of each kind of decision.
@@ -102,6 +103,11 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 		chains[t.Decision] = c
 		recipes[t.Kind](c)
 		markPodEnd(c)
+		for _, s := range c.steps {
+			if action.Interrupts(s) {
+				s.Safety = t.Safety
+			}
+		}
 	}
 	for _, t := range tasks {
 		if len(t.After) == 0 {

@@ -1,0 +1,51 @@
+package assess
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Block is an update that a machine has not come back from.
+type Block struct {
+	By     records.Machine
+	Update records.PackageSet
+	// Awaited is true if the machine may still come back in time.
+	Awaited bool
+}
+
+// Blocks returns the blocked package versions of all Specs.
+func (st *State) Blocks() []Block { return st.blocks() }
+
+func findBlocks(st *State) (all []Block) {
+	for _, machine := range slices.Sorted(maps.Keys(st.Desired.Maintenance)) {
+		m := st.Maintenance(machine)
+		held := m.Held()
+		if isCheckedFirst(st, machine) {
+			held = m.Suspect
+		}
+		if !held.IsZero() {
+			all = append(all, Block{By: machine, Update: held, Awaited: m.State == records.Rebooting})
+		}
+	}
+	return all
+}
+
+// isCheckedFirst reports whether a guest lacks only its verify commands, which this plan's gate runs before any other turn.
+func isCheckedFirst(st *State, machine records.Machine) bool {
+	if machine.IsHost() || st.Spec.Guests[machine.Name()] == nil {
+		return false
+	}
+	g := st.Guest(machine.Name())
+	return g.Condition.Health == Healthy && g.Record.AwaitsVerify(g.Want)
+}
+
+// AfterBoot returns what a machine has installed, and runs only after its next boot.
+func (st *State) AfterBoot(machine records.Machine, pk *homelabv1.Packages) records.PackageSet {
+	if m := st.Maintenance(machine); m.State == records.Installed {
+		return m.Trial.And(records.AtNextBoot(pk))
+	}
+	return records.AtNextBoot(pk)
+}

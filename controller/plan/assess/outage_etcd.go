@@ -1,0 +1,101 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// addEtcdWithout adds what the cluster loses while one guest is down. A cluster without a quorum has nothing left to lose.
+func (o *outage) addEtcdWithout(g *Guest) {
+	st := o.st
+	idle := g.Uses.Old != "" && !st.HealthyVoter(g) // its k3s cannot run with its old address
+	if !st.InCluster(g) || st.Quorum.SurelyLost() || idle || g.IsDown() {
+		return
+	}
+
+	l, why := st.Leaving(g)
+	voteUnknown := g.Want.IsServer() && !fact.IsYes(st.Cluster.Etcd) && len(st.Cluster.Servers()) > 1
+	unknownToCluster := !l.Any() && fact.IsYes(st.Cluster.API) && !voteUnknown
+	onlyServer := l.Member != nil && st.Cluster.Voters == 1
+	oneOfTwo := l.First && g.Situation == Booted
+	switch off := restingVoters(st); {
+	case unknownToCluster:
+	case onlyServer, oneOfTwo && !o.NeedsQuorum:
+		o.add(ClusterPause, "", blocker.Refused("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
+	case len(off) > 0:
+		o.add(EtcdQuorum, "", why.With(remediation.Start.To("first start the servers that are off", off...)))
+	default:
+		o.add(EtcdQuorum, "", why)
+	}
+}
+
+// restingVoters returns the voters that were stopped on purpose, and may be started.
+func restingVoters(st *State) (names []string) {
+	for _, s := range st.Quorum.Voters {
+		if s.Situation == Stopped && s.Record.Resting && !s.Want.Standby() {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// addEtcdWithoutHost adds what the cluster loses while all tenants of a host are down.
+func (o *outage) addEtcdWithoutHost(tenants []tenant) {
+	st := o.st
+	servers, left, votes := countServers(st, tenants)
+	hasPods := slices.ContainsFunc(tenants, func(t tenant) bool { return t.Guest != nil && st.InCluster(t.Guest) && !t.Guest.IsDown() })
+	names := strings.Join(servers, ", ")
+	until := " until " + o.Host.Name + " is back"
+
+	hazard := EtcdQuorum
+	if othersAreHealthy := left.Up+votes == left.Voters; othersAreHealthy {
+		hazard = ClusterPause
+	}
+
+	switch silence := st.ClusterSilence(); {
+	case hasPods && st.Cluster.Full():
+		o.add(EtcdQuorum, "", blocker.Refused("no pod can move to another host until etcd takes writes again"))
+	case hasPods && len(servers) == 0 && silence != "":
+		o.add(EtcdQuorum, "", blocker.Skipped("no pod can move to another host now: "+silence))
+	case len(servers) == 0, st.Quorum.SurelyLost():
+	case st.Cluster.MayJoin().Blocks():
+		o.add(EtcdQuorum, "", st.Cluster.MayJoin().After("it is unknown whether the cluster works without "+names+": "))
+	case left == cluster.Tally{Voters: 1}:
+		o.add(hazard, "", blocker.Refused(names+" is the only server of the cluster: Kubernetes does not answer"+until))
+	case !left.Holds():
+		o.add(hazard, "", blocker.Refused(fmt.Sprintf("without %s the cluster has no quorum (%s): Kubernetes does not answer%s", names, left.Afterwards(), until)))
+	case left.Spare() == 0:
+		o.caution(fmt.Sprintf("no other server may fail%s (%s)", until, left.Afterwards()))
+	}
+}
+
+// countServers returns the running servers among the tenants, etcd's tally without the tenants, and their number of votes.
+// etcd may still count a server as healthy that has just stopped.
+func countServers(st *State, tenants []tenant) (running []string, left cluster.Tally, votes int) {
+	left = st.Cluster.Tally()
+	for _, t := range tenants {
+		name := t.node.GetName()
+		member := st.Cluster.Member(name, nil)
+		isOwnServer := t.owner != nil && t.owner.HoldsCluster() && st.InCluster(t.owner)
+		if isOwnServer {
+			name = t.owner.Name
+			member = st.EtcdMember(t.owner)
+		}
+
+		if member != nil && !member.GetLearner() {
+			left = left.Down(member)
+			votes++
+		}
+		if t.Runs && (isOwnServer || t.node.GetServer()) {
+			running = append(running, name)
+		}
+	}
+	slices.Sort(running)
+	return running, left, votes
+}
