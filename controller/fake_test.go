@@ -174,6 +174,8 @@ type fakeVM struct {
 	shut     bool              // SSH does not let in the agent of the host that it is on
 	system   fakeSystem
 	broken   bool // its host cannot start it
+
+	protected bool // it has Proxmox's protection flag
 }
 
 // fakeAgent is the agent of one host, and the host. What it does it remembers
@@ -234,7 +236,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	for _, id := range slices.Sorted(maps.Keys(a.vms)) {
 		vm := a.vms[id]
 		o.Vms = append(o.Vms, &homelabv1.VirtualMachine{
-			Vmid: id, Name: vm.name, Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(), Power: vm.power, Readable: yesFact(),
+			Vmid: id, Name: vm.name, Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(), Power: vm.power, Readable: yesFact(), Protection: vm.protected,
 			MemoryBytes: vm.hw.GetMemoryBytes(), Cpus: vm.hw.GetCpus(), GuestAgent: truth(vm.booted && !vm.mute), Digest: "d",
 			Template: vm.template, Process: truth(vm.power != homelabv1.Power_POWER_STOPPED), Volumes: vm.volumes(), Disks: vm.dataDisks(),
 		})

@@ -2,13 +2,16 @@ package controller
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 func (r *running) mustHaveNoGoal(t *testing.T) {
@@ -112,4 +115,31 @@ func TestOnlyAPersonsPauseEndsAnInterruptedUpdate(t *testing.T) {
 			t.Errorf("keeps goals: %t; ended %v, rebooted %v", keeps, resp.GetEnded(), f.rebooted())
 		}
 	}
+}
+
+func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, append(webSpec(), "heal: auto\n"...))
+	f.offerKernel("pve1")
+	c = f.killedAt(t, c, updateOf("pve1"), "after host_download/pve1")
+	f.locked(func() {
+		f.agents["pve1"].switchOff()
+		f.powerOff(f.agents["pve3"].vms[213])
+	})
+	saysHealWaits := func() bool {
+		all := problem.Of(must(c.client.Status(t.Context(), &controllerv1.StatusRequest{})), c.Now())
+		return slices.ContainsFunc(all, func(p problem.Problem) bool { return strings.Contains(p.Detail, "heal waits") })
+	}
+	if !saysHealWaits() {
+		t.Error("the status does not say that heal waits for the interrupted update")
+	}
+
+	for range 3 {
+		f.clock.advance(time.Minute)
+		c.reconcileOnce(t)
+	}
+	if run := c.listed(t)[0]; run.GetBy() != reconcile.ByHeal || saysHealWaits() {
+		t.Errorf("last run %v, heal waits: %t; want a run of heal", run, saysHealWaits())
+	}
+	c.mustHaveProblem(t, "goal-interrupted", true)
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -202,4 +203,70 @@ func TestNoUpdateRebootsAGuestIntoAHeldKernel(t *testing.T) {
 	c.ask(t.Context(), updateOf("web-1"))
 	c.ask(t.Context(), updateOf("web-2"))
 	f.mustBeBehind("web-2")
+}
+
+func TestOnlyABlockOutlastsADeletedGuest(t *testing.T) {
+	t.Parallel()
+	f, c := lostToAKernel(t)
+	f.changeSystem("web-3", func(s *fakeSystem) { s.offered = "6.14.9-1-pve" })
+	c.ask(t.Context(), updateOf("web-3")).did(t)
+	mustHaveRecord := func(guest string, want bool) {
+		t.Helper()
+		if _, got := must(c.Store.Maintenance.All(t.Context()))[records.GuestMachine(guest)]; got != want {
+			t.Errorf("%s has a maintenance record: %t; want %t", guest, got, want)
+		}
+	}
+
+	text := regexp.MustCompile(`(?m)^  web-[13]:.*\n(    .*\n)*`).ReplaceAll(webSpec(), nil)
+	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, Prune: true, Destroy: []string{"web-1", "web-3"}})
+	o.did(t)
+	if !strings.Contains(o.plan.String(), "web-1 still blocks kernel") {
+		t.Errorf("notes %v; want a warning about the block", o.plan.GetNotes())
+	}
+	mustHaveRecord("web-3", false)
+	mustHaveRecord("web-1", true)
+	c.mustHaveProblem(t, "update-failed:web-1", true)
+
+	f.changeSystem("web-2", func(s *fakeSystem) { s.offered = "" }) // the override must also work without steps
+	req := updateOf()
+	req.Operation.Despite = []string{"web-1"}
+	c.ask(t.Context(), req)
+	mustHaveRecord("web-1", false)
+	c.mustHaveProblem(t, "update-failed:web-1", false)
+}
+
+func TestAGuestThatStopsBeforeItsRebootBlocksNothing(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("web-3")
+	req := updateOf()
+	req.NoRestart = true
+	c.ask(t.Context(), req).did(t)
+	f.locked(func() { f.powerOff(f.agents["pve3"].vms[213]) })
+	c.mustHaveProblem(t, "update-failed:web-3", false)
+}
+
+func TestAProtectedGuestMissesNoWindow(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.changeSystem("web-1", func(s *fakeSystem) { s.removals = []string{"libold"} })
+	passWindows := func() {
+		for range 3 {
+			c.reconcileOnce(t)
+			f.clock.advance(24 * time.Hour)
+		}
+	}
+	passWindows()
+	f.locked(func() {
+		f.agents["pve1"].vms[211].protected = true
+		f.agents["pve2"].vms[212].protected = true
+	})
+	f.offerKernel("web-2")
+	passWindows()
+
+	f.mustBeBehind("web-2")
+	c.mustHaveProblem(t, "update-left-out:web-1", false)
+	if got := must(c.Store.Maintenance.All(t.Context()))[records.GuestMachine("web-2")].MissedWindows; got != 0 {
+		t.Errorf("web-2 has missed %d windows; want 0", got)
+	}
 }

@@ -106,3 +106,14 @@ func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
 		t.Errorf("%v, %v", o.err, o.summary)
 	}
 }
+
+func TestAJoinKeepsTheOldLabelsWhileTheAPIIsSilent(t *testing.T) {
+	t.Parallel()
+	f, c := silentAt(t, "after join", forGood, nothingElse)
+	c.engine.Timing.Answer = 0
+	f.locked(func() { f.nodes["k3s-3"].Labels = []string{"disk=ssd"} })
+	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").failsWith(t, "does not show its Node")
+	if must(c.Store.Guests.All(t.Context()))["k3s-3"].OldNode == nil {
+		t.Error("the labels of the old Node are forgotten; want them in the record")
+	}
+}

@@ -66,3 +66,25 @@ func TestTheNextHostWaitsForAStartDelay(t *testing.T) {
 	c.ask(t.Context(), updateOfAll())
 	f.mustBeBehind()
 }
+
+func TestNoOverrideCoversAVMThatRanWhenTheCommandBegan(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"local", "151"} {
+		f, c, router := withRouter(t)
+		f.locked(func() {
+			router.name = "local" // like a storage
+			router.broken = true
+		})
+		c.problems(t)
+		req := updateOfAll()
+		req.Operation.Despite = []string{name}
+		if o := c.ask(t.Context(), req); len(f.rebooted()) != 1 {
+			t.Errorf("--despite %s rebooted %v (%v); want only pve1", name, f.rebooted(), o.err)
+		}
+
+		req.Operation.Despite = []string{"local"}
+		if c.ask(t.Context(), req); len(f.rebooted()) != 1 {
+			t.Errorf("a second command rebooted %v; want only pve1", f.rebooted())
+		}
+	}
+}

@@ -122,10 +122,14 @@ func TestAWorkloadThatIsNotBackStopsOtherTurnsButNoRepair(t *testing.T) {
 	c.apply(t.Context(), text, "", true).did(t)
 
 	c.resumeNow(t, "home/shop")
-	c.operate(t, opRestart, "k3s-3").did(t)
-	if !c.misses(t, shopNotBack) {
-		t.Fatal("it is no problem any more, although it is not back")
+	if c.misses(t, shopNotBack) {
+		t.Fatal("one Ready pod was accepted as normal, but is still a problem")
 	}
+	c.operate(t, opRestart, "k3s-3").did(t)
+	f.before(homelabv1.Action_ACTION_STOP, func() {
+		f.changeApps(func(apps *fakePods) { apps.pods[1] = wt.Pod("shop-2", "k3s-3", wt.Crashing) })
+	})
+	c.operate(t, opRestart, "k3s-3").failsWith(t, "home/shop", "0 of 1 pods Ready")
 	f.changeApps(shopIs(""))
 	if c.misses(t, shopNotBack) {
 		t.Fatal("it is back, and still a problem")
@@ -242,5 +246,19 @@ func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
 	c.ask(t.Context(), drainOf("pve1")).failsWith(t, "k3s.overrideBudgets is never", "home/shop")
 	if f.sent("uncordon") || f.sent("stop") {
 		t.Error("other pods were moved although the budget cannot open")
+	}
+}
+
+func TestWorkloadsAreNotJudgedDuringAnInterruptedGoal(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, fleettest.Spec(3))
+	f.changeApps(shopIs(""))
+	f.offerKernel("pve1")
+	c = f.killedAt(t, c, updateOf("pve1"), "after drain/pve2/k3s-1")
+	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{KeepsGoals: true}))
+
+	c.misses(t, shopNotBack)
+	if got := must(c.Store.Workloads.Get(t.Context(), must(c.ChooseSpec(t.Context())).ID)); len(got) != 1 {
+		t.Errorf("recorded workloads: %v; want the shop", got)
 	}
 }

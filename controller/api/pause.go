@@ -38,7 +38,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 	}
 	name := req.GetGuest()
 	if strings.Contains(name, "/") {
-		return s.excuseWorkload(ctx, name)
+		return s.acceptWorkload(ctx, name)
 	}
 	if name == "" {
 		paused, err := s.Fleet.PauseReason(ctx)

@@ -13,17 +13,17 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// excuseWorkload lets changes go on although the workload NAMESPACE/NAME is not back.
-func (s *Service) excuseWorkload(ctx context.Context, path string) (*controllerv1.ResumeResponse, error) {
+// acceptWorkload accepts the present number of Ready pods of the workload NAMESPACE/NAME as normal.
+func (s *Service) acceptWorkload(ctx context.Context, path string) (*controllerv1.ResumeResponse, error) {
 	owner, err := s.specMissing(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.Fleet.Store.Workloads.Change(ctx, owner.ID, func(all records.Workloads) records.Workloads { return all.Excuse(path) })
+	_, err = s.Fleet.Store.Workloads.Change(ctx, owner.ID, func(all records.Workloads) records.Workloads { return all.Accept(path) })
 	if err != nil {
 		return nil, err
 	}
-	return &controllerv1.ResumeResponse{Text: "Changes no longer wait for " + path + ", and may end its remaining pods. It stays a problem until it is back."}, nil
+	return &controllerv1.ResumeResponse{Text: "The present number of Ready pods of " + path + " now counts as normal. Later drains protect those pods."}, nil
 }
 
 // specMissing returns the one Spec whose cluster lacks a workload.

@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"slices"
-
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/records"
@@ -20,8 +18,9 @@ func (r *run) storeAwaited(w fleet.State, p *homelabv1.Plan) error {
 		if len(old.Awaited) == 0 || len(despite) == 0 || r.req.IsLater() {
 			continue
 		}
+		st := r.fleet.Assess(r.req.Spec, w)
 		err := r.changeMaintenance(machine, func(m *records.Maintenance) {
-			m.StopAwaiting(func(a records.Awaited) bool { return a.IsAmong(despite) || slices.Contains(despite, machine.Name()) })
+			m.StopAwaiting(func(a records.Awaited) bool { return st.IsWaived(machine, a) })
 		})
 		if err != nil {
 			return err

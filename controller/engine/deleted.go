@@ -23,3 +23,26 @@ func (r *run) forgetDeletedGuests(w fleet.State) {
 		}
 	}
 }
+
+// forgetMaintenance drops the maintenance records of deleted machines. A record that blocks package versions stays until a run lifts the block.
+func (r *run) forgetMaintenance(w fleet.State) {
+	for machine := range w.Maintenance {
+		if !r.isDeleted(w, machine) {
+			continue
+		}
+		if err := r.fleet.Store.Maintenance.Forget(r.life, machine); err != nil {
+			r.fleet.Log.Warn("maintenance record not deleted", "machine", machine, "error", err)
+		}
+	}
+}
+
+func (r *run) isDeleted(w fleet.State, machine records.Machine) bool {
+	name := machine.Name()
+	if machine.IsHost() {
+		return w.Removed[name]
+	}
+	if rec := w.Guests[name]; rec.UUID != "" { // retained data disks leave a record without a VM
+		return rec.Deleted
+	}
+	return r.req.Spec.Guests[name] == nil && !w.Specs.OfAnother(name)
+}

@@ -56,7 +56,7 @@ func (r *run) beginMaintenance(w fleet.State, p *homelabv1.Plan) error {
 	case r.req.IsLater():
 		return r.storeMissed(w, p)
 	}
-	return errors.Join(r.storeOverrides(), r.storeLeftOut(p))
+	return errors.Join(r.storeOverrides(w), r.storeLeftOut(p))
 }
 
 // bringsBack reports whether the stage follows a host's reboot. A guest that looks well then has not passed its checks yet.
@@ -85,9 +85,10 @@ func (r *run) expectHost(w fleet.State, p *homelabv1.Plan) error {
 	})
 }
 
-func (r *run) storeOverrides() (err error) {
-	for _, name := range r.req.Options.Op.Maintenance.Despite {
-		for _, machine := range []records.Machine{records.GuestMachine(name), records.HostMachine(name)} {
+func (r *run) storeOverrides(w fleet.State) (err error) {
+	st := r.fleet.Assess(r.req.Spec, w)
+	for machine := range w.Maintenance {
+		if st.IsOverridden(machine) {
 			err = errors.Join(err, r.changeMaintenance(machine, (*records.Maintenance).Release))
 		}
 	}

@@ -137,6 +137,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 		r.unchooseVersion(w)
 	}
 	r.forgetDeletedGuests(w)
+	r.forgetMaintenance(w)
 	if ctx.Err() != nil {
 		reason := stopReason(ctx)
 		if r.goal.IsStored() && errors.Is(reason, ErrShutdown) {

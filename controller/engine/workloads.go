@@ -90,7 +90,7 @@ func (r *run) noteFailing(s *homelabv1.Step, waited time.Duration) {
 }
 
 // awaitWorkloads waits until the workloads that pick chooses are as Ready as before, and says how that has ended. It chooses again
-// at each check, because a person may excuse one meanwhile.
+// at each check, because a person may accept one as it is meanwhile.
 func (r *run) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) records.Workloads) (string, error) {
 	ws := r.dispatch.Workloads
 	began := time.Now()

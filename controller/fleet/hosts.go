@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 )
 
@@ -63,6 +64,9 @@ func (f *Fleet) ForgetRemoved(ctx context.Context) error {
 		}
 		if !stored {
 			continue
+		}
+		if err := f.Store.Maintenance.Forget(ctx, records.HostMachine(name)); err != nil {
+			return err
 		}
 		if err := f.Store.Hosts.Delete(ctx, name); err != nil {
 			return err

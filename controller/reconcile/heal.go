@@ -17,7 +17,7 @@ const (
 
 // Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	if w.Specs.Own.Heals() {
+	if w.Specs.Own.Heals() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
 		w.Request = fleet.PlanOptions{Heal: true}
 		r.repair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
 	}

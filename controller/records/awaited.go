@@ -20,9 +20,9 @@ type Awaited struct {
 	Within time.Duration `json:"within,omitempty"`
 }
 
-// IsAmong reports whether names has its VMID or its name.
+// IsAmong reports whether names has its VMID. Its name does not count, because a storage often has the name of its server.
 func (a Awaited) IsAmong(names []string) bool {
-	return slices.Contains(names, fmt.Sprint(a.VMID)) || (a.Name != "" && slices.Contains(names, a.Name))
+	return slices.Contains(names, fmt.Sprint(a.VMID))
 }
 
 // Await notes what runs on a host that is about to go down. What is still missing from an earlier boot stays.

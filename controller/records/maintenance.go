@@ -59,6 +59,8 @@ type Maintenance struct {
 	Complete bool       `json:"complete,omitempty"`
 	// Booted is true if a run has begun a boot since.
 	Booted bool `json:"booted,omitempty"`
+	// Worked is true if the machine was seen to work after the installation, while its reboot was pending.
+	Worked bool `json:"worked,omitempty"`
 	// System is the Guest.SystemGeneration that got it; 0 for a host.
 	System int32 `json:"system,omitempty"`
 	// Down is true while the machine does not work after it.
@@ -102,6 +104,7 @@ func (m *Maintenance) enter(state MaintenanceState) {
 	m.State = state
 	m.Failure = ""
 	m.Down = false
+	m.Worked = false
 }
 
 // BeginInstall notes that an installation is about to be sent.

@@ -24,6 +24,9 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 		starts    event = func(m *Maintenance) { m.BeginStart(0, now) }
 
 		hangs     = sees(MachineObservation{Fault: "it hangs"})
+		stopped   = sees(MachineObservation{Fault: "qmstop", Off: true, StoppedByTask: true})
+		crashed   = sees(MachineObservation{Fault: "crashed", Off: true})
+		k3sFails  = sees(MachineObservation{Fault: "k3s", Packages: &homelabv1.Packages{RebootNeeded: "for a kernel"}})
 		unread    = sees(MachineObservation{Works: true})
 		recreated = sees(MachineObservation{Works: true, System: 2})
 		runsNew   = works(&homelabv1.Packages{RunningKernel: "6.10"})
@@ -42,6 +45,12 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 		"its restart is deferred":    {[]event{installed, deferred}, Installed, false},
 		"a power cut":                {[]event{hangs, half}, UpdateFailed, false},
 		"it hangs after a hand boot": {[]event{installed, hangs}, UpdateFailed, true},
+		"stopped by a person":        {[]event{installed, stopped, recreated}, "", false},
+		"stopped during its boot":    {[]event{installed, starts, stopped}, UpdateFailed, true},
+		"it works, then crashes":     {[]event{installed, deferred, crashed}, Installed, false},
+		"it works, then k3s fails":   {[]event{installed, deferred, k3sFails}, Installed, false},
+		"k3s fails at once":          {[]event{installed, k3sFails}, UpdateFailed, true},
+		"it works until its boot":    {[]event{installed, deferred, starts, crashed}, UpdateFailed, true},
 		"it recovers":                {[]event{installed, starts, hangs, runsNew}, UpdateDone, false},
 		"recreated after a failure":  {[]event{installed, starts, hangs, recreated}, UpdateFailed, true},
 		"recreated before its boot":  {[]event{installed, recreated}, "", false},

@@ -12,6 +12,8 @@ import (
 type MachineObservation struct {
 	Works bool
 	Fault string
+	// Off is true for a guest whose VM is stopped. StoppedByTask is true if somebody stopped the VM through Proxmox.
+	Off, StoppedByTask bool
 	// Packages is nil until they were read in this boot.
 	Packages *homelabv1.Packages
 	// System is for a guest, as in Maintenance.
@@ -38,12 +40,24 @@ func (m Maintenance) Observe(s MachineObservation, now time.Time) Maintenance {
 			m.ExpectBack("", time.Time{})
 		}
 		m.seeWorking(s.Packages)
-	case s.Fault != "" && !m.Trial.IsZero():
+	case s.Fault != "" && m.mayHaveCaused(s):
 		m.MarkDown(s.System, s.Fault)
 	case m.BootID != "" && m.Overdue(now):
 		m.MarkDown(s.System, "it did not come back in time")
 	}
 	return m
+}
+
+// mayHaveCaused reports whether the update can be the cause of a fault. A machine that does not answer may have been rebooted by hand.
+func (m Maintenance) mayHaveCaused(s MachineObservation) bool {
+	notBooted := s.Off || s.Packages.GetRebootNeeded() != ""
+	switch {
+	case m.Trial.IsZero(), m.Worked && notBooted:
+		return false
+	case s.StoppedByTask:
+		return m.State == Rebooting // people also stop a VM because its boot hangs
+	}
+	return true
 }
 
 // seeOtherSystem handles a guest that was recreated. Its new system proves nothing about the update.
@@ -78,6 +92,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 		m.enter(Installed)
 		m.Complete = true
 		m.Booted = false
+		m.Worked = true
 		m.Trial = m.Trial.And(AtNextBoot(pk))
 	case wasTried && !m.Trial.kernelRuns(pk):
 		m.Suspect = m.Suspect.And(m.Trial)

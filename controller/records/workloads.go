@@ -20,7 +20,7 @@ type Workload struct {
 	MissingSince time.Time `json:"missingSince,omitzero"`
 	// Overdue says why it is not back. It is empty until its time is over.
 	Overdue string `json:"overdue,omitempty"`
-	// Excused is true if a person has said that changes go on without it.
+	// Excused is how earlier releases stored an Accept. Such a record counts as absent.
 	Excused bool `json:"excused,omitempty"`
 }
 
@@ -64,6 +64,9 @@ func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 			all = append(all, Workload{ID: workload.IDOf(m)})
 		}
 		w := &all[i]
+		if w.Excused {
+			*w = Workload{ID: w.ID}
+		}
 		w.ReadyBefore = max(w.ReadyBefore, int(m.GetReadyBefore()))
 		w.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.Nodes, m.GetNodes()))))
 		w.MovedAt = now
@@ -115,22 +118,16 @@ func After(timeout, extra time.Duration) Overdue {
 	}
 }
 
-// Excuse lets changes go on without the workloads that are named NAMESPACE/NAME.
-func (all Workloads) Excuse(path string) Workloads {
-	all = slices.Clone(all)
-	for i := range all {
-		if all[i].Path() == path {
-			all[i].Excused = true
-		}
-	}
-	return all
+// Accept forgets the workloads that are named NAMESPACE/NAME, so that the next drain protects the pods that are Ready then.
+func (all Workloads) Accept(path string) Workloads {
+	return slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return w.Path() == path })
 }
 
 // Missing returns the workloads that are overdue.
 func (all Workloads) Missing() (states []*homelabv1.WorkloadState) {
 	for _, w := range all {
-		if w.Overdue != "" {
-			states = append(states, &homelabv1.WorkloadState{Workload: w.Workload(w.ReadyBefore, w.Nodes), Recovery: workload.Failing, Reason: w.Overdue, Excused: w.Excused})
+		if w.Overdue != "" && !w.Excused {
+			states = append(states, &homelabv1.WorkloadState{Workload: w.Workload(w.ReadyBefore, w.Nodes), Recovery: workload.Failing, Reason: w.Overdue})
 		}
 	}
 	return states

@@ -52,3 +52,11 @@ func TestTheTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 		}
 	}
 }
+
+func TestAWorkloadThatAnEarlierReleaseExcusedIsProtectedAgain(t *testing.T) {
+	all := Workloads{{ID: workload.IDOf(wt.Moved("shop", 3)), ReadyBefore: 3, Overdue: "why", Excused: true}}
+	own, _ := all.Add(shopMoved(2, "a"), time.Time{}).Awaited("a")
+	if len(all.Missing()) > 0 || len(own) != 1 || own[0].ReadyBefore != 2 {
+		t.Errorf("missing %v, awaited %+v; want none missing, and two pods awaited", all.Missing(), own)
+	}
+}

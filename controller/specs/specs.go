@@ -49,7 +49,7 @@ func (s *Spec) Temporary() bool { return s.Name == spec.SelftestName }
 // Guests returns the names that the Spec lists, and those that have left it.
 func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listed()) }
 
-// Unsettled reports whether the controller must not change the Spec's guests on its own: a goal or a restore has not ended.
+// Unsettled reports whether a goal or a restore has not ended.
 func (s *Spec) Unsettled() bool { return s.Goal != nil || s.GivenUpFor != "" }
 
 // Restores returns the snapshot of a restore that has not got past its first part, or "". s may be nil.
@@ -231,6 +231,18 @@ func (s *Set) freeID(name string) store.SpecID {
 }
 
 // Heals reports whether heal may act on a Spec. One that came from a backup may be older than what its user wants.
+// An unfinished goal stops heal, except for an update or a reboot that is only waiting.
 func (s *Spec) Heals() bool {
-	return s.Complete != nil && s.Complete.Heal == spec.HealAuto && !s.Recovered && !s.Unsettled()
+	if s.Complete == nil || s.Complete.Heal != spec.HealAuto || s.Recovered || s.GivenUpFor != "" {
+		return false
+	}
+	return s.Goal == nil || (s.Goal.IsMaintenance() && s.Goal.State == goal.Waiting)
+}
+
+// HostInMaintenance returns the host that an unfinished update or reboot has reached, or "".
+func (s *Spec) HostInMaintenance() string {
+	if s.Goal == nil || !s.Goal.IsMaintenance() {
+		return ""
+	}
+	return s.Goal.Operation.Host
 }

@@ -27,12 +27,18 @@ func (f Facts) maintenance(st *assess.State, of records.Machine) *homelabv1.Main
 	if beginsCommand(m.Failure, st.Spec.Guests[of.Name()]) {
 		s.Failure = verifytext.Failed
 	}
-	if held := m.Held(); m.State != records.Rebooting && !held.IsZero() {
-		s.Held = held.String()
+	if g := st.Guest(of.Name()); !of.IsHost() && g != nil && st.PowerProtection("", g.VMID, g.VM).Blocks() {
+		s.MissedWindows = 0 // a protected guest gets no updates
 	}
-	if of.IsHost() {
-		isAway := st.Fleet.Hosts[of.Name()].Obs == nil || seen.State == records.Rebooting
+	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil {
+		isAway := h.Obs == nil || seen.State == records.Rebooting
 		s.Overdue = isAway && seen.Overdue(f.Now)
+	}
+
+	// A reboot blocks its versions too. That becomes a problem when the reboot is late, and nothing else reports it.
+	isAbandoned := f.Run == 0 && seen.Overdue(f.Now) && !s.GetOverdue()
+	if m.State != records.Rebooting || isAbandoned {
+		s.Held = m.Held().String()
 	}
 	return s
 }
@@ -50,4 +56,20 @@ func (f Facts) addHostMaintenance(st *assess.State) {
 			h.Maintenance = f.maintenance(st, records.HostMachine(h.GetName()))
 		}
 	}
+}
+
+// blockingUpdates returns the updates that block package versions, by machine. Only a Spec that uses a machine can see it recover.
+func (f Facts) blockingUpdates() map[string]*homelabv1.Maintenance {
+	if len(f.Specs) == 0 {
+		return nil
+	}
+
+	all := map[string]*homelabv1.Maintenance{}
+	for machine := range f.Specs[0].Assessed.Desired.Maintenance {
+		seesNoBlock := func(s Spec) bool { return f.maintenance(s.Assessed, machine).GetHeld() == "" }
+		if !slices.ContainsFunc(f.Specs, seesNoBlock) {
+			all[string(machine)] = f.maintenance(f.Specs[0].Assessed, machine)
+		}
+	}
+	return all
 }

@@ -85,6 +85,7 @@ func Of(f Facts) *controllerv1.StatusResponse {
 		addDrains(f.Hosts, s, f.Now)
 		f.addHostMaintenance(s.Assessed)
 	}
+	resp.BlockingUpdates = f.blockingUpdates()
 	f.advise(resp)
 	return resp
 }

@@ -61,3 +61,14 @@ func (t MaintenanceTable) Rename(ctx context.Context, lock *Lock, from, to recor
 	}
 	return t.db.commitLocked(ctx, lock, "rename "+key, t.db.put(maintenancePrefix+string(to), old.data), deleteOp(t.db.key(key)))
 }
+
+// Forget deletes the record of a deleted machine, unless that record blocks package versions.
+func (t MaintenanceTable) Forget(ctx context.Context, of records.Machine) error {
+	key := maintenancePrefix + string(of)
+	m, found, err := getJSON[records.Maintenance](ctx, t.db, key)
+	if err != nil || !found || !m.Held().IsZero() {
+		return err
+	}
+	_, err = t.db.commit(ctx, "forget "+key, nil, deleteOp(t.db.key(key)))
+	return err
+}

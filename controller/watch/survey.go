@@ -145,7 +145,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last)},
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
-			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto, File: path.Base(v.spec.File),
+			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.Heals(), File: path.Base(v.spec.File),
 			MissingWorkloads: v.moved.Missing(),
 		},
 	}

@@ -38,6 +38,7 @@ func Of(status *controllerv1.StatusResponse, now time.Time) List {
 	}
 	j.status = status
 	j.label = ""
+	j.judgeBlocks()
 	j.judgeFleet()
 	return j.sorted()
 }

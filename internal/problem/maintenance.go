@@ -2,6 +2,8 @@ package problem
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strings"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -68,7 +70,7 @@ func (j *judge) updateOutcome(about Subject, m *homelabv1.Maintenance, pk *homel
 	case m.GetHeld() != "":
 		p = j.add(UpdateFailed, about, hlctl("to try it there again", remediation.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
 		p.Detail = evidence(m.GetFailure())
-		p.Else = hlctl("to allow it everywhere all the same", remediation.Update, name, "--despite", name)
+		p.Else = hlctl("to allow it everywhere all the same", remediation.Update, name, "--despite", j.despiteName(about))
 		if pk.GetUpdates() == 0 && (pk.GetOldKernel() != "" || pk.GetKernelPinned()) {
 			p.Fix = hlctl("make it boot that kernel, or wait for a newer one; then", remediation.Update, name)
 		}
@@ -81,4 +83,27 @@ func (j *judge) updateOutcome(about Subject, m *homelabv1.Maintenance, pk *homel
 		return
 	}
 	j.blame(p, cause)
+}
+
+// judgeBlocks adds the blocked package versions of machines that cannot retry their update, such as a deleted guest.
+func (j *judge) judgeBlocks() {
+	blocks := j.status.GetBlockingUpdates()
+	for _, machine := range slices.Sorted(maps.Keys(blocks)) {
+		kind, name, _ := strings.Cut(machine, "/")
+		about := Subject{Type: SubjectType(kind), Name: name}
+		fix := hlctl("to unblock these versions", remediation.Update, "--despite", j.despiteName(about))
+		// This has no effect if the machine has the problem already.
+		p := j.add(UpdateFailed, about, fix, "The update of %s has failed, so no other machine gets %s", name, blocks[machine].GetHeld())
+		p.Detail = "the block remains even if " + name + " is deleted or out of service"
+	}
+}
+
+// despiteName returns the value of --despite that means a machine, and not a storage with the same name.
+func (j *judge) despiteName(machine Subject) string {
+	for _, h := range j.hosts {
+		if slices.ContainsFunc(h.GetObservation().GetStorages(), func(s *homelabv1.Storage) bool { return s.GetName() == machine.Name }) {
+			return string(machine.Type) + "/" + machine.Name
+		}
+	}
+	return machine.Name
 }

@@ -81,6 +81,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeVolumes()
 	j.judgeUpdates()
 	j.specState(s.GetSpecState())
+	j.noteWaitingHeal(s.GetSpecState())
 	j.failedGoal(s.GetSpecState())
 	j.window(s.GetSpecState())
 	j.workloads(s.GetSpecState())
@@ -129,6 +130,13 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 	}
 	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == remediation.Restore {
 		restore.Fix.Purpose = "to continue it at once"
+	}
+}
+
+// noteWaitingHeal says in the problem of an unfinished restore or goal that heal waits for it.
+func (j *judge) noteWaitingHeal(s *controllerv1.SpecState) {
+	if p := j.find(j.label, RestoreUnfinished, GoalInterrupted); p != nil && s.GetHealWaits() {
+		p.Detail = strings.TrimPrefix(p.Detail+"; heal waits until this has finished", "; ")
 	}
 }
 

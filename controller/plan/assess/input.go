@@ -67,6 +67,8 @@ type Desired struct {
 	Escalate bool
 	// HealOnly limits the plan to the repair of unhealthy guests.
 	HealOnly bool
+	// HostInMaintenance is the host that an unfinished update or reboot has reached; empty for none.
+	HostInMaintenance string
 	// VerifyMark checks that a VM is the guest that its mark names. If it is nil, no VM is ours.
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership
 }

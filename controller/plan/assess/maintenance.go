@@ -50,7 +50,11 @@ func guestSeen(st *State, g *Guest) records.MachineObservation {
 	switch {
 	case hasStep(g.Host, g.Name), g.Off() && g.Record.Resting:
 	case g.Condition.Health == Unhealthy:
+		_, stoppedAt := g.howStopped()
 		s.Fault = g.Condition.Reason
+		s.Off = g.Off()
+		s.StoppedByTask = s.Off && !stoppedAt.IsZero()
+		s.Packages = g.Look.GetPackages() // an inspection may be older than the last boot
 	case g.Condition.Health == Healthy:
 		s.Works = !g.Record.AwaitsVerify(g.Want)
 	}

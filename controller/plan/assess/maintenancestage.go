@@ -65,8 +65,11 @@ func (op *Operation) Reboot() *Reboot {
 	return op.Maintenance.Reboot
 }
 
-// Overrides returns the names that a person has given with --despite.
+// Overrides returns the names that a person has given with --despite. op may be nil.
 func (op *Operation) Overrides() []string {
+	if op == nil {
+		return nil
+	}
 	if op.Maintenance != nil {
 		return op.Maintenance.Despite
 	}

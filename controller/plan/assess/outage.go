@@ -142,9 +142,9 @@ func (o *outage) addKernel(machine records.Machine, pk *homelabv1.Packages) {
 		switch {
 		case shared.IsZero():
 		case !b.Awaited:
-			o.add(BlockedKernel, failed, blocker.Refused(text+" failed after the same update"))
+			o.add(BlockedKernel, o.st.DespiteName(b.By), blocker.Refused(text+" failed after the same update"))
 		case b.By != machine:
-			o.add(BlockedKernel, failed, blocker.Skipped(text+" is not back from the same update yet"))
+			o.add(BlockedKernel, o.st.DespiteName(b.By), blocker.Skipped(text+" is not back from the same update yet"))
 		}
 	}
 }

@@ -89,6 +89,7 @@ func All(st *assess.State) Result {
 	noteNodeSettings(p)
 	warnOfDeletes(p)
 	warnOfOverrides(p)
+	warnOfLastingBlocks(p)
 	warnOfMemory(p)
 	warnOfThinStorages(p)
 	noteFullEtcd(p)

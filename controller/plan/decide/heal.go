@@ -10,6 +10,8 @@ import (
 // before, is needed for the quorum, or has a fault that calls for a repair.
 func needsHealing(p *planner, g *assess.Guest) bool {
 	switch health := g.Condition.Health; {
+	case slices.Contains(p.Desired.Drained[p.Desired.HostInMaintenance].Guests, g.Name):
+		return false // the update that stopped the guest starts and checks it
 	case g.VM == nil, g.Situation == assess.Unfinished:
 		// A guest that has no record of a recreation and no holder was destroyed on purpose, or never created.
 		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished

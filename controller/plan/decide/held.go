@@ -1,8 +1,6 @@
 package decide
 
 import (
-	"slices"
-
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -19,10 +17,10 @@ func mayGet(p *planner, machine records.Machine, u records.PackageSet) blocker.R
 		shared := u.Shared(h.Update)
 		failed := h.By.Name()
 		ownTurn := h.By == machine && h.Awaited
-		if shared.IsZero() || triesAgain || ownTurn || slices.Contains(op.Maintenance.Despite, failed) {
+		if shared.IsZero() || triesAgain || ownTurn || p.IsOverridden(h.By) {
 			continue
 		}
-		despite := remediation.Update.To("to go on all the same", machine.Name(), "--despite", failed)
+		despite := remediation.Update.To("to go on all the same", machine.Name(), "--despite", p.DespiteName(h.By))
 		if h.Awaited {
 			return blocker.Skipped("it does not get "+shared.String()+" until "+failed+" is back from the same update").With(later("then run it again"), despite)
 		}
@@ -39,8 +37,22 @@ func warnOfOverrides(p *planner) {
 		return
 	}
 	for _, h := range p.Blocks() {
-		if slices.Contains(op.Maintenance.Despite, h.By.Name()) {
+		if p.IsOverridden(h.By) {
 			p.noteFleet(blocker.Warning("from now on all machines may get " + h.Update.String() + ", although " + h.By.Name() + " was not seen to run well with that"))
+		}
+	}
+}
+
+// warnOfLastingBlocks names the blocked package versions that outlast a guest which the plan deletes.
+func warnOfLastingBlocks(p *planner) {
+	for _, d := range p.result.Decisions {
+		if d.Kind != Delete {
+			continue
+		}
+		machine := records.GuestMachine(d.Guest.Name)
+		if held := p.Maintenance(machine).Held(); !held.IsZero() {
+			text := "the failed update of " + d.Guest.Name + " still blocks " + held.String() + " after the guest is deleted"
+			p.noteFleet(blocker.Warning(text).With(remediation.Update.To("to unblock these versions", "--despite", p.DespiteName(machine))))
 		}
 	}
 }

@@ -20,12 +20,14 @@ func asUnmanaged(a records.Awaited) assess.UnmanagedGuest {
 	return assess.UnmanagedGuest{VMID: a.VMID, Name: a.Name, Container: a.Container}
 }
 
-// awaitedOn returns what a host's record awaits, without what a person does without.
+// awaitedOn returns what a host's record awaits, without what a person does without. No override applies to the host that
+// reboots: the first stage has removed what was missing before, so the record only has what ran when the command began.
 func awaitedOn(p *planner, host string) []records.Awaited {
-	despite := p.Desired.Operation.Overrides()
-	allOfHost := slices.Contains(despite, host) && p.Desired.Operation.Host != host // its own new reboot is awaited as any other
-	m := p.Maintenance(records.HostMachine(host))
-	m.StopAwaiting(func(a records.Awaited) bool { return a.IsAmong(despite) || allOfHost })
+	machine := records.HostMachine(host)
+	m := p.Maintenance(machine)
+	if p.Desired.Operation.Host != host {
+		m.StopAwaiting(func(a records.Awaited) bool { return p.IsWaived(machine, a) })
+	}
 	return m.Awaited
 }
 
@@ -102,16 +104,16 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 			if other == nil || other.Obs == nil {
 				way = remediation.Status.To("to see what " + host + " needs")
 			}
-			name := host
-			if len(found.missing) == 1 {
-				name = fmt.Sprint(found.missing[0].VMID)
+			var vmids []string
+			for _, missing := range found.missing {
+				vmids = append(vmids, fmt.Sprint(missing.VMID))
 			}
 			text := "not back since " + host + " went down: " + blocker.JoinFirst(describeUnmanaged(found.missing), assess.MaxNamed)
 			v := blocker.Refused(text + "\nif that is one of a pair, the other may go down with " + h.Name).With(way)
 			if p.Desired.Operation.Is(assess.OpDrain) {
 				return v
 			}
-			return v.With(toInsist(p, h, "or, to stop waiting for that", name))
+			return v.With(toInsist(p, h, "or, to stop waiting for that", vmids...))
 		}
 		if len(found.delayed) > 0 {
 			return blocker.Skipped("on " + host + ", " + found.String()).With(later("then run it again"))

@@ -189,6 +189,8 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 		return upToDate(g.Name, pk, remediation.Update.To("to restart it", g.Name))
 	case unconfirmed:
 		return blocker.Info("its updates were not in the confirmed plan").With(remediation.Update.To("to install them", g.Name))
+	case op.InWindow() && protectionOf(p, g).Blocks():
+		return protectionOf(p, g).As(blocker.Info).After("it is not updated: ")
 	case g.Condition.Health != assess.Healthy:
 		return blocker.Skipped("it is not updated until it is healthy: " + g.Condition.Text(p.Now)).With(toSeeWhy(g))
 	case held.Blocks():
