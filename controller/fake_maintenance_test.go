@@ -46,6 +46,7 @@ type fakeSystem struct {
 	asks       bool // for a reboot, as dbus does
 	unneeded   []string
 	obstacle   string
+	busy       string // why a host cannot reboot
 }
 
 func (s *fakeSystem) bootID() string { return fmt.Sprint("boot-", s.boots) }
@@ -127,7 +128,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	if !req.GetHost() {
 		return resp, nil
 	}
-	resp.Host = &homelabv1.HostInspection{}
+	resp.Host = &homelabv1.HostInspection{Busy: a.system.busy}
 	if req.GetHostPackages() {
 		resp.Host.Packages = a.system.inspected(f.clock.now())
 	}

@@ -13,16 +13,22 @@ import (
 // storeDrain records, before the first step, which guests of a drained host stay off, or that a person has ended
 // the drain.
 func (r *run) storeDrain(ctx context.Context, w fleet.State, drain *homelabv1.HostDrain) error {
+	op := r.req.Options.Op
 	if drain != nil {
 		all, err := r.fleet.Store.Drains.All(ctx) // w lacks a drain that is over only for this Spec
 		if err != nil {
 			return err
 		}
-		guests := slices.Compact(slices.Sorted(slices.Values(slices.Concat(drain.GetGuests(), all[drain.GetHost()].Guests))))
-		return r.fleet.Store.Drains.Put(ctx, r.lock, drain.GetHost(), records.Drain{At: r.fleet.Now().UTC(), By: r.req.By, Guests: guests, BootID: w.Hosts[drain.GetHost()].Observation.GetBootId()})
+		host := drain.GetHost()
+		old, drained := all[host]
+		byPerson := drained && !old.Ended && !old.ForReboot
+		return r.fleet.Store.Drains.Put(ctx, r.lock, host, records.Drain{
+			At: r.fleet.Now().UTC(), By: r.req.By, BootID: w.Hosts[host].Observation.GetBootId(),
+			Guests:    slices.Compact(slices.Sorted(slices.Values(slices.Concat(drain.GetGuests(), old.Guests)))),
+			ForReboot: op.Reboot() != nil && !byPerson,
+		})
 	}
-	op := r.req.Options.Op
-	if !op.Is(assess.OpUndrain) || op.Reboot() != nil { // the boot ends that drain
+	if !op.Is(assess.OpUndrain) || op.Maintenance != nil { // the boot or a complete rollback ends that drain
 		return nil
 	}
 	d, drained := w.Drained[op.Host]
@@ -38,6 +44,10 @@ func (r *run) storeDrain(ctx context.Context, w fleet.State, drain *homelabv1.Ho
 // start, the next apply tries again.
 func (r *run) forgetDrains(w fleet.State) {
 	op := r.req.Options.Op
+	if op.RollsBack() {
+		r.endRollback(w, op.Host)
+		return
+	}
 	notBack := op.Reboot() != nil && !r.flawless()
 	if otherWork := op != nil && op.Kind != assess.OpUndrain; otherWork || notBack {
 		return

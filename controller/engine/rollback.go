@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"github.com/homeiac/homelab/controller/fleet"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -11,8 +13,12 @@ import (
 func (r *run) rollbackDrain(w fleet.State, p *homelabv1.Plan) {
 	if drain := p.GetDrain(); drain != nil {
 		_, before := w.Drained[drain.GetHost()]
+		reboots := r.req.Options.Op.Reboot() != nil
+		if reboots && slices.ContainsFunc(r.failed, mayHaveStoppedGuests) {
+			return
+		}
 		if before || r.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
-			if r.req.Options.Op.Reboot() != nil {
+			if reboots && r.pauseReason() != "" { // otherwise a further stage starts the guests
 				r.warnf("", "%s does not reboot, and stays drained\n%v", drain.GetHost(), remediation.Undrain.To("to start its guests", drain.GetHost()))
 			}
 			return // the end of the drain lifts the cordons
@@ -25,6 +31,23 @@ func (r *run) rollbackDrain(w fleet.State, p *homelabv1.Plan) {
 			continue
 		}
 		r.uncordon(s)
+	}
+}
+
+// mayHaveStoppedGuests reports whether guests may be off after a step, even if it has failed.
+func mayHaveStoppedGuests(s *homelabv1.Step) bool {
+	return s.GetAction() == homelabv1.Action_ACTION_STOP || s.GetAction() == homelabv1.Action_ACTION_REBOOT
+}
+
+// endRollback ends the drain of a host that was not rebooted, if the Spec's guests are back. The last stage counts the reboot as
+// skipped, because scripts read only the last summary.
+func (r *run) endRollback(w fleet.State, host string) {
+	if r.flawless() {
+		r.leaveDrain(w, host)
+	}
+	if len(r.req.Stages) == 0 {
+		r.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
+		r.warnf("", "%s was not rebooted\n%v", host, remediation.Status.To("to see what is left to do"))
 	}
 }
 

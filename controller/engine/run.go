@@ -120,7 +120,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 	r.repairs = p.GetNext().GetRepairs()
 	r.runSteps(ctx, w, p)
 
-	complete := len(r.succeeded)+r.needless == len(p.GetSteps())
+	complete := r.hasDoneAll(p)
 	if p.GetForgetsCluster() {
 		complete = r.flawless() && r.forgetCluster(w)
 		if complete {
@@ -194,7 +194,7 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 		r.dropReboot(w)
 		return
 	}
-	if ctx.Err() == nil && !r.flawless() {
+	if ctx.Err() == nil && !r.hasDoneAll(p) {
 		r.rollbackDrain(w, p)
 	}
 }
@@ -257,6 +257,11 @@ func (r *run) flawless() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.sum.GetFailed()+r.sum.GetSkipped()+r.sum.GetRefused() == 0
+}
+
+// hasDoneAll reports whether each step of p has succeeded or was not needed. A guest that the plan skips has no step.
+func (r *run) hasDoneAll(p *homelabv1.Plan) bool {
+	return len(r.succeeded)+r.needless == len(p.GetSteps())
 }
 
 // hasDone reports whether one of the actions has succeeded for a guest. The empty name matches any guest.

@@ -19,3 +19,14 @@ func WithoutReboot(parts []Stage) (rest []Stage) {
 	}
 	return rest
 }
+
+// Rollback returns the parts that start the guests of a host again, one for each Spec. later are the parts that would have followed.
+func Rollback(host string, later []Stage) (parts []Stage) {
+	for _, part := range later {
+		if part.Op.Is(assess.OpUndrain) && part.Op.Host == host {
+			u := &assess.MaintenanceStage{Title: "Return the guests of " + host + " to service"}
+			parts = append(parts, Stage{part.Spec, &assess.Operation{Kind: assess.OpUndrain, Host: host, Maintenance: u}})
+		}
+	}
+	return parts
+}

@@ -37,8 +37,8 @@ type Stage struct {
 // least one part.
 //
 // All machines download first. Then come the guests whose host stays on, and then the hosts. A host that reboots has three parts for
-// each Spec with guests there: they go down, they come back, and they are checked. Each part is planned when it is reached, and
-// finds by itself what an interrupted attempt has done.
+// each Spec with guests there: they go down, they come back, and they are checked. All Specs install before the first guest stops.
+// Each part is planned when it is reached, and finds by itself what an interrupted attempt has done.
 func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
 	var hosts []Stage
@@ -138,15 +138,33 @@ func (b *stageBuilder) hostParts(host string) []Stage {
 		return []Stage{b.stage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
 	}
 	b.rebooting[host] = true
-	var down, up, checks []Stage
+	return b.rebootParts(host, why, installs)
+}
+
+// rebootParts returns the parts for a host that reboots. installs names the host if it has updates of its own.
+func (b *stageBuilder) rebootParts(host, why string, installs []string) []Stage {
+	users := b.specsOn(host)
+	hasWork := func(g *assess.Guest) bool { return g.Want.Host == host && !b.isDone(g) }
+	laterSpecInstalls := slices.ContainsFunc(users[1:], func(st *assess.State) bool { return len(b.asked(st, hasWork)) > 0 })
+
+	var updates, down, up, checks []Stage
 	for i, st := range users {
 		h := st.Fleet.Hosts[host]
 		last := i == len(users)-1
-		reboot := assess.Reboot{Reason: why, BootID: h.Obs.GetBootId(), Begins: last}
+		reboot := assess.Reboot{Reason: why, BootID: h.Obs.GetBootId()}
+		guests := b.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
+		if laterSpecInstalls && len(guests)+len(installs) > 0 {
+			u := assess.MaintenanceStage{Title: "Install the updates on " + host, Hosts: installs, Reboot: new(reboot)}
+			u.Reboot.InstallsOnly = true
+			updates = append(updates, b.stage(st, assess.OpHostTurn, host, guests, u))
+			guests = nil
+			installs = nil
+		}
+
+		reboot.Begins = last
 		if last {
 			_, reboot.StayOff = decide.UnmanagedGuests(st, h)
 		}
-		guests := b.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
 		title := downTitle(host, installs != nil, last)
 		down = append(down, b.stage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
 		up = append(up, b.stage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
@@ -155,7 +173,7 @@ func (b *stageBuilder) hostParts(host string) []Stage {
 		}
 		installs = nil
 	}
-	return slices.Concat(down, up, checks)
+	return slices.Concat(updates, down, up, checks)
 }
 
 func downTitle(host string, installs, reboots bool) string {

@@ -46,16 +46,30 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		case <-ctx.Done():
 		}
 	}()
-	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage}
+	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rollsBack: req.Options.Op.RollsBack()}
 	if first.Resumed {
 		if err := tracker.claim(ctx, req); err != nil {
 			return err
 		}
 	}
 	session := engine.Session{Life: r.life, Lock: lock, Goal: tracker, Send: responses.Put}
-	for next := &first; next != nil && err == nil; {
-		next, err = r.engine.Run(ctx, session, *next)
+	last, err := r.runFrom(ctx, session, &first)
+	if err != nil && last.IsLater() {
+		session.Send = func(*controllerv1.ApplyResponse) {} // a summary would hide the error from the caller
+		_, rollbackErr := r.runFrom(ctx, session, tracker.rollBack(last, tracker.lastEvent(ctx, err)))
+		if rollbackErr != nil {
+			r.fleet.Log.Warn("guests not started again", "error", rollbackErr)
+		}
 	}
 	tracker.end(ctx, first, err)
 	return err
+}
+
+// runFrom runs a stage, which may be nil, and those that follow. It returns the last stage with its error.
+func (r *Reconciler) runFrom(ctx context.Context, session engine.Session, next *request.Stage) (last request.Stage, err error) {
+	for next != nil && err == nil {
+		last = *next
+		next, err = r.engine.Run(ctx, session, last)
+	}
+	return last, err
 }

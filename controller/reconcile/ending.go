@@ -19,6 +19,9 @@ func (t *goalTracker) end(ctx context.Context, first request.Stage, runErr error
 		return
 	}
 	event := t.lastEvent(ctx, runErr)
+	if t.rollsBack && event.Kind != goal.Block {
+		event = goal.Event{Kind: goal.Stop} // the failure that led to the rollback is stored already
+	}
 	err := t.storeEnd(event)
 	if err == nil && event.Kind == goal.Succeed && !first.Unattended {
 		err = t.dismissSettled(first.AsGoal())

@@ -15,7 +15,7 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 	if res.Stopped != "" {
 		return nil
 	}
-	if !res.Complete {
+	if !res.Complete && !res.Stage.Options.Op.RollsBack() { // the guests of the other Specs start in any case
 		return r.escalation(res)
 	}
 	p := res.Plan

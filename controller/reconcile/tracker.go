@@ -26,6 +26,8 @@ type goalTracker struct {
 	at      store.SpecID   // the Spec that has the record
 	visited []store.SpecID // the Specs of all stages so far
 	last    *engine.Result // nil until the last stage has run
+	// rollsBack is true once the goal has failed, and only starts the guests that it had stopped.
+	rollsBack bool
 }
 
 // Begin stores a goal with its approval. Any other run of a person replaces the unfinished goal of its Spec.
@@ -65,7 +67,10 @@ func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 	next := t.nextStage(res)
 	if next == nil {
 		t.last = &res
-		return nil
+		if res.Stopped != "" {
+			return nil
+		}
+		return t.rollBack(res.Stage, res.Stage.AsGoal().Judge(res.Outcome))
 	}
 	if !t.IsStored() {
 		return next

@@ -11,6 +11,9 @@ type Drain struct {
 	BootID string `json:"bootId,omitempty"`
 	// Guests are those that ran on the host.
 	Guests []string `json:"guests,omitempty"`
+	// ForReboot is true if an update or a reboot began the drain, and false if a person did. Failed is true once that command has failed.
+	ForReboot bool `json:"forReboot,omitempty"`
+	Failed    bool `json:"failed,omitempty"`
 	// Ended is true if a user ended the drain, or the host was seen after its next boot.
 	Ended bool `json:"ended,omitempty"`
 	// Returned has the ids of the Specs for which the drain is over. It ends when no guest of another Spec waits.

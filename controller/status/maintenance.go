@@ -52,8 +52,19 @@ func beginsCommand(failure string, g *spec.Guest) bool {
 // addHostMaintenance adds the outcomes of the hosts that a Spec uses.
 func (f Facts) addHostMaintenance(st *assess.State) {
 	for _, h := range f.Hosts {
-		if used := st.Spec.Hosts[h.GetName()]; used != nil && used.Enabled && h.GetMaintenance() == nil {
-			h.Maintenance = f.maintenance(st, records.HostMachine(h.GetName()))
+		name := h.GetName()
+		if used := st.Spec.Hosts[name]; used == nil || !used.Enabled {
+			continue
+		}
+		if h.GetMaintenance() == nil {
+			h.Maintenance = f.maintenance(st, records.HostMachine(name))
+		}
+		switch m := h.GetMaintenance(); {
+		case m == nil:
+		case name == f.Maintained:
+			m.Run = f.Run
+		case st.Fleet.Hosts[name].Drained && st.Desired.Drained[name].Failed:
+			m.Overdue = true // no run will bring its guests back
 		}
 	}
 }

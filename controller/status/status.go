@@ -25,6 +25,8 @@ type Facts struct {
 	// Run is the run in progress, or 0. Busy reports whether a run works on a guest.
 	Run  int64
 	Busy func(guest string) bool
+	// Maintained is the host that the run updates or reboots, or empty.
+	Maintained string
 	// Hosts are sorted by name. Of completes them.
 	Hosts []*homelabv1.HostStatus
 	// Specs has the default first. SetAside are the Specs that cannot be planned, because a release kept no text of them.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/reconcile"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
@@ -116,6 +117,9 @@ func (w *Watcher) describe(ctx context.Context, set *specs.Set, views []view, be
 		SetAside: setAside(set, first.Guests), Images: first.Images, VerifyMark: f.Verifier(first.Stored),
 	}
 	for _, v := range views {
+		if g := v.spec.Goal; runs.run != 0 && g != nil && g.State == goal.Running && g.IsMaintenance() {
+			facts.Maintained = g.Operation.Host
+		}
 		if v.spec.Complete == nil {
 			continue
 		}

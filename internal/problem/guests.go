@@ -139,6 +139,8 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	switch {
 	case s.kind == WrongMachine:
 		p.Fix = onHost(g.GetHost(), "to see its MAC", strings.Join(append([]string{"ip neigh show"}, g.GetAddresses()[:min(1, len(g.GetAddresses()))]...), " "))
+	case s.kind == GuestStopped && j.isStranded(g):
+		p.Detail = "it was not started again after the drain of " + g.GetHost()
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
 		p.Detail = ""

@@ -54,6 +54,8 @@ func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
 		return nil
 	case h.GetMaintenance().GetOverdue() && !h.GetRemoved():
 		return j.overdue(h)
+	case drain != nil && j.status.GetRun() != 0 && j.status.GetRun() == h.GetMaintenance().GetRun():
+		return j.maintained(h)
 	case drain != nil && !drain.GetBack():
 		p := j.addAdvised(HostDrained, hostSubject(h), "%s is drained", name)
 		p.Since = timeOf(drain.GetSince())

@@ -26,6 +26,7 @@ func Of(status *controllerv1.StatusResponse, now time.Time) List {
 		j.hosts[h.GetName()] = h
 	}
 	for _, s := range Specs(status) {
+		j.goalFailed = j.goalFailed || s.GetSpecState().GetFailedGoal() != nil
 		for _, g := range slices.Concat(s.GetGuests(), s.GetDropped()) {
 			j.guestsOn[g.GetHost()] = append(j.guestsOn[g.GetHost()], g)
 		}
@@ -54,6 +55,8 @@ type judge struct {
 	all             []*Problem
 	byID            map[ID]*Problem
 	ofHost, ofGuest map[string]*Problem // the problem with the state of a host or guest, by name
+
+	goalFailed bool // in any Spec
 }
 
 // add adds a problem with the usual severity of its kind. Of two problems with one id, only the first is listed.

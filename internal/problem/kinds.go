@@ -176,7 +176,7 @@ var Kinds = []KindInfo{
 	{CopiesOnOneHost, CheckBackups, "", Info, 0, "Only in `doctor`: one host has the last etcd snapshot, and no backup has reached another host or an off-site place. The controller's own backups do not count, because it usually runs on that host", "[send backups off-site](../guide/recovery.md#send-backups-off-site), or add a host"},
 
 	{HostSilent, CheckHosts, TopicHost, Critical, shortly, "Nothing answers at the agent's address. The other hosts continue", "switch it on, or check its network. If only the agent's port is closed, on the host: `hl-agent ports`"},
-	{HostOverdue, CheckHosts, TopicHost, Critical, 0, "The host is not back 20 minutes after homelab began its reboot", "look at its console. When it is back: `hlctl hosts undrain HOST`"},
+	{HostOverdue, CheckHosts, TopicHost, Critical, 0, "The host is not back 20 minutes after homelab began its reboot, or the reboot failed and its guests are still stopped", "look at its console. When it is back: `hlctl hosts undrain HOST`"},
 	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or apply a Spec that does not name it"},
 	{AgentGone, CheckHosts, TopicHost, Critical, shortly, "The host answers, but its agent does not", "on the host: `systemctl restart hl-agent`"},
 	{AgentExpired, CheckHosts, TopicHost, Critical, shortly, "The agent's [certificate](certificates.md) has expired, and it has not renewed it", "check the clocks, and port 8402 of the controller; else `hlctl hosts add root@ADDRESS --replace`"},
@@ -184,7 +184,7 @@ var Kinds = []KindInfo{
 	{PVEClusterDown, CheckHosts, TopicHost, Critical, shortly, "`/etc/pve` is not mounted", "on the host: `systemctl restart pve-cluster`"},
 	{PVENoQuorum, CheckHosts, TopicHost, Critical, shortly, "Too few hosts of the Proxmox cluster are on, or corosync does not run. Proxmox starts no VM", "switch on more hosts, or on the host: `systemctl restart corosync`"},
 	{DriverBroken, CheckHosts, TopicHost, Critical, shortly, "The agent cannot manage VMs", "on the host: `journalctl -u hl-agent -n 50`"},
-	{HostDrained, CheckHosts, TopicHost, Info, 0, "Somebody drained the host, so its guests stay off until its next boot", "`hlctl hosts undrain HOST`"},
+	{HostDrained, CheckHosts, TopicHost, Info, 0, "A person or a running update drained the host, so its guests stay off until its next boot", "`hlctl hosts undrain HOST`"},
 	{HostBack, CheckHosts, TopicHost, Warning, later, "A drained host has booted, and the drain has not ended yet", "`hlctl apply`"},
 	{ClockWrong, CheckClocks, "", Warning, later, "The host's clock is off by more than a second, so it gets no step that involves etcd", "on the host: `systemctl restart chrony`"},
 	{PortsClosed, CheckFirewall, "", Warning, later, "Proxmox's firewall closes a port of homelab", "on the host: `hl-agent ports` prints the rule to add"},

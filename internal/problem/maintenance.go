@@ -18,14 +18,37 @@ const mostMissedWindows = 2
 func (j *judge) overdue(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
 	p := j.add(HostOverdue, hostSubject(h), hlctl("look at its console; when it is back", remediation.Undrain, name), "%s is not back from its reboot", name)
-	p.Since = timeOf(h.GetMaintenance().GetDueBy())
+	if due := timeOf(h.GetMaintenance().GetDueBy()); due.Before(j.now) {
+		p.Since = due
+	}
 	p.Detail = "it does not answer; a new kernel can rename its network card"
 	if Answers(h) {
+		p.Title = "The reboot of " + name + " did not happen"
 		p.Detail = "it has not gone down, and its guests are stopped"
 		p.Fix = hlctl("to try again", remediation.RebootHost, name)
 		p.Else = hlctl("to start its guests without a reboot", remediation.Undrain, name)
 	}
 	return p
+}
+
+// maintained adds the remark that a run updates or reboots a drained host. That run ends the drain by itself.
+func (j *judge) maintained(h *homelabv1.HostStatus) *Problem {
+	kind := HostDrained
+	if h.GetDrained().GetBack() {
+		kind = HostBack
+	}
+	p := j.add(kind, hostSubject(h), hlctl("to watch", "runs follow"), "%s is being updated or rebooted by run %d", h.GetName(), j.status.GetRun())
+	p.intend()
+	return p
+}
+
+// isStranded reports whether a guest was stopped for the reboot of its host, and a failure has kept it from starting again.
+func (j *judge) isStranded(g *controllerv1.GuestStatus) bool {
+	host := j.ofHost[g.GetHost()]
+	if host == nil || host.Intended || !slices.Contains(j.hosts[g.GetHost()].GetDrained().GetGuests(), g.GetName()) {
+		return false
+	}
+	return host.Kind == HostOverdue || j.goalFailed
 }
 
 // judgeUpdates adds what updates have left undone in the Spec's guests.

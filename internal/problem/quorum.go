@@ -40,6 +40,8 @@ func (j *judge) voters() (v voters) {
 		switch {
 		case rests && host != nil && host.Kind == HostDrained:
 			v.excuses = append(v.excuses, host)
+		case rests && j.isStranded(g):
+			v.faults = append(v.faults, host)
 		case rests && g.GetHealth() == controllerv1.Health_HEALTH_STANDBY:
 			v.standby = append(v.standby, g.GetName())
 		case p == nil, p.Kind == GuestUnknown && p.Cause == "":

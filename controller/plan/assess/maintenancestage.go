@@ -36,6 +36,8 @@ type Reboot struct {
 	BootID string `json:"bootId"`
 	// Begins is true in the part that sends the step: that of the host's last Spec.
 	Begins bool `json:"begins,omitempty"`
+	// InstallsOnly is true in a part that installs updates and stops no guest, because several Specs share the host.
+	InstallsOnly bool `json:"installsOnly,omitempty"`
 	// BackBy is when the host must be back. The engine sets it when the part that waits begins.
 	BackBy time.Time `json:"backBy,omitzero"`
 	// StayOff are the VMs and containers of others that ran before, and that do not start with the host.
@@ -125,4 +127,9 @@ func WhyAnotherKernel(pk *homelabv1.Packages) string {
 		return pk.GetRebootNeeded()
 	}
 	return ""
+}
+
+// RollsBack reports whether the operation starts the guests that were stopped for a reboot that did not happen.
+func (op *Operation) RollsBack() bool {
+	return op.Is(OpUndrain) && op.Maintenance != nil && op.Reboot() == nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -47,6 +48,10 @@ func takeHostTurn(p *planner, op assess.Operation) {
 		return
 	}
 	installIn(p, inUpdateOrder(p, op), op, false)
+	if reboot.InstallsOnly {
+		p.result.Drain = &homelabv1.HostDrain{Host: h.Name, Guests: namesOf(stop)}
+		return
+	}
 	if pauses {
 		snapshotBeforePause(p)
 	}

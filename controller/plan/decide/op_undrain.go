@@ -33,7 +33,7 @@ func undrainHost(p *planner, op assess.Operation) {
 	var returning []*assess.Guest
 	for _, g := range nasFirst(p, p.guests) {
 		switch {
-		case g.Target == h && reboot == nil:
+		case g.Target == h && op.Maintenance == nil:
 			needs[g.Name] = move(p, g)
 			if needs[g.Name].recreate {
 				stay(p, g, blocker.Info("it cannot migrate").With(remediation.Apply.To("to recreate it there")))

@@ -1,0 +1,213 @@
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/problem"
+)
+
+// sharedHost returns a fleet whose pve1 has a new kernel, the only server k3s-1, and trial-1 of a second Spec.
+func sharedHost(t *testing.T) (*fakeFleet, *running) {
+	t.Helper()
+	f, c := maintainable(t, fleettest.Spec(1))
+	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 1), Yes: true, NewSpec: "trial"}).did(t)
+	f.offerKernel("pve1")
+	f.locked(func() { f.steps = nil })
+	return f, c
+}
+
+// refuseSteps makes the agents refuse the steps with these ids.
+func (f *fakeFleet) refuseSteps(ids ...string) {
+	f.fail = func(s *homelabv1.Step) error {
+		if slices.Contains(ids, s.GetId()) {
+			return errdefs.Errorf(errdefs.ErrRefused, "a backup is running")
+		}
+		return nil
+	}
+}
+
+func (f *fakeFleet) mustBeOffOnPve1(want ...string) {
+	f.T.Helper()
+	var got []string
+	f.locked(func() {
+		for _, vm := range f.agents["pve1"].vms {
+			if vm.power != homelabv1.Power_POWER_RUNNING {
+				got = append(got, vm.name)
+			}
+		}
+	})
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		f.T.Errorf("stopped guests are %v, want %v; steps: %v", got, want, f.steps)
+	}
+}
+
+// mustBeRolledBack wants all guests to run on a host that has not rebooted, and the failure to be reported.
+func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *running) {
+	t.Helper()
+	f.mustBeOffOnPve1()
+	if drains := must(c.Store.Drains.All(t.Context())); len(drains)+len(f.rebooted()) > 0 {
+		t.Errorf("drained %v and rebooted %v, want neither", drains, f.rebooted())
+	}
+	if ids := c.problems(t); !strings.Contains(fmt.Sprint(ids), "goal-failed") {
+		t.Errorf("problems are %v, want goal-failed", ids)
+	}
+}
+
+func (r *running) problemList(t *testing.T) problem.List {
+	t.Helper()
+	return problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now())
+}
+
+func TestAHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"install/pve1/k3s-1", "install/pve1/trial-1", "stop/pve1/k3s-1", "stop/pve1/trial-1", "reboot/pve1"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			f, c := sharedHost(t)
+			f.offerKernel("k3s-1", "trial-1")
+			f.refuseSteps(step)
+			o := c.ask(t.Context(), updateOfAll())
+			if o.summary.GetFailed()+o.summary.GetSkipped() == 0 {
+				t.Errorf("the last summary is %v (%v), want it to report unfinished work", o.summary, o.err)
+			}
+			if strings.HasPrefix(step, "install/") && f.ran("stop") {
+				t.Errorf("steps are %v, want no stop before all installations have succeeded", f.steps)
+			}
+			f.mustBeRolledBack(t, c)
+
+			f.fail = nil
+			c.ask(t.Context(), updateOfAll()).did(t)
+			f.mustBeBehind()
+			c.mustHaveNoGoal(t)
+		})
+	}
+}
+
+func TestABackupThatBeginsBetweenTwoSpecsRestoresService(t *testing.T) {
+	t.Parallel()
+	f, c := sharedHost(t)
+	f.before(homelabv1.Action_ACTION_STOP, func() {
+		f.locked(func() { f.agents["pve1"].system.busy = "a backup is running" })
+	})
+	c.ask(t.Context(), updateOfAll())
+	f.mustBeRolledBack(t, c)
+}
+
+func TestARollbackSurvivesARestartOfTheController(t *testing.T) {
+	t.Parallel()
+	f, c := sharedHost(t)
+	f.refuseSteps("reboot/pve1")
+	c = f.killedAt(t, c, updateOfAll(), "before start/pve1/trial-1")
+	f.fail = nil
+	c.reconcileOnce(t)
+	f.mustBeRolledBack(t, c)
+}
+
+func TestAnExpiredHostUpdateRestoresService(t *testing.T) {
+	t.Parallel()
+	f, c := sharedHost(t)
+	c = f.killedAt(t, c, updateOfAll(), "after stop/pve1/trial-1")
+	f.clock.advance(2 * day)
+	c.reconcileOnce(t)
+	f.mustBeRolledBack(t, c)
+}
+
+func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		fault func(*fakeFleet)
+		off   []string
+	}{
+		"the server does not start":   {func(f *fakeFleet) { f.refuseSteps("reboot/pve1", "start/pve1/k3s-1") }, []string{"k3s-1"}},
+		"the reboot may be under way": {func(f *fakeFleet) { f.failAt(homelabv1.Action_ACTION_REBOOT) }, []string{"k3s-1", "trial-1"}},
+		"the server does not start after the reboot": {func(f *fakeFleet) {
+			f.locked(func() { f.agents["pve1"].vms[201].broken = true })
+			f.refuseSteps("start/pve1/k3s-1")
+		}, []string{"k3s-1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, c := sharedHost(t)
+			tc.fault(f)
+			c.ask(t.Context(), updateOfAll())
+			f.mustBeOffOnPve1(tc.off...)
+			all := c.problemList(t)
+			down := all.Filter(func(p problem.Problem) bool { return p.Kind == problem.ClusterDown })
+			if down.Worst() != problem.Critical || strings.Contains(fmt.Sprint(all), "on purpose") {
+				t.Errorf("problems are %+v, want a critical outage and nothing on purpose", all)
+			}
+		})
+	}
+}
+
+func TestAFailedRebootKeepsTheDrainOfAPerson(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	c.ask(t.Context(), drainOf("pve1")).did(t)
+	f.offerKernel("pve1")
+	f.refuseSteps("reboot/pve1")
+	c.ask(t.Context(), updateOf("pve1"))
+	f.mustBeOffOnPve1("web-1")
+	c.mustHaveProblem(t, "goal-failed", true)
+	c.mustHaveProblem(t, "host-overdue:pve1", false)
+}
+
+func TestADrainedHostRebootsEvenIfItsInstallationAsksForNoReboot(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	c.ask(t.Context(), drainOf("pve1")).did(t)
+	f.offerKernel("pve1")
+	f.before(homelabv1.Action_ACTION_HOST_INSTALL, func() {
+		f.locked(func() { f.agents["pve1"].system.pinned = true })
+	})
+	c.ask(t.Context(), updateOf("pve1"))
+	if got := f.rebooted(); !slices.Equal(got, []string{"pve1"}) {
+		t.Errorf("rebooted %v, want pve1", got)
+	}
+	f.mustBeOffOnPve1()
+}
+
+func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
+	t.Parallel()
+	for name, skip := range map[string]func(*fakeVM){
+		"protected":  func(vm *fakeVM) { vm.protected = true },
+		"unreadable": func(vm *fakeVM) { vm.system.unreadable = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, c := maintainable(t, fleettest.Spec(3))
+			f.offerKernel("pve1", "k3s-1")
+			f.locked(func() {
+				skip(f.agents["pve1"].vms[201])
+				f.agents["pve1"].staysOff = true
+			})
+			var during problem.List
+			var uncordoned bool
+			var once sync.Once
+			f.whileWaiting = func() {
+				once.Do(func() {
+					during = c.problemList(t)
+					uncordoned = f.ran("uncordon")
+					f.locked(f.agents["pve1"].switchOn)
+				})
+			}
+			o := c.ask(t.Context(), updateOfAll())
+
+			if said := fmt.Sprint(o.events); uncordoned || strings.Contains(said, "not reboot") || len(f.rebooted()) != 1 {
+				t.Errorf("steps are %v, want one reboot and no rollback; events: %s", f.steps, said)
+			}
+			if said := fmt.Sprint(during); during.Worst() == problem.Critical || strings.Contains(said, "undrain") || !strings.Contains(said, "rebooted by run") {
+				t.Errorf("problems during the reboot are %s, want them to name the run and to advise no undrain", said)
+			}
+		})
+	}
+}
