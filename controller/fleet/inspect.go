@@ -93,6 +93,9 @@ func (f *Fleet) inspectRequests(ctx context.Context, m Machines) (map[string]*ag
 		on(host).Host = true
 		on(host).HostPackages = m.HostPackages
 	}
+
+	hosts := f.Observer.All()
+	isOnNetwork := func(s *homelabv1.Storage) bool { return len(s.GetServers()) > 0 }
 	for _, name := range m.Guests {
 		rec := guests[name]
 		owner := set.Owner(name)
@@ -101,6 +104,9 @@ func (f *Fleet) inspectRequests(ctx context.Context, m Machines) (map[string]*ag
 		}
 		if want, err := f.Signer.GuestWant(owner.Complete, rec); err == nil {
 			on(rec.Host).Guests = append(on(rec.Host).Guests, want)
+		}
+		if m.Refresh && slices.ContainsFunc(hosts[rec.Host].Observation.GetStorages(), isOnNetwork) {
+			on(rec.Host).Host = true // the guest may serve that storage under a DNS name, or to containers
 		}
 	}
 	return requests, err

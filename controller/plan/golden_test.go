@@ -48,6 +48,7 @@ func TestGoldenPlans(t *testing.T) {
 				}
 				checkWaysOut(t, p)
 				checkDecisions(t, p)
+				checkSafety(t, p)
 				graphs += graph(p)
 				texts += prose(p)
 			}

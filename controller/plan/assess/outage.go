@@ -181,8 +181,9 @@ func (o *outage) tenants() (all []tenant) {
 	return all
 }
 
+// hasGuest reports whether r is the VM of one of the guests, which may have left the Spec. r may be nil.
 func hasGuest(guests []*Guest, r *Instance) bool {
-	return r != nil && r.Guest != nil && slices.ContainsFunc(guests, func(g *Guest) bool { return g.Name == r.Guest.Name })
+	return r != nil && slices.ContainsFunc(guests, func(g *Guest) bool { return g.VM.GetMark() == r.VM.GetMark() })
 }
 
 // nodeOfTenant returns a tenant's Node, or nil. A Node outside the Spec is found by its address, or by its name if the VM reports no address.
@@ -218,7 +219,7 @@ func (o *outage) addUndrained(t tenant) {
 // isMovedNode reports whether a tenant is a node that its Spec has on another host.
 func (o *outage) isMovedNode(t tenant) bool {
 	for _, other := range o.st.Desired.Others {
-		if g := other.Spec.Guests[t.marked]; g != nil && t.owner == nil {
+		if g := other.Spec.Guests[t.marked]; g != nil {
 			return g.K3s != nil && g.Host != t.Host && o.st.Desired.Guests[t.marked].Host != t.Host
 		}
 	}

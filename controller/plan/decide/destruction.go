@@ -33,7 +33,10 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 	now := what == forRecreation || what == forDeletion
 	if now {
 		limit = safetyLimit(p, g, named)
-		f.Add(cmp.Or(p.CheckDeclared(g), checkOutage(p, Decision{Guest: g, Kind: Recreate, Disrupts: StopsVM})))
+		f.Add(p.CheckDeclared(g)) // also for a stopped guest, whose Node would stay behind
+	}
+	if now || what == forRestore {
+		f.AddOnce(checkOutage(p, Decision{Guest: g, Kind: Recreate, Disrupts: StopsVM}))
 	}
 	f.Add(limit)
 	checkContents(p, g, named, &f)

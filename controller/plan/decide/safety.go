@@ -98,7 +98,7 @@ func admitOutage(p *planner, d *Decision) blocker.Reason {
 
 // skipsDrain reports whether a decision stops a working node while Kubernetes cannot drain it.
 func skipsDrain(p *planner, d *Decision) bool {
-	if d.Guest == nil || d.EtcdFull || p.Cluster.HasQuorum() {
+	if d.Guest == nil || p.Cluster.HasQuorum() {
 		return false
 	}
 	return p.InCluster(d.Guest) && !d.Guest.IsDown() && drainVia(p, d.Guest) == nil

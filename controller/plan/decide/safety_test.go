@@ -1,0 +1,41 @@
+package decide
+
+import (
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func plannerForOneHost(want assess.Desired) *planner {
+	want.Spec = &spec.Spec{Hosts: map[string]*spec.Host{"pve1": {Name: "pve1", Enabled: true}}}
+	return newPlanner(assess.Of(want, assess.Observed{}, time.Time{}))
+}
+
+func TestLedgerRefusesAnUnsafeDecisionThatNoRuleHasChecked(t *testing.T) {
+	found := &homelabv1.HostInspection{
+		Votes:     &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: 2, Needed: 2},
+		Watchdogs: &homelabv1.Watchdogs{Armed: []string{"pve2"}},
+	}
+	p := plannerForOneHost(assess.Desired{
+		Operation:  &assess.Operation{Kind: assess.OpHostTurn, Host: "pve1"},
+		Inspection: assess.Inspection{Hosts: map[string]*homelabv1.HostInspection{"pve1": found}},
+	})
+
+	p.add(Decision{Kind: Stop, Disrupts: StopsVM, Guest: &assess.Guest{Name: "web", Want: &spec.Guest{Host: "pve1"}}})
+	p.add(Decision{Kind: Reboot, Details: Details{Host: p.Fleet.Hosts["pve1"]}})
+
+	if !p.idle() || len(p.result.Notes) != 2 {
+		t.Errorf("got decisions %v and notes %v, want two refusals", p.result.Decisions, p.result.Notes)
+	}
+}
+
+func TestAllWorkOfHealCountsAsARepair(t *testing.T) {
+	p := plannerForOneHost(assess.Desired{HealOnly: true})
+	if got := requestFor(p, &Decision{Kind: Recreate, Guest: &assess.Guest{}}); got != forRepair {
+		t.Errorf("got request %d, want %d", got, forRepair)
+	}
+}
