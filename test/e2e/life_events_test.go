@@ -330,7 +330,7 @@ func (l *life) draw() lifeEvent {
 	one, two := mishaps[l.random.IntN(len(mishaps))], mishaps[l.random.IntN(len(mishaps))]
 	switch l.random.IntN(9) {
 	case 0, 1:
-		all := slices.Concat(episodes, maintenanceEpisodes)
+		all := slices.Concat(episodes, maintenanceEpisodes, hazardEpisodes)
 		return all[l.random.IntN(len(all))]
 	case 2, 3:
 		return lifeEvent{wish.name + " during " + one.begin, func(l *life) { l.during(wish, one) }}

@@ -28,7 +28,7 @@ func (l *life) settle() (typed int) {
 		if plan.exit == 0 && !unapplied {
 			name, unapplied, plan = trialSpec, l.trial.unapplied, l.hlctl("plan", "-o", "json", "--prune", "-f", l.trial.file)
 		}
-		if plan.exit == 0 && !unapplied && l.isWell() {
+		if plan.exit == 0 && !unapplied && l.isWell() && l.isIdle() {
 			return true, ""
 		}
 		var status statusDoc
@@ -60,6 +60,13 @@ func (l *life) settle() (typed int) {
 		check()
 	}
 	return typed
+}
+
+// isIdle reports whether the controller answers, and neither runs nor is about to resume anything. The fleet can look well between
+// two stages of an update.
+func (l *life) isIdle() bool {
+	var status statusDoc
+	return json.Unmarshal([]byte(l.hlctl("status", "-o", "json").stdout), &status) == nil && !status.goesOn()
 }
 
 // goesOn reports whether a run is in progress, or a goal will continue by itself.
