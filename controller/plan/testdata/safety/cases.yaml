@@ -175,7 +175,7 @@ scenes:
   storage/paused: {only: [restart], seen/pve1: {vms: {cp-1: {power: paused}}}}
   storage/hangs:
     only: [restart]
-    seen/pve1: {vms: {cp-1: {guest_agent: "no: timeout", process: "yes"}}, looks: {cp-1: {ssh: "no: timeout", guest_agent: "no: timeout", booted: "no"}}}
+    seen/pve1: {vms: {cp-1: {guest_agent: "no: timeout", process: "yes"}}, looks: {cp-1: {ssh: "no: timeout", ssh_why: timeout, guest_agent: "no: timeout", booted: "no"}}}
     history: {cp-1: [{signal: silent, since: "13:00"}, {signal: well, since: "09:00", last: "12:59"}]}
   storage/start-order:
     only: [reboot]
