@@ -19,6 +19,7 @@ use_unit() {
 }
 
 search_units() {
+	# shellcheck disable=SC2034
 	searched=true
 	# shellcheck disable=SC2013 # the names of units have no spaces
 	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
