@@ -174,6 +174,7 @@ scenes:
   storage/protected: {only: [drain, reboot], seen/pve1: {vms: {cp-1: {ha_managed: true}}}}
   storage/paused: {only: [restart], seen/pve1: {vms: {cp-1: {power: paused}}}}
   storage/hangs:
+    cluster: {nodes: {nodes: {cp-1: {ready: "no"}}}, etcd: {members: {cp-1: {healthy: "no"}}}}
     only: [restart]
     seen/pve1: {vms: {cp-1: {guest_agent: "no: timeout", process: "yes"}}, looks: {cp-1: {ssh: "no: timeout", ssh_why: timeout, guest_agent: "no: timeout", booted: "no"}}}
     history: {cp-1: [{signal: silent, since: "13:00"}, {signal: well, since: "09:00", last: "12:59"}]}
