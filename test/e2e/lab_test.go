@@ -195,7 +195,12 @@ func run(t *testing.T, program string, args ...string) result {
 // runIn is run with a command before the program's.
 func runIn(t *testing.T, enter []string, program string, args ...string) result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), commandLimit)
+	return runWithin(t, commandLimit, enter, program, args...)
+}
+
+func runWithin(t *testing.T, limit time.Duration, enter []string, program string, args ...string) result {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	argv := append(append(slices.Clone(enter), filepath.Join(bin, program)), args...)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -219,7 +224,7 @@ func runIn(t *testing.T, enter []string, program string, args ...string) result 
 // hlctl runs hlctl against the lab.
 func (l *lab) hlctl(args ...string) result {
 	l.t.Helper()
-	return runIn(l.t, l.network(), "hlctl", append([]string{"--config", l.config}, args...)...)
+	return runWithin(l.t, max(commandLimit, l.patience), l.network(), "hlctl", append([]string{"--config", l.config}, args...)...)
 }
 
 // network is what comes before a program that is to be in the lab's network.

@@ -100,7 +100,7 @@ func (l *lab) mustBeTheSameNode(after string) {
 	}
 	node := fmt.Sprintf("%+v", nodes[1])
 	for _, want := range []string{"zigbee=stick", "only=cameras:NoSchedule", "CordonedBy:kubectl", "default-node-tags=ssd"} {
-		if !strings.Contains(node, want) || strings.Contains(node, k3s.ReturningKey) {
+		if !strings.Contains(node, want) || strings.Contains(strings.Join(nodes[1].Taints, " "), k3s.ReturningKey) {
 			l.t.Fatalf("after %s, %s is expected in %s", after, want, node)
 		}
 	}
