@@ -51,8 +51,8 @@ func resumeCommand(env *command.Env) *cobra.Command {
 parked: its recreation failed several times, so homelab stopped trying. Without a
 pause, it dismisses a failed command that you do not want to finish.
 
-With NAMESPACE/NAME, it accepts the present number of Ready pods as normal for a workload
-that has not recovered from a drain. Later drains protect those pods.`,
+With NAMESPACE/NAME, it accepts the present number of Ready pods as normal for a
+workload that has not recovered from a drain. Later drains protect those pods.`,
 		Example: "  hlctl resume\n  hlctl resume k3s-2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.Connect(cmd.Context())
