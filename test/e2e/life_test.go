@@ -120,7 +120,7 @@ func newLife(t *testing.T, seed uint64) *life {
 		names: [5]string{"k3s-1", "k3s-2", "k3s-3", "k3s-4", "files"}, replaced: map[int]bool{}, drawn: map[string]bool{},
 		pool: pool{count: 1, places: map[string]string{}, written: map[string]bool{}},
 	}
-	l.patience = settleLimit
+	l.patience = 2 * settleLimit // the shutdown of a hung guest alone takes three minutes
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach %s", l.dir, strings.Join(flags, " "))
 	l.spec = l.hasty(l.spec, func(d doc) {
 		data := []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}

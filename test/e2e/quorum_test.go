@@ -16,6 +16,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 // etcd is the tests' own look at the cluster's etcd, past all that is tested.
@@ -53,8 +55,13 @@ func (l *lab) etcdWith(file func(name string) []byte) *etcd {
 // through is a client that asks only the server guest k3s-n.
 func (e *etcd) through(n int) *clientv3.Client {
 	e.l.t.Helper()
+	// After a long outage, gRPC would wait up to two minutes before it connects again.
+	reconnect := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 5 * time.Second}
+	reconnect.Backoff.MaxDelay = 2 * time.Second
+
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{fmt.Sprintf("https://%s.%d:2379", e.l.net, 100+n)}, TLS: e.tls, Logger: zap.NewNop(), DialTimeout: 2 * time.Second,
+		DialOptions: []grpc.DialOption{grpc.WithConnectParams(reconnect)},
 	})
 	if err != nil {
 		e.l.t.Fatal(err)
