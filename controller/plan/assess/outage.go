@@ -20,6 +20,8 @@ type Shutdown struct {
 	Migrating []*Guest
 	// Guests are the guests that homelab stops itself.
 	Guests []*Guest
+	// LeavesOff reports whether the same command leaves a guest off. It is nil unless the command stops or destroys guests.
+	LeavesOff func(*Guest) bool
 	// KeepsVM is true if only k3s stops. Reboots is true if the machines boot again from the same disks.
 	KeepsVM, Reboots bool
 	// NeedsQuorum is true if one of two servers might not come back from a pause of its cluster.

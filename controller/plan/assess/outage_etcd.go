@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -26,13 +27,36 @@ func (o *outage) addEtcdWithout(g *Guest) {
 	oneOfTwo := l.First && g.Situation == Booted
 	switch off := restingVoters(st); {
 	case unknownToCluster:
+	case o.LeavesOff != nil && l.Votes() && !why.Blocks():
+		o.addStoppedMember(g, l.Member)
 	case onlyServer, oneOfTwo && !o.NeedsQuorum:
-		o.add(ClusterPause, "", blocker.Refused("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
+		o.add(ClusterPause, "", blocker.Refused("Kubernetes does not answer while it "+o.absence()+", because it has fewer than three servers"))
 	case len(off) > 0:
 		o.add(EtcdQuorum, "", why.With(remediation.Start.To("first start the servers that are off", off...)))
 	default:
 		o.add(EtcdQuorum, "", why)
 	}
+}
+
+func (o *outage) absence() string {
+	if o.LeavesOff != nil {
+		return "is off"
+	}
+	return "restarts"
+}
+
+// addStoppedMember adds what etcd loses with a server that stays off, together with the other servers of the same command.
+func (o *outage) addStoppedMember(g *Guest, member *homelabv1.EtcdMember) {
+	others := slices.DeleteFunc(slices.Clone(o.st.Quorum.Voters), func(s *Guest) bool { return s.Name == g.Name || !o.LeavesOff(s) })
+	left := o.st.Quorum.Without(others).Down(member)
+
+	hazard := Caution
+	text := "it still counts as a voter when it is off (" + left.Afterwards() + ")"
+	if !left.Holds() {
+		hazard = EtcdQuorum
+		text += ": the cluster loses its quorum and stops"
+	}
+	o.add(hazard, "", blocker.Refused(text).With(remediation.Remove.To("to remove it from the cluster first", g.Name)))
 }
 
 // restingVoters returns the voters that were stopped on purpose, and may be started.

@@ -11,14 +11,7 @@ const disksHang = "\nthese keep running, and their disks hang without it: "
 
 // addStoragesOf adds the storages that a guest serves to VMs which keep running.
 func (o *outage) addStoragesOf(g *Guest) {
-	op := o.st.Desired.Operation
-	keepsRunning := func(r *Instance) bool {
-		if r.Guest == nil || !op.Is(OpStop, OpDestroy) {
-			return true
-		}
-		return len(op.On()) > 0 && !op.Names(r.Guest.Name)
-	}
-
+	keepsRunning := func(r *Instance) bool { return r.Guest == nil || o.LeavesOff == nil || !o.LeavesOff(r.Guest) }
 	for _, s := range o.st.ServicesOf(g.Host) {
 		if users := s.NameUsers(keepsRunning); users != "" && hasGuest(o.Guests, s.By) {
 			o.add(StorageLoss, s.Storage, blocker.Refused(servedBy(g.Host, s)+disksHang+users))

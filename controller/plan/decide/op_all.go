@@ -74,11 +74,12 @@ func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 			}
 		}
 	}
-	for _, h := range p.Fleet.Order {
-		for _, s := range p.ServicesOf(h) {
-			users := s.NameUsers(func(r *assess.Instance) bool { return !slices.Contains(stop, r.Guest) })
-			if users != "" && s.By != nil && slices.Contains(stop, s.By.Guest) {
-				keep(s.By.Guest, "it serves the disks of "+users)
+
+	leavesOff := func(g *assess.Guest) bool { return slices.Contains(stop, g) }
+	for _, g := range stop {
+		for _, r := range p.OutageOf(assess.Shutdown{Guests: []*assess.Guest{g}, LeavesOff: leavesOff, IgnoresEtcd: true}) {
+			if r.Hazard == assess.StorageLoss {
+				keep(g, r.Why.Text)
 			}
 		}
 	}

@@ -117,12 +117,17 @@ func shutdownOf(p *planner, d *Decision) assess.Shutdown {
 	}
 
 	down := assess.Shutdown{Guests: []*assess.Guest{g}, KeepsVM: d.Disrupts != StopsVM && d.Kind != Reset}
+	op := p.Desired.Operation
+	if op.Is(assess.OpStop, assess.OpDestroy) {
+		down.LeavesOff = func(other *assess.Guest) bool { return len(op.On()) == 0 || op.Names(other.Name) }
+	}
+
 	switch d.Kind {
 	case Recreate, Delete, Undo, Remove, SetAside, Wipe:
 		down.IgnoresEtcd = true // the guest leaves its cluster, for which mayLeave is stricter
 	case Stop:
-		down.Reboots = p.Desired.Operation.Is(assess.OpRestart)
-		down.IgnoresEtcd = true // see warnOfStoppedVoter
+		down.Reboots = op.Is(assess.OpRestart)
+		down.IgnoresEtcd = !op.Is(assess.OpStop) || d.PausesCluster
 	case Follow:
 		down.IgnoresEtcd = !p.HealthyVoter(g)
 		down.NeedsQuorum = true

@@ -42,7 +42,7 @@ var safetyPolicy = map[assess.Hazard][requestKinds]response{
 	assess.BlockedKernel: {warn, skip, deferRestart, warn, hostReboot: refuse, warn},
 	assess.ProxmoxQuorum: {hostDrain: warn, hostReboot: warn},
 	assess.HAReset:       {hostDrain: refuse, hostReboot: refuse},
-	assess.Caution:       {hostDrain: warn, hostReboot: warn},
+	assess.Caution:       {hostDrain: warn, hostReboot: warn, emergencyExit: warn},
 }
 
 // requestFor classifies the request to take down a guest, or the operation's host.
