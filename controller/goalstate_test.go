@@ -126,11 +126,7 @@ func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 		f.agents["pve1"].switchOff()
 		f.powerOff(f.agents["pve3"].vms[213])
 	})
-	saysHealWaits := func() bool {
-		all := problem.Of(must(c.client.Status(t.Context(), &controllerv1.StatusRequest{})), c.Now())
-		return slices.ContainsFunc(all, func(p problem.Problem) bool { return strings.Contains(p.Detail, "heal waits") })
-	}
-	if !saysHealWaits() {
+	if !c.saysHealWaits(t) {
 		t.Error("the status does not say that heal waits for the interrupted update")
 	}
 
@@ -138,8 +134,13 @@ func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 		f.clock.advance(time.Minute)
 		c.reconcileOnce(t)
 	}
-	if run := c.listed(t)[0]; run.GetBy() != reconcile.ByHeal || saysHealWaits() {
-		t.Errorf("last run %v, heal waits: %t; want a run of heal", run, saysHealWaits())
+	if run := c.listed(t)[0]; run.GetBy() != reconcile.ByHeal || c.saysHealWaits(t) {
+		t.Errorf("last run %v, heal waits: %t; want a run of heal", run, c.saysHealWaits(t))
 	}
 	c.mustHaveProblem(t, "goal-interrupted", true)
+}
+
+func (c *running) saysHealWaits(t *testing.T) bool {
+	all := problem.Of(must(c.client.Status(t.Context(), &controllerv1.StatusRequest{})), c.Now())
+	return slices.ContainsFunc(all, func(p problem.Problem) bool { return strings.Contains(p.Detail, "heal waits") })
 }

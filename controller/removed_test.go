@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/records"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -62,6 +63,10 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	if got := c.shown(t, "pve3"); got.GetState() != homelabv1.HostState_HOST_STATE_ONLINE {
 		t.Fatalf("before: %v", got)
 	}
+	removed := records.HostMachine("pve3")
+	if err := c.Store.Maintenance.Change(t.Context(), removed, func(m *records.Maintenance) { m.State = records.UpdateDone }); err != nil {
+		t.Fatal(err)
+	}
 	c.revokeAgent(t, f, "pve2")
 	c.revokeAgent(t, f, "pve3")
 	// Both are alive in the gossip still, and pve2's agent runs on.
@@ -74,6 +79,9 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	// The last that was seen of it is forgotten, so that its VMIDs are free; also by a
 	// controller that starts afresh.
 	c.watcher.ObserveHosts(t.Context(), nil)
+	if m, kept := must(c.Store.Maintenance.All(t.Context()))[removed]; kept {
+		t.Errorf("pve3 has the maintenance record %+v; want none", m)
+	}
 	for range 2 {
 		hosts, err := c.Store.Hosts.All(context.Background())
 		if err != nil {

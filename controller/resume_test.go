@@ -124,6 +124,10 @@ func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) 
 	if ids := c.problems(t); !slices.Contains(ids, "restore-unfinished") || slices.Contains(ids, "goal-interrupted") || len(c.listed(t)) != runs {
 		t.Fatalf("after Ctrl-C: problems %v, last run %v", ids, c.listed(t)[0])
 	}
+	if !c.saysHealWaits(t) {
+		t.Error("the status does not say that heal waits for the restore")
+	}
+
 	req.GoalId = "again"
 	c.ask(t.Context(), req).did(t)
 	if len(c.problems(t)) > 0 || !f.ran("restore") {
