@@ -41,9 +41,16 @@ func (s *server) workloadRoutes(mux *http.ServeMux) {
 		add:    (*workloads).addDeployment,
 		remove: func(w *workloads, d *deployment, _ time.Time) { w.Deployments = without(w.Deployments, d.Meta.key()) },
 	}.register(mux)
+	workloadAPI[*service]{
+		server: s, resource: "services", kind: "Service",
+		all:    func(w *workloads) []*service { return w.Services },
+		add:    (*workloads).addService,
+		remove: func(w *workloads, o *service, _ time.Time) { w.Services = without(w.Services, o.Meta.key()) },
+	}.register(mux)
 	workloadAPI[*deployment]{server: s, resource: "replicasets", kind: "ReplicaSet", all: (*workloads).replicaSets}.register(mux)
 	workloadAPI[*deployment]{server: s, resource: "statefulsets", kind: "StatefulSet", all: (*workloads).statefulSets}.register(mux)
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods/{name}/eviction", s.forAdmins("pods", s.evictPod))
+	mux.HandleFunc("PATCH /api/v1/namespaces/{ns}/pods/{name}", s.forAdmins("pods", s.labelPod))
 	mux.HandleFunc("PATCH /apis/apps/v1/namespaces/{ns}/deployments/{name}", s.forAdmins("deployments", s.patchDeployment))
 	mux.HandleFunc("GET /lab/nodes/{name}/pods", s.authorized(s.podsOfNode))
 	mux.HandleFunc("GET /lab/pod-lists", s.forAdmins("pods", s.getPodLists))
@@ -202,6 +209,24 @@ func (s *server) evictPod(r *http.Request) (any, error) {
 	e.Options.DryRun = append(e.Options.DryRun, r.URL.Query()["dryRun"]...)
 	err := s.changeWorkloads(r.Context(), func(w *workloads, now time.Time) error { return w.evict(e, now) })
 	return status{"v1", "Status", "Success", "", "", http.StatusCreated}, err
+}
+
+func (s *server) labelPod(r *http.Request) (any, error) {
+	var patch labelPatch
+	if err := json.NewDecoder(r.Body).Decode(&patch); err != nil {
+		return nil, badRequest(err.Error())
+	}
+
+	var p *pod
+	err := s.changeWorkloads(r.Context(), func(w *workloads, _ time.Time) error {
+		p, _ = find(w.Pods, requestKey(r))
+		if p == nil {
+			return errMissing
+		}
+		patch.applyTo(&p.Meta)
+		return nil
+	})
+	return p, err
 }
 
 // deploymentPatch is what can change in a Deployment. An annotation without a value is removed.

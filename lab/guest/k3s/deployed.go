@@ -195,6 +195,18 @@ type labelPatch struct {
 	} `json:"metadata"`
 }
 
+func (patch labelPatch) applyTo(m *meta) {
+	if m.Labels == nil {
+		m.Labels = map[string]string{}
+	}
+	for key, value := range patch.Meta.Labels {
+		delete(m.Labels, key)
+		if value != nil {
+			m.Labels[key] = *value
+		}
+	}
+}
+
 func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource string) {
 	if !may(w, r, "") {
 		return
@@ -208,12 +220,7 @@ func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource 
 		if o.Meta.UID == "" {
 			return errMissing
 		}
-		for key, value := range patch.Meta.Labels {
-			delete(o.Meta.Labels, key)
-			if value != nil {
-				o.Meta.Labels[key] = *value
-			}
-		}
+		patch.applyTo(&o.Meta)
 		return nil
 	})
 	if err != nil {

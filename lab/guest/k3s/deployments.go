@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -15,6 +16,7 @@ const (
 	// annoLowestReady is the lowest number of Ready pods since a Deployment was first complete.
 	annoLowestReady = "lab.homelab/lowest-ready"
 
+	labelHash  = "pod-template-hash"
 	coreDNSKey = "kube-system/coredns"
 )
 
@@ -27,6 +29,10 @@ type deployment struct {
 	Spec       struct {
 		Replicas *uint16   `json:"replicas"`
 		Selector *selector `json:"selector,omitempty"`
+		Strategy struct {
+			Type          string          `json:"type,omitempty"`
+			RollingUpdate json.RawMessage `json:"rollingUpdate,omitempty"`
+		} `json:"strategy"`
 		Template struct {
 			Meta struct {
 				Labels      map[string]string `json:"labels,omitempty"`
@@ -65,7 +71,7 @@ func (d *deployment) replicaSet() *deployment {
 	set.Meta.Name += "-" + d.hash()
 	set.Meta.UID += "-set"
 	set.Meta.Owners = d.asOwner()
-	set.Meta.Labels = map[string]string{"pod-template-hash": d.hash()}
+	set.Meta.Labels = map[string]string{labelHash: d.hash()}
 	maps.Copy(set.Meta.Labels, d.Spec.Template.Meta.Labels)
 	return &set
 }
@@ -83,12 +89,34 @@ func (w *workloads) addDeployment(d *deployment, now time.Time) {
 	d.Kind = "Deployment"
 	d.Meta.stamp(now)
 	d.Spec.Replicas = cmp.Or(d.Spec.Replicas, new(uint16(1)))
+	d.Spec.Strategy.Type = cmp.Or(d.Spec.Strategy.Type, "RollingUpdate")
 	w.Deployments = append(w.Deployments, d)
+}
+
+func (d *deployment) podPrefix() string { return d.Meta.Name + "-" + d.hash() + "-" }
+
+func (d *deployment) hasReleased(p *pod) bool {
+	return p.Lab.Creator == "" && p.Meta.GenerateName == d.podPrefix()
+}
+
+// claimPods does what a ReplicaSet does: it releases the pods that its selector no longer matches, and adopts those that it does.
+func (w *workloads) claimPods(d *deployment) {
+	for _, p := range w.Pods {
+		switch matches := p.Meta.Labels[labelHash] == d.hash(); {
+		case !matches && p.Lab.Creator == d.Meta.UID:
+			p.Lab.Creator = ""
+			p.Meta.Owners = nil
+		case matches && d.hasReleased(p):
+			p.Lab.Creator = d.Meta.UID
+			p.Meta.Owners = d.replicaSet().asOwner()
+		}
+	}
 }
 
 // replicate creates the pods that a Deployment lacks, and deletes those beyond its replicas.
 func (w *workloads) replicate(d *deployment, now time.Time) {
 	crashes := d.Meta.Annotations[annoCrash] == "true"
+	w.claimPods(d)
 	pods := w.podsOf(d.Meta)
 	notReady := filter(pods, func(p *pod) bool { return !p.ready() })
 	for i, p := range append(filter(pods, (*pod).ready), notReady...) {
@@ -103,22 +131,23 @@ func (w *workloads) replicate(d *deployment, now time.Time) {
 	set := d.replicaSet()
 	for range d.replicas() - len(pods) {
 		m := meta{
-			Name: fmt.Sprintf("%s-%05d", set.Meta.Name, w.Serial), Namespace: d.Meta.Namespace,
-			Labels: set.Meta.Labels, Annotations: d.Spec.Template.Meta.Annotations, Owners: set.asOwner(),
+			Name: fmt.Sprintf("%s-%05d", set.Meta.Name, w.Serial), GenerateName: d.podPrefix(), Namespace: d.Meta.Namespace,
+			Labels: maps.Clone(set.Meta.Labels), Annotations: d.Spec.Template.Meta.Annotations, Owners: set.asOwner(),
 		}
 		w.addPod(&pod{Meta: m, Spec: d.Spec.Template.Spec, Lab: podRecord{Creator: d.Meta.UID, Crashes: crashes}}, now)
 	}
 }
 
-// count sets the Deployment's status and annoLowestReady from its pods.
-func (d *deployment) count(pods []*pod) {
+// count sets the Deployment's status and annoLowestReady from its pods. Released pods still answer requests.
+func (d *deployment) count(pods, released []*pod) {
 	d.Status.Generation = d.Meta.Generation
 	d.Status.Replicas = len(pods)
 	d.Status.Ready = countHealthy(pods)
 	lowest, err := strconv.Atoi(d.Meta.Annotations[annoLowestReady])
 	firstComplete := err != nil && d.Status.Ready == d.replicas()
-	if firstComplete || d.Status.Ready < lowest {
-		d.annotate(annoLowestReady, strconv.Itoa(d.Status.Ready))
+	serving := d.Status.Ready + countHealthy(released)
+	if firstComplete || serving < lowest {
+		d.annotate(annoLowestReady, strconv.Itoa(serving))
 	}
 }
 
@@ -140,7 +169,11 @@ func (w *workloads) deployCoreDNS(c cluster) {
 		NodeSelector: map[string]string{"kubernetes.io/os": "linux"},
 		Tolerations:  []toleration{{Key: "CriticalAddonsOnly", Operator: "Exists"}, {Key: labelControl, Operator: "Exists", Effect: "NoSchedule"}},
 		GraceSeconds: new(0),
-		Containers:   []container{{Name: "coredns", Image: "rancher/mirrored-coredns-coredns"}},
+		Containers:   []container{{Name: "coredns", Image: "rancher/mirrored-coredns-coredns", Readiness: &probe{}}},
 	}
 	w.addDeployment(d, c.now)
+
+	dns := &service{Meta: meta{Name: "kube-dns", Namespace: "kube-system"}}
+	dns.Spec.Selector = labels
+	w.addService(dns, c.now)
 }

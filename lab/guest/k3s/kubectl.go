@@ -303,7 +303,7 @@ func (k *kube) run(ctx context.Context, w []string) error {
 		}
 		return k.label(ctx, w[0], w[1:])
 	case "patch":
-		return k.patchNode(ctx, w[1:])
+		return k.mergePatch(ctx, w[1:])
 	case "taint":
 		return k.taint(ctx, w[1:])
 	case "cordon", "uncordon", "drain":
@@ -362,6 +362,10 @@ func kind(w []string) (string, []string) {
 		return "replicasets", names
 	case "statefulset", "statefulsets", "sts", "statefulset.apps", "statefulsets.apps":
 		return "statefulsets", names
+	case "service", "services", "svc":
+		return "services", names
+	case "daemonset.apps":
+		return "daemonsets", names
 	case "event", "events":
 		return "events", names
 	case "namespace", "namespaces", "ns":
@@ -488,7 +492,7 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
-	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "persistentvolumeclaims"}, res)
+	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "persistentvolumeclaims"}, res)
 	if !deletable || len(names) == 0 {
 		return errUnsupported
 	}

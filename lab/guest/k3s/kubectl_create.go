@@ -47,7 +47,7 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment"}, o.Kind) {
+	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service"}, o.Kind) {
 		return errUnsupported
 	}
 	singular := strings.ToLower(o.Kind)

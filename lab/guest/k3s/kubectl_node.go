@@ -19,17 +19,18 @@ func (k *kube) node(ctx context.Context, name string) (node, error) {
 	return decode[node](b)
 }
 
-// patchNode is "patch node NAME --type=merge -p JSON".
-func (k *kube) patchNode(ctx context.Context, w []string) error {
+// mergePatch is "patch node|pod NAME --type=merge -p JSON".
+func (k *kube) mergePatch(ctx context.Context, w []string) error {
 	res, names := kind(w)
-	if res != "nodes" || len(names) != 1 || k.patchType != "merge" || !json.Valid([]byte(k.patch)) {
+	supported := res == "nodes" || res == "pods"
+	if !supported || len(names) != 1 || k.patchType != "merge" || !json.Valid([]byte(k.patch)) {
 		return errUnsupported
 	}
-	path := "/api/v1/nodes/" + names[0] + "?fieldManager=" + url.QueryEscape(cmp.Or(k.manager, "kubectl-patch"))
+	path := k.path(res) + "/" + names[0] + "?fieldManager=" + url.QueryEscape(cmp.Or(k.manager, "kubectl-patch"))
 	if _, err := k.call(ctx, http.MethodPatch, path, json.RawMessage(k.patch)); err != nil {
 		return err
 	}
-	k.c.Printf("node/%s patched\n", names[0])
+	k.c.Printf("%s/%s patched\n", strings.TrimSuffix(res, "s"), names[0])
 	return nil
 }
 

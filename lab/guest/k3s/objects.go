@@ -13,19 +13,20 @@ import (
 
 // meta is the part of an object's metadata that is used here.
 type meta struct {
-	Name        string            `json:"name"`
-	Namespace   string            `json:"namespace,omitempty"`
-	UID         string            `json:"uid"`
-	Version     string            `json:"resourceVersion,omitempty"`
-	Created     time.Time         `json:"creationTimestamp"`
-	Deleted     *time.Time        `json:"deletionTimestamp,omitempty"`
-	Grace       *int              `json:"deletionGracePeriodSeconds,omitempty"`
-	Labels      map[string]string `json:"labels,omitempty"`
-	Annotations map[string]string `json:"annotations,omitempty"`
-	Finalizers  []string          `json:"finalizers,omitempty"`
-	Managed     []managedFields   `json:"managedFields,omitempty"`
-	Generation  int               `json:"generation,omitempty"`
-	Owners      []owner           `json:"ownerReferences,omitempty"`
+	GenerateName string            `json:"generateName,omitempty"`
+	Name         string            `json:"name"`
+	Namespace    string            `json:"namespace,omitempty"`
+	UID          string            `json:"uid"`
+	Version      string            `json:"resourceVersion,omitempty"`
+	Created      time.Time         `json:"creationTimestamp"`
+	Deleted      *time.Time        `json:"deletionTimestamp,omitempty"`
+	Grace        *int              `json:"deletionGracePeriodSeconds,omitempty"`
+	Labels       map[string]string `json:"labels,omitempty"`
+	Annotations  map[string]string `json:"annotations,omitempty"`
+	Finalizers   []string          `json:"finalizers,omitempty"`
+	Managed      []managedFields   `json:"managedFields,omitempty"`
+	Generation   int               `json:"generation,omitempty"`
+	Owners       []owner           `json:"ownerReferences,omitempty"`
 }
 
 // key identifies an object among those of its kind.

@@ -33,16 +33,18 @@ type podSpec struct {
 	Volumes       []json.RawMessage `json:"volumes,omitempty"`
 	RestartPolicy string            `json:"restartPolicy,omitempty"`
 	Priority      int               `json:"priority,omitempty"`
+	HostNetwork   bool              `json:"hostNetwork,omitempty"`
 	GraceSeconds  *int              `json:"terminationGracePeriodSeconds,omitempty"`
 	Containers    []container       `json:"containers,omitempty"`
 }
 
 type container struct {
-	Name      string `json:"name"`
-	Image     string `json:"image,omitempty"`
-	Readiness struct {
-		DelaySeconds int `json:"initialDelaySeconds"`
-	} `json:"readinessProbe,omitzero"`
+	Name      string          `json:"name"`
+	Image     string          `json:"image,omitempty"`
+	Ports     json.RawMessage `json:"ports,omitempty"`
+	Resources json.RawMessage `json:"resources,omitempty"`
+	Security  json.RawMessage `json:"securityContext,omitempty"`
+	Readiness *probe          `json:"readinessProbe,omitempty"`
 	Lifecycle struct {
 		PreStop struct {
 			Sleep struct {
@@ -50,6 +52,10 @@ type container struct {
 			} `json:"sleep"`
 		} `json:"preStop"`
 	} `json:"lifecycle,omitzero"`
+}
+
+type probe struct {
+	DelaySeconds int `json:"initialDelaySeconds"`
 }
 
 type podStatus struct {
@@ -150,7 +156,7 @@ func (p *pod) containerStatuses(now time.Time) []containerStatus {
 			s.State.Waiting.Message = fmt.Sprintf("back-off 10s restarting failed container=%s pod=%s_%s(%s)", c.Name, p.Meta.Name, p.Meta.Namespace, p.Meta.UID)
 		} else {
 			s.State.Running.Started = p.Lab.Started.Truncate(time.Second)
-			s.Ready = now.Sub(p.Lab.Started) >= seconds(c.Readiness.DelaySeconds)
+			s.Ready = c.Readiness == nil || now.Sub(p.Lab.Started) >= seconds(c.Readiness.DelaySeconds)
 		}
 		statuses = append(statuses, s)
 	}

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -22,7 +23,8 @@ func (t taint) toleratedBy(o toleration) bool {
 	return key && value && effect
 }
 
-// schedule binds each unbound pod of one Deployment to the open Node with the fewest of those pods.
+// schedule binds each unbound pod of one Deployment to the open Node with the fewest of those pods. As in kube-scheduler, the
+// effect PreferNoSchedule weighs more than that.
 func schedule(pods []*pod, c cluster) {
 	load := map[string]int{}
 	for _, p := range pods {
@@ -37,10 +39,16 @@ func schedule(pods []*pod, c cluster) {
 			p.Status.Conditions = []podCondition{c.unschedulable(p)}
 			continue
 		}
-		best := slices.MinFunc(open, func(a, b node) int { return load[a.Meta.Name] - load[b.Meta.Name] })
+		best := slices.MinFunc(open, func(a, b node) int {
+			return cmp.Or(p.untolerated(a)-p.untolerated(b), load[a.Meta.Name]-load[b.Meta.Name])
+		})
 		p.Spec.Node = best.Meta.Name
 		load[p.Spec.Node]++
 	}
+}
+
+func (p *pod) untolerated(n node) int {
+	return len(filter(n.Spec.Taints, func(t taint) bool { return !slices.ContainsFunc(p.Spec.Tolerations, t.toleratedBy) }))
 }
 
 // obstacle says in kube-scheduler's words why a Node does not take a pod, or returns "".

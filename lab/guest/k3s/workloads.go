@@ -11,6 +11,7 @@ type workloads struct {
 	Pods        []*pod        `json:"pods,omitempty"`
 	Deployments []*deployment `json:"deployments,omitempty"`
 	Budgets     []*budget     `json:"budgets,omitempty"`
+	Services    []*service    `json:"services,omitempty"`
 	Serial      int           `json:"serial,omitempty"` // of the next pod
 }
 
@@ -85,7 +86,7 @@ func (w *workloads) runPods(c cluster) {
 		p.run(c)
 	}
 	for _, d := range w.Deployments {
-		d.count(w.podsOf(d.Meta))
+		d.count(w.podsOf(d.Meta), filter(w.Pods, d.hasReleased))
 	}
 }
 
