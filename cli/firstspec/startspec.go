@@ -120,6 +120,7 @@ name: %s
 	networks := w.networks(d, hosts, f)
 	w.hosts(d, hosts, odd, f)
 	user := w.defaults(d, w.images(d), networks)
+	w.region(fleet, d, hosts, f)
 	w.guests(d, hosts, f)
 	w.cluster(d, user, f)
 	return []byte(strings.TrimRight(w.String(), "\n") + "\n")
@@ -302,11 +303,25 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 	return cmp.Or(user, "ubuntu")
 }
 
+func startsCluster(d *Dotenv, hosts []EnvHost, f *Found) bool {
+	return len(hosts) == 0 && d.Values["K3S_EXISTING_NODE_IP"] == "" && !f.mayHaveCluster()
+}
+
+// region writes k3s.region for a new cluster. The Nodes of an existing cluster may have such labels already.
+func (w *specText) region(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
+	if !startsCluster(d, hosts, f) {
+		return
+	}
+	w.put(0, true, "k3s:", "")
+	w.put(1, true, "region: "+yamlString(fleet), "each host is a zone, so pods can spread by host")
+	w.endSection()
+}
+
 // guests writes a cluster, and the VMs that were found as comments. If there may be a cluster already, the whole section is
 // commented out.
 func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 	before := w.String()
-	w.commented = len(hosts) > 0 || d.Values["K3S_EXISTING_NODE_IP"] != "" || f.mayHaveCluster()
+	w.commented = !startsCluster(d, hosts, f)
 	w.put(0, true, "guests:", "")
 	seen := w.envGuests(d, hosts, f)
 	if len(hosts) == 0 {
