@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/reconcile"
+	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -65,28 +66,62 @@ func (w *Watcher) Run(ctx context.Context) error {
 func (w *Watcher) watchHosts(ctx context.Context) error {
 	tick := time.NewTicker(w.ObserveEvery)
 	defer tick.Stop()
+	var halfway <-chan time.Time // between two ticks, so that heal learns of a crash sooner
 	var looked time.Time
-	eager := false // a Spec heals, or has an unfinished goal
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		case <-halfway:
+			if !w.anyVMHasStopped(ctx) {
+				continue
+			}
 		}
-		if w.fleet.Now().Sub(looked) < w.CheckEvery && !eager && !w.fleet.AnyUnhealthy() && w.Latest().GetRun() == 0 {
+
+		checkIsDue := w.fleet.Now().Sub(looked) >= w.CheckEvery || w.fleet.AnyUnhealthy() || w.Latest().GetRun() != 0
+		if w.isEager(ctx) {
+			halfway = time.After(w.ObserveEvery / 2)
+		} else if !checkIsDue {
 			w.observeKnown(ctx, nil)
 			continue
 		}
+
 		looked = w.fleet.Now()
 		views, err := w.check(ctx)
 		if !w.remember(ctx, err) || views[0].spec.Complete == nil {
 			continue
 		}
-		eager = slices.ContainsFunc(views, func(v view) bool { return v.spec.Complete.Heal == spec.HealAuto || v.spec.Goal != nil })
 		for _, v := range views {
 			w.reconciler.Reconcile(ctx, v.spec.Complete, v.state)
 		}
 	}
+}
+
+// isEager reports whether a Spec heals, or has an unfinished goal. The next check reports an error of the store.
+func (w *Watcher) isEager(ctx context.Context) bool {
+	set, err := w.fleet.Specs(ctx)
+	return err == nil && slices.ContainsFunc(set.Permanent(), func(s *specs.Spec) bool { return s.Heals() || s.Goal != nil })
+}
+
+// anyVMHasStopped observes the hosts, and reports whether fewer VMs run than in the published status.
+func (w *Watcher) anyVMHasStopped(ctx context.Context) bool {
+	published := w.Latest().GetHosts()
+	w.observeKnown(ctx, nil)
+
+	now := w.fleet.Observer.All()
+	return slices.ContainsFunc(published, func(h *homelabv1.HostStatus) bool {
+		return countRunning(now[h.GetName()].Observation.GetVms()) < countRunning(h.GetObservation().GetVms())
+	})
+}
+
+func countRunning(vms []*homelabv1.VirtualMachine) (running int) {
+	for _, vm := range vms {
+		if vm.GetPower() == homelabv1.Power_POWER_RUNNING {
+			running++
+		}
+	}
+	return running
 }
 
 // Check observes all hosts, looks into the guests, and notifies people of problems.
@@ -154,7 +189,7 @@ func (w *Watcher) ObserveHosts(ctx context.Context, names []string) {
 	w.observeKnown(ctx, names)
 }
 
-// observeKnown is ObserveHosts with the Specs as they were last read. Each check reads them, which is often enough.
+// observeKnown is ObserveHosts with the Specs as they were last read.
 func (w *Watcher) observeKnown(ctx context.Context, names []string) {
 	w.fleet.Observer.Observe(ctx, slices.DeleteFunc(w.fleet.Targets(ctx, nil), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
 	if w.remember(ctx, nil) && w.hostsChanged() {
