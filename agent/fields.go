@@ -52,6 +52,8 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Step.despite":           line,
 	"homelab.v1.Step.reason":            line,
 	"homelab.v1.Step.deletes":           line,
+	"homelab.v1.Step.lost_claims":       line,
+	"homelab.v1.Outage.lost_claims":     line,
 	"homelab.v1.Step.quorum":            line,
 	"homelab.agent.v1.StorageNeed.what": line,
 	"homelab.v1.Volume.volid":           line,

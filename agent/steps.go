@@ -38,6 +38,10 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 			return nil, err
 		}
 	}
+	if req.GetHandOverVip() != "" {
+		s.cluster.HandOverVIP(ctx, req, e)
+	}
+
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	emit := step.Emit(func(ev *homelabv1.Event) {

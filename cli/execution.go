@@ -30,7 +30,7 @@ type execution struct {
 	plan       *homelabv1.Plan // the plan to confirm
 	guests     []*controllerv1.GuestStatus
 	start      time.Time
-	overrides  overrides
+	remarks    remarks
 	// carriesGoals is false for a controller that runs only one part for each request.
 	carriesGoals bool
 }

@@ -88,7 +88,7 @@ func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64
 	defer out.cutOff()
 	for {
 		resp, err := stream.Recv()
-		e.overrides.carryInto(resp.GetRecord().GetSummary())
+		e.remarks.carryInto(resp.GetRecord().GetSummary())
 		switch record := resp.GetRecord(); {
 		case errors.Is(err, io.EOF):
 			return nil, io.ErrUnexpectedEOF

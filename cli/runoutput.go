@@ -27,8 +27,8 @@ type runOutput struct {
 	// tried are the repairs that earlier parts tried in vain, by guest.
 	tried map[string][]string
 	// earlier is the summary of the first earlier part that left something undone, which no later part repeats.
-	earlier   *homelabv1.Summary
-	overrides *overrides
+	earlier *homelabv1.Summary
+	remarks *remarks
 	// run is the number of the current part, and rebooting is true from the start of a host's reboot until the next part has a plan.
 	run       int64
 	rebooting bool
@@ -39,19 +39,21 @@ type runOutput struct {
 	maintenance   *show.Maintenance
 }
 
-// overrides are those of all parts of a goal so far.
-type overrides []*homelabv1.Override
+// remarks is what the summaries of all parts of a goal have said about applications so far.
+type remarks struct{ homelabv1.Summary }
 
 // carryInto adds them to the summary of the next part, because scripts read only the last. sum may be nil.
-func (all *overrides) carryInto(sum *homelabv1.Summary) {
+func (all *remarks) carryInto(sum *homelabv1.Summary) {
 	if sum != nil {
-		*all = append(*all, sum.GetOverrides()...)
-		sum.Overrides = *all
+		all.Overrides = append(all.Overrides, sum.GetOverrides()...)
+		all.Replicated = append(all.Replicated, sum.GetReplicated()...)
+		sum.Overrides = all.GetOverrides()
+		sum.Replicated = all.GetReplicated()
 	}
 }
 
 func newRunOutput(e *execution) *runOutput {
-	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, overrides: &e.overrides}
+	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, remarks: &e.remarks}
 	o.isMaintenance = e.request.outlastsController
 	if isShown(e.plan) {
 		o.shown = e.plan
@@ -104,7 +106,7 @@ func (o *runOutput) cutOff() {
 func (o *runOutput) end() {
 	o.cutOff()
 	if o.maintenance != nil {
-		o.maintenance.ReportSoFar(*o.overrides)
+		o.maintenance.ReportSoFar(&o.remarks.Summary)
 	}
 }
 
@@ -139,7 +141,7 @@ func (o *runOutput) endPart(sum *homelabv1.Summary) {
 	}
 	o.maintenance.Add(o.state, sum)
 	if !sum.GetContinues() {
-		o.maintenance.Report(o.decisive(), *o.overrides, took)
+		o.maintenance.Report(o.decisive(), &o.remarks.Summary, took)
 	}
 }
 
@@ -166,7 +168,7 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 		o.rebooting = false
 		o.replan(part.Plan)
 	case *controllerv1.ApplyResponse_Summary:
-		o.overrides.carryInto(part.Summary)
+		o.remarks.carryInto(part.Summary)
 		o.endPart(part.Summary)
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
 			fmt.Fprintln(o.printer.Out, advice)

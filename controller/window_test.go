@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/workload"
+	wt "github.com/homeiac/homelab/internal/workload/workloadtest"
 )
 
 // withOpenWindow adds a daily window that has opened an hour ago, and closes in two.
@@ -91,4 +94,27 @@ func TestThePlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
 			t.Errorf("new %v: %s", isNew, notes)
 		}
 	}
+}
+
+func TestWindowDefersARestartTwiceForAWorkload(t *testing.T) {
+	t.Parallel()
+	const ofDB = "metadata: {ownerReferences: [{kind: StatefulSet, name: db}]}"
+	f, c := maintainable(t, withOpenWindow(fleettest.Spec(3)))
+	f.changeApps(func(apps *fakePods) {
+		apps.pods = []*workload.Pod{wt.Pod("db-0", "k3s-1", ofDB), wt.Pod("db-1", "k3s-2", ofDB), wt.Pod("db-2", "k3s-3", ofDB, wt.Crashing)}
+	})
+	f.offerKernel("k3s-1")
+
+	for window, want := range []bool{false, false, true} {
+		c.reconcileOnce(t)
+		c.reconcileOnce(t) // a snapshot may have had the lock
+		if got := f.sent("stop"); got != want {
+			t.Fatalf("window %d has restarted the node: %t; want %t; last run: %v", window+1, got, want, c.listed(t)[0])
+		}
+		f.clock.advance(day)
+	}
+
+	f.offerKernel("k3s-2")
+	c.ask(t.Context(), updateOf()).did(t)
+	f.mustBeBehind()
 }

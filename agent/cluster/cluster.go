@@ -43,6 +43,7 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_INIT:     s.start,
 		homelabv1.Action_ACTION_RESTORE:  s.restore,
 		homelabv1.Action_ACTION_ADMIT:    s.admit,
+		homelabv1.Action_ACTION_SETTLE:   s.settle,
 		homelabv1.Action_ACTION_JOIN:     s.join,
 		homelabv1.Action_ACTION_VERIFY:   s.verify,
 		homelabv1.Action_ACTION_SOAK:     s.soak,

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -19,7 +18,7 @@ const longestAttempt = 20 * time.Second
 
 // podAPI is Kubernetes, as far as an eviction needs it. Each call may fail, and may be repeated.
 type podAPI interface {
-	read(ctx context.Context, moved []*homelabv1.Workload) (*workload.Cluster, error)
+	read(ctx context.Context, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error)
 	// change runs a script that changes the named Node or pod.
 	change(ctx context.Context, verb, name, script string) error
 }
@@ -83,64 +82,6 @@ func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, look func
 	})
 }
 
-// moveReplicas evicts the replicas that must go ahead, each when the successor of the one before is Ready. It returns ErrRefused
-// if a successor does not get Ready, and the workload keeps its remaining pods.
-func (ev *eviction) moveReplicas(ctx context.Context) error {
-	moved := slices.Clone(ev.req.GetWorkloads())
-	if len(moved) == 0 {
-		return nil
-	}
-	away := ev.req.GetOutage().GetNodes()
-	began := time.Now()
-	var first *workload.Cluster // before the first eviction
-	var pace workload.EvictionPlan
-	err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (finding, error) {
-		c, err := ev.api.read(ctx, moved)
-		if err != nil {
-			return finding{}, err
-		}
-		if first != nil {
-			moved = slices.DeleteFunc(moved, func(w *homelabv1.Workload) bool { return c.Returned(w, away, first) })
-		}
-		pace = c.PlanEvictions(moved, away)
-		if !c.Cordoned(away) {
-			return finding{}, errdefs.Errorf(errdefs.ErrRefused, "a Node that goes down still takes pods")
-		}
-		if first == nil {
-			first = c
-		}
-		return ev.follow(ctx, pace), nil
-	})
-	if err != nil {
-		return err
-	}
-	if len(pace.Await) > 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "its other pods stay, because %s", workload.NotBack(pace.Await, time.Since(began)))
-	}
-	for _, s := range pace.NoRoom {
-		ev.emit.Warn("no other Node has room, so this is down for now: " + workload.Describe(s))
-	}
-	return nil
-}
-
-// follow evicts the pods that go ahead. One that a webhook keeps is left to kubectl drain in the end, which reports it.
-func (ev *eviction) follow(ctx context.Context, pace workload.EvictionPlan) finding {
-	found := finding{done: pace.Done(), underWay: workload.AnyStarting(pace.Await)}
-	for _, p := range pace.Evict {
-		err := ev.api.change(ctx, "evict", p.Path(), k3s.EvictScript(p.Metadata.Namespace, p.Metadata.Name, p.Metadata.UID))
-		if err != nil {
-			found.text = err.Error()
-			continue
-		}
-		found.underWay = true
-		found.text = "pod " + p.Path() + " goes first"
-	}
-	if len(pace.Await) > 0 {
-		found.text = workload.WaitingFor(pace.Await)
-	}
-	return found
-}
-
 // evictAll repeats kubectl drain until the pods are gone, or the time is over. It returns those that stay, and why. It returns an
 // error if they are unknown.
 func (ev *eviction) evictAll(ctx context.Context) (staying workload.RemainingPods, why string, err error) {
@@ -152,7 +93,7 @@ func (ev *eviction) evictAll(ctx context.Context) (staying workload.RemainingPod
 			staying = workload.RemainingPods{}
 			return finding{done: true}, nil
 		}
-		c, err := ev.api.read(ctx, nil)
+		c, err := ev.api.read(ctx, nil, []string{node})
 		if err != nil {
 			return finding{}, err
 		}
@@ -177,7 +118,7 @@ func (ev *eviction) awaitSuccessors(ctx context.Context) error {
 		return nil
 	}
 	return ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (finding, error) {
-		c, err := ev.api.read(ctx, moved)
+		c, err := ev.api.read(ctx, moved, nil)
 		if err != nil {
 			return finding{}, err
 		}

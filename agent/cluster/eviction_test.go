@@ -31,6 +31,8 @@ type shop struct {
 	a, b        string        // the states of the Nodes
 	silence     time.Duration // how long the API does not answer at first
 	webhook     bool          // a webhook denies all evictions
+	surges      bool          // it has a probe and a Service
+	staleTaint  time.Duration // how long b still has the taint of its cordon
 
 	began  time.Time
 	pods   []*replica
@@ -40,6 +42,7 @@ type shop struct {
 type replica struct {
 	name, node, state string
 	ready, evicted    time.Time
+	mark              string // wt.Released, or empty
 }
 
 func (r *replica) serves() bool {
@@ -58,7 +61,7 @@ func (s *shop) ready() int {
 
 var errSilent = errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 
-func (s *shop) read(context.Context, []*homelabv1.Workload) (*workload.Cluster, error) {
+func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload.Cluster, error) {
 	if time.Since(s.began) < s.silence {
 		return nil, errSilent
 	}
@@ -67,12 +70,18 @@ func (s *shop) read(context.Context, []*homelabv1.Workload) (*workload.Cluster, 
 		switch {
 		case s.gone(r):
 		case !r.evicted.IsZero():
-			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, wt.Terminating(r.evicted.Add(s.grace))))
+			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, r.mark, wt.Terminating(r.evicted.Add(s.grace))))
 		case r.serves():
-			c.Pods = append(c.Pods, wt.Pod(r.name, r.node))
+			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, r.mark, wt.Probed))
 		default:
 			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, wt.Starting, r.state))
 		}
+	}
+	if time.Since(s.began) < s.staleTaint {
+		c.Nodes[1] = wt.Node("b", "spec: {taints: [{key: node.kubernetes.io/unschedulable, effect: NoSchedule}]}")
+	}
+	if s.surges {
+		wt.Expose(c, "shop", s.here+s.there)
 	}
 	if s.needs > 0 {
 		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.ready(), s.here+s.there)}
@@ -86,6 +95,16 @@ func (s *shop) change(_ context.Context, verb, name, _ string) error {
 		return errSilent
 	case s.webhook:
 		return errors.New("admission webhook denied the request")
+	case verb == "taint":
+		return nil
+	case verb == "release":
+		s.pods[0].mark = wt.Released
+		s.replace()
+		return nil
+	case verb == "restore":
+		s.pods[0].mark = ""
+		s.pods = s.pods[:1]
+		return nil
 	}
 	var err error
 	for _, r := range s.pods {
@@ -105,6 +124,12 @@ func (s *shop) evict(r *replica) {
 	}
 	r.evicted = time.Now()
 	s.lowest = min(s.lowest, s.ready())
+	if r.mark == "" {
+		s.replace()
+	}
+}
+
+func (s *shop) replace() {
 	switch {
 	case s.returns:
 		s.add("a", "", s.start)
@@ -126,7 +151,7 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 	}
 	s.lowest = s.ready()
 	req := &agentv1.RunRequest{
-		Step: &homelabv1.Step{Guest: "a", Through: "b"}, Member: &homelabv1.MemberRef{Node: "a"}, Outage: &homelabv1.Outage{Nodes: []string{"a"}},
+		Step: &homelabv1.Step{Guest: "a", Through: "b"}, Member: &homelabv1.MemberRef{Node: "a"}, Outage: &homelabv1.Outage{Nodes: []string{"a"}, Surges: true},
 		Workloads: []*homelabv1.Workload{wt.Moved("shop", s.ready(), "a")}, WorkloadTimeout: durationpb.New(2 * time.Minute), ExtraTime: durationpb.New(workload.ExtraTime),
 	}
 	if change != nil {
@@ -164,6 +189,13 @@ func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 		fails   error
 	}{
 		"a replica stays on another Node":         {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
+		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5 * minute, keeps: 1},
+		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 17 * s, keeps: 1},
+		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: minute, keeps: 1},
+		"a surge crashes":                         {shop: shop{here: 1, surges: true, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a surge has no room":                     {shop: shop{here: 1, surges: true, successor: wt.Unschedulable}, says: "no other Node has room"},
+		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a webhook denies a surge":                {shop: shop{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "before its replacement starts"},
 		"two replicas leave one by one":           {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
 		"three replicas keep their majority":      {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
 		"twenty replicas take two rounds":         {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},

@@ -54,9 +54,9 @@ func (a *serverAPI) node(ctx context.Context, ref *homelabv1.MemberRef) (node *k
 	return node, err
 }
 
-func (a *serverAPI) read(ctx context.Context, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
+func (a *serverAPI) read(ctx context.Context, moved []*homelabv1.Workload, away []string) (c *workload.Cluster, err error) {
 	err = a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
-		c, err = readCluster(ctx, sh, moved)
+		c, err = readCluster(ctx, sh, moved, away)
 		return err
 	})
 	return c, err

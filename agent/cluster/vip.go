@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sshexec"
@@ -102,6 +103,19 @@ func fillVIP(l *homelabv1.K3SLook, vip string, answers *homelabv1.Fact, has k3s.
 		l.VipAnswers = fact.Unknown(has.Reason)
 	case l.GetHoldsVip():
 		l.VipAnswers = fact.Unknown("it holds the address, and no other server tried it")
+	}
+}
+
+// HandOverVIP moves the virtual IP to another server before a step stops its holder. A failure is only a warning, because the
+// address fails over by itself.
+func (s *Steps) HandOverVIP(ctx context.Context, req *agentv1.RunRequest, e step.Emit) {
+	vip := req.GetHandOverVip()
+	e.Progress(action.Of(req.GetStep().GetAction()).Phase, "handing the virtual IP over to another server")
+
+	api := &serverAPI{guests: s.Guests, server: req.GetWant(), emit: e}
+	defer api.close()
+	if err := api.change(ctx, "hand-over", vip, k3s.HandOverVIPScript(vip)); err != nil {
+		e.Warn("the virtual IP may be unreachable for a few seconds: " + err.Error())
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
@@ -28,45 +27,63 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 		return nil, err
 	}
 	defer sh.Close()
-	read := readCluster
-	if len(req.GetOutages()) == 0 {
-		read = readPods
+
+	var away []string
+	for _, o := range req.GetOutages() {
+		away = append(away, o.GetNodes()...)
 	}
-	c, err := read(ctx, sh, req.GetMoved())
+	c, err := readCluster(ctx, sh, req.GetMoved(), away)
 	if err != nil {
 		return nil, err
 	}
-	resp := &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved())}
+	resp := &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved()), Findings: c.Findings()}
 	for _, o := range req.GetOutages() {
 		resp.Impacts = append(resp.Impacts, c.Impact(o))
 	}
 	return resp, nil
 }
 
-// readCluster is readPods with the budgets and the volumes, which decide whether a pod can leave its Node.
-func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Workload) (*workload.Cluster, error) {
-	var c *workload.Cluster
-	var budgets []workload.Budget
-	var volumes []workload.Volume
+// readCluster is readPods with what decides how pods leave the Nodes that go away. Each list costs a kubectl, so it reads only those
+// that matter for these pods.
+func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
+	c, err := readPods(ctx, sh, moved)
+	if err != nil {
+		return nil, err
+	}
+	leaving := c.Evictable(away)
+
+	var deployments, statefulSets []workload.Owner
 	var g errgroup.Group
-	g.Go(func() (err error) {
-		c, err = readPods(ctx, sh, moved)
-		return err
-	})
-	g.Go(func() (err error) {
-		budgets, err = list[workload.Budget](ctx, sh, k3s.AllBudgets)
-		if err != nil {
-			return err
-		}
-		volumes, err = list[workload.Volume](ctx, sh, k3s.AllVolumes)
-		return err
-	})
+	if len(leaving) > 0 || c.PlanMoves().Acts() {
+		g.Go(listInto(ctx, sh, k3s.AllBudgets, &c.Budgets))
+	}
+	if slices.ContainsFunc(c.Pods, (*workload.Pod).HasClaim) {
+		g.Go(listInto(ctx, sh, k3s.AllVolumes, &c.Volumes))
+	}
+	if slices.ContainsFunc(leaving, (*workload.Pod).MayRunTwice) {
+		g.Go(listInto(ctx, sh, k3s.AllServices, &c.Services))
+		g.Go(listInto(ctx, sh, k3s.AllDeployments, &deployments))
+	}
+	if slices.ContainsFunc(leaving, (*workload.Pod).InStatefulSet) {
+		g.Go(listInto(ctx, sh, k3s.AllStatefulSets, &statefulSets))
+	}
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	c.Budgets = budgets
-	c.Volumes = volumes
+
+	c.AddOwners(workload.Deployment, deployments)
+	c.AddOwners(workload.StatefulSet, statefulSets)
+	if c.NeedsEvents(moved) {
+		c.Events, _ = list[workload.Event](ctx, sh, k3s.AllEvents) // they only improve a message
+	}
 	return c, nil
+}
+
+func listInto[T any](ctx context.Context, sh *guest.Shell, c k3s.Collection, all *[]T) func() error {
+	return func() (err error) {
+		*all, err = list[T](ctx, sh, c)
+		return err
+	}
 }
 
 // readPods reads all that says whether the moved workloads are back.
@@ -123,7 +140,7 @@ func readOwner(ctx context.Context, sh *guest.Shell, id workload.ID) (owner work
 		return owner, nil
 	}
 	err = json.Unmarshal(res.Stdout, &owner)
-	if _, otherMeaning := errors.AsType[*json.UnmarshalTypeError](err); otherMeaning {
+	if err != nil && json.Valid(res.Stdout) {
 		return workload.Owner{}, nil // an operator may use the same keys for other things
 	}
 	return owner, err

@@ -4,16 +4,26 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 // ImpactDoc is what one drain, or one stop without a drain, does to applications, in JSON.
 type ImpactDoc struct {
-	Nodes       []string    `json:"nodes"`
-	Drained     bool        `json:"drained"`
-	Down        []downDoc   `json:"down"`
-	BarePods    []string    `json:"barePods"`
-	Budgets     []budgetDoc `json:"closedBudgets"`
-	ClosedNodes []string    `json:"closedNodes"`
+	Nodes          []string      `json:"nodes"`
+	Drained        bool          `json:"drained"`
+	Down           []downDoc     `json:"down"`
+	BarePods       []string      `json:"barePods"`
+	Budgets        []budgetDoc   `json:"closedBudgets"`
+	ClosedNodes    []string      `json:"closedNodes"`
+	Surging        []string      `json:"surging"`
+	Jobs           []string      `json:"jobs"`
+	LostMajorities []majorityDoc `json:"lostMajorities"`
+}
+
+type majorityDoc struct {
+	Name      string `json:"name"`
+	Replicas  int32  `json:"replicas"`
+	Remaining int32  `json:"remaining"`
 }
 
 type downDoc struct {
@@ -36,6 +46,7 @@ func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
 		doc := ImpactDoc{
 			Nodes: impact.GetOutage().GetNodes(), Drained: impact.GetOutage().GetDrained(), Down: []downDoc{}, Budgets: []budgetDoc{},
 			BarePods: terminal.List(impact.GetBarePods()), ClosedNodes: terminal.List(impact.GetClosedNodes()),
+			Surging: terminal.List(impact.GetSurging()), Jobs: terminal.List(impact.GetJobs()), LostMajorities: []majorityDoc{},
 		}
 		for _, d := range impact.GetDown() {
 			w := d.GetWorkload()
@@ -43,6 +54,9 @@ func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
 		}
 		for _, b := range impact.GetBudgets() {
 			doc.Budgets = append(doc.Budgets, budgetDoc{b.GetName(), b.GetNode(), b.GetPods(), b.GetMayOpen()})
+		}
+		for _, m := range impact.GetLostMajorities() {
+			doc.LostMajorities = append(doc.LostMajorities, majorityDoc{m.GetName(), m.GetReplicas(), m.GetRemaining()})
 		}
 		docs = append(docs, doc)
 	}
@@ -59,6 +73,22 @@ type OverrideDoc struct {
 func overridesJSON(overrides []*homelabv1.Override) (docs []OverrideDoc) {
 	for _, o := range overrides {
 		docs = append(docs, OverrideDoc{o.GetGuest(), terminal.List(o.GetPods()), terminal.List(o.GetBudgets())})
+	}
+	return docs
+}
+
+// CrowdedDoc is a workload whose replicas have ended up on one Node, in JSON.
+type CrowdedDoc struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Node      string `json:"node"`
+}
+
+func crowdedJSON(states []*homelabv1.WorkloadState) (docs []CrowdedDoc) {
+	for _, s := range workload.Crowded(states) {
+		w := s.GetWorkload()
+		docs = append(docs, CrowdedDoc{w.GetKind(), w.GetNamespace(), w.GetName(), s.GetOnlyNode()})
 	}
 	return docs
 }

@@ -94,13 +94,14 @@ type SummaryDoc struct {
 	Seconds       float64 `json:"seconds"`
 
 	Overrides []OverrideDoc `json:"overrides,omitempty"`
+	OnOneNode []CrowdedDoc  `json:"onOneNode,omitempty"`
 }
 
 // SummaryJSON converts the summary of a run for JSON.
 func SummaryJSON(s *homelabv1.Summary) SummaryDoc {
 	return SummaryDoc{
 		s.GetDone(), s.GetFailed(), s.GetSkipped(), s.GetRefused(), s.GetUnchanged(),
-		s.GetMutatingCalls(), Seconds(s.GetTook()), overridesJSON(s.GetOverrides()),
+		s.GetMutatingCalls(), Seconds(s.GetTook()), overridesJSON(s.GetOverrides()), crowdedJSON(s.GetReplicated()),
 	}
 }
 

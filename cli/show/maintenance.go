@@ -80,7 +80,7 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 }
 
 // Report prints the result of each machine, and the totals. sum is that of the part that gives the exit code.
-func (m *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Override, took time.Duration) {
+func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration) {
 	m.reported = true
 	m.wordResults()
 	if ApplyExit(sum) != nil && !sum.GetContinues() {
@@ -88,7 +88,8 @@ func (m *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Over
 	}
 	total := proto.CloneOf(sum)
 	total.Continues = false
-	total.Overrides = overrides
+	total.Overrides = remarks.GetOverrides()
+	total.Replicated = remarks.GetReplicated()
 	total.Unchanged = int32(CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
 	if len(m.whole.order) > 0 {
 		fmt.Fprintln(m.printer.Out)
@@ -97,7 +98,7 @@ func (m *Maintenance) Report(sum *homelabv1.Summary, overrides []*homelabv1.Over
 }
 
 // ReportSoFar prints what was done, for a command whose end was not seen. After Report, it prints nothing.
-func (m *Maintenance) ReportSoFar(overrides []*homelabv1.Override) {
+func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 	if m.reported {
 		return
 	}
@@ -107,7 +108,7 @@ func (m *Maintenance) ReportSoFar(overrides []*homelabv1.Override) {
 		fmt.Fprint(m.printer.Out, "\nSo far:\n")
 	}
 	m.printer.ShowWarnings(m.whole)
-	m.printer.showOverrides(&homelabv1.Summary{Overrides: overrides})
+	m.printer.showRemarks(remarks)
 	m.printer.reportGuests(m.whole)
 	m.printer.showRunNotes(m.whole)
 }

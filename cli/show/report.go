@@ -22,9 +22,10 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	pr.ShowWarnings(s)
-	pr.showOverrides(sum)
+	pr.showRemarks(sum)
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
+		pr.showRunNotes(s)
 		if s.Named {
 			pr.ShowUnchanged(s)
 			fmt.Fprintf(pr.Out, "Nothing to do.  (%.1f s)\n", took.Seconds())
@@ -60,13 +61,13 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	}
 }
 
-// showOverrides names the guests that went on although pods stayed. The last part of a goal does that for all.
-func (pr Printer) showOverrides(sum *homelabv1.Summary) {
+// showRemarks prints what a summary says about applications. The last part of a goal does that for all.
+func (pr Printer) showRemarks(sum *homelabv1.Summary) {
 	if sum.GetContinues() {
 		return
 	}
-	for _, o := range sum.GetOverrides() {
-		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(workload.Overridden(o), 2))
+	for _, remark := range workload.Remarks(sum) {
+		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(remark, 2))
 	}
 }
 

@@ -25,6 +25,8 @@ type Config struct {
 	Plan  *homelabv1.Plan
 	Lock  *store.Lock
 	Fence *homelabv1.Fence
+	// LaterStages are the stages of the same request that follow this run.
+	LaterStages []plan.Stage
 	// Emit receives the events of the steps that this package sends itself, such as the copy of a snapshot.
 	Emit func(*homelabv1.Event)
 	// Stopped is closed when the run must start nothing new. It may be nil.
@@ -92,7 +94,8 @@ func New(cfg Config) *Dispatcher {
 		Nodes:    &Nodes{run: r, guests: guests, servers: servers},
 		Learners: learners,
 		Workloads: &Workloads{
-			run: r, servers: servers, outages: plan.Outages(cfg.Plan), least: cfg.PodLeast, extra: cfg.PodExtra, impacts: map[string]*homelabv1.Impact{},
+			run: r, servers: servers, outages: plan.Outages(cfg.Plan), laterStages: cfg.LaterStages,
+			least: cfg.PodLeast, extra: cfg.PodExtra, impacts: map[string]*homelabv1.Impact{},
 		},
 
 		run:       r,

@@ -63,6 +63,7 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 	if action.Of(s.GetAction()).ThroughServer() {
 		return req, d.fillClusterStep(ctx, s, w, req)
 	}
+	req.HandOverVip = d.run.vipToHandOver(s, w)
 	err = d.fillGuestStep(ctx, s, w, rec, req)
 	if op := d.run.state.Request.Op; op != nil && op.DataDisks && d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH) == nil {
 		// They go with the VM, as the step's loss says.

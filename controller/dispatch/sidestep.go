@@ -17,7 +17,7 @@ import (
 func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
 	var last error
 	for _, server := range sv.healthy("") {
-		err := sv.runThrough(ctx, server, join, req)
+		err := sv.runThrough(ctx, server, join, req, sv.run.emit)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):
 			last = remediation.Worded(UnknownError(err.Error()), remediation.In(err))
@@ -34,7 +34,7 @@ func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv
 	return last
 }
 
-func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *homelabv1.Step, req *agentv1.RunRequest) error {
+func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) error {
 	r := sv.run
 	client, err := r.fleet.Agents.Client(server.Record.Host, server.AgentAddress)
 	if err != nil {
@@ -58,7 +58,7 @@ func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *ho
 	defer cancel()
 	_, err = fleet.RunStep(ctx, client, req, func(e *homelabv1.Event) {
 		e.Step = join.GetId() // the plan has no other step for it
-		r.emit(e)
+		emit(e)
 	})
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -50,4 +51,14 @@ func forcesStop(op *assess.Operation, c assess.Condition, keepsDisks bool) bool 
 func (r *run) keepsDisks(guest string) bool {
 	destroy := r.StepOf(guest, homelabv1.Action_ACTION_DESTROY)
 	return destroy == nil || destroy.GetKept() != nil || r.StepOf(guest, homelabv1.Action_ACTION_DETACH) != nil
+}
+
+// vipToHandOver returns the virtual IP if a step interrupts its holder, and the other servers keep the cluster running. Otherwise it returns "".
+func (r *run) vipToHandOver(s *homelabv1.Step, w fleet.State) string {
+	holdsVIP := w.Hosts[s.GetHost()].Looks[s.GetGuest()].GetK3S().GetHoldsVip()
+	stopsCluster := s.GetPausesCluster() || r.state.Request.Op.Is(assess.OpDestroy, assess.OpRestore)
+	if !holdsVIP || !action.Interrupts(s) || stopsCluster || r.assess(w).Cluster.Tally().Spare() < 1 {
+		return ""
+	}
+	return r.sp.K3s.VIP.String()
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -25,6 +26,8 @@ type Workloads struct {
 	run          *run
 	servers      *servers
 	outages      []plan.Outage
+	laterStages  []plan.Stage
+	reached      lockedMap[bool] // by Node
 	least, extra time.Duration
 
 	mu      sync.Mutex
@@ -135,8 +138,47 @@ func (ws *Workloads) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	own, _ := all.Awaited(s.GetNode())
 	req.Workloads = own.Messages()
 	req.Outage = ws.outageOf(s).Message()
+	req.PendingNodes = ws.pendingNodes()
 	req.WorkloadTimeout = durationpb.New(ws.Timeout(s))
 	return err
+}
+
+// Reach notes that the run has come to a step, even if the step turns out to be needless.
+func (ws *Workloads) Reach(s *homelabv1.Step) { ws.reached.set(s.GetNode(), true) }
+
+// pendingNodes returns the Nodes that the request drains later.
+func (ws *Workloads) pendingNodes() []string {
+	nodes := plan.NodesOfStages(ws.run.assess(ws.run.state), ws.laterStages)
+	for _, s := range slices.Concat(ws.outages...) {
+		nodes = append(nodes, s.GetNode())
+	}
+	return slices.DeleteFunc(nodes, ws.reached.get)
+}
+
+// Settle finishes what drains have left in the cluster, if w shows anything. It waits up to timeout for replacement pods.
+func (ws *Workloads) Settle(ctx context.Context, w fleet.State, timeout time.Duration) (err error) {
+	r := ws.run
+	if !w.HasRollingTaint(r.sp) {
+		return nil
+	}
+
+	for _, server := range r.fleet.HealthyServers(r.sp, w) {
+		req := &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_SETTLE}, WorkloadTimeout: durationpb.New(timeout)}
+		err = ws.servers.runThrough(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, ws.emitForCluster)
+		if err == nil || errors.Is(err, errdefs.ErrRefused) {
+			break
+		}
+	}
+	return err
+}
+
+// emitForCluster passes on an event of a step that changes no guest.
+func (ws *Workloads) emitForCluster(e *homelabv1.Event) {
+	e.Guest = ""
+	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS {
+		e = &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: e.GetText(), Limit: e.GetLimit()}
+	}
+	ws.run.emit(e)
 }
 
 // DrainBlockedError says why pods stay on the Node of a guest that may not restart then.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -31,6 +32,19 @@ func (r *run) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
 	}
 	r.warn(s, s.GetGuest()+" was stopped although "+kept.String())
 	r.noteOverride(s, &homelabv1.Override{Pods: kept.Pods(), Budgets: kept.Budgets})
+}
+
+// deferForWorkloads returns a DrainBlockedError if a window should leave a restart for a time at which it may cost less.
+func (r *run) deferForWorkloads(s *homelabv1.Step, impact *homelabv1.Impact) error {
+	why := workload.WhyWait(impact)
+	deferred := false
+	err := r.changeMaintenance(records.GuestMachine(s.GetGuest()), func(m *records.Maintenance) {
+		deferred = m.DeferRestart(why != "" && r.req.Options.Op.InWindow())
+	})
+	if err != nil || !deferred {
+		return err
+	}
+	return dispatch.DrainBlockedError(why)
 }
 
 // deferRestart reports whether err only defers the restart of a step's guest, and leaves that step out then.

@@ -56,7 +56,7 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	r.stopped = ctx.Done()
 	r.fence = fence
 	r.dispatch = dispatch.New(dispatch.Config{
-		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,
+		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, LaterStages: r.req.Stages, Lock: r.lock, Fence: fence,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.timing.Poll, HostTimeout: r.timing.HostGone,
 		PodLeast: r.timing.PodLeast, PodExtra: r.timing.PodExtra,
 	})

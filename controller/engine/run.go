@@ -105,7 +105,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 		defer r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_ChangedPlan{ChangedPlan: p}})
 		rpc.SetAuditResult(ctx, "", "nothing was done: the plan has changed since it was shown")
 		return nil, r.abort(ctx, nil)
-	case r.req.Options.Heal && len(p.GetSteps()) == 0:
+	case r.req.Options.Heal && len(p.GetSteps()) == 0 && !w.HasRollingTaint(r.req.Spec):
 		return nil, r.abort(ctx, nil) // the guest has recovered by itself
 	}
 	if err := r.begin(ctx); err != nil {
@@ -146,6 +146,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 		r.end(ctx, w, reason, nil)
 		return nil, nil //nolint:nilnil // the summary reports the interruption
 	}
+	r.settle(ctx, w)
 	r.forgetDrains(w)
 	complete = r.endMaintenance(w, p, complete)
 	if len(r.succeeded) > 0 && len(r.failed) == 0 {

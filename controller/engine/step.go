@@ -19,6 +19,7 @@ import (
 
 // runStep runs one step, records its result, and reports it.
 func (r *run) runStep(s *homelabv1.Step) outcome {
+	r.dispatch.Workloads.Reach(s)
 	if r.leaveOutIfNeedless(s) {
 		return outcome{}
 	}

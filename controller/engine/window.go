@@ -155,12 +155,12 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 
 // budgetLines says which restarts a run in a window has deferred, and which went on although pods stayed.
 func (r *run) budgetLines(p *homelabv1.Plan) (lines []string) {
-	for _, o := range r.sum.GetOverrides() {
-		lines = append(lines, "- "+workload.Overridden(o))
-	}
 	deferred := slices.Sorted(maps.Keys(r.deferred))
 	for _, guest := range deferred {
 		lines = append(lines, "- "+guest+": its restart waits for the next window: "+r.deferred[guest])
+	}
+	for _, remark := range workload.Remarks(&r.sum) {
+		lines = append(lines, "- "+remark)
 	}
 	if len(lines) > mostNames {
 		lines = append(lines[:mostNames], fmt.Sprintf("- and %d more", len(lines)-mostNames))

@@ -1,17 +1,21 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/tracing"
 	"github.com/homeiac/homelab/internal/workload"
 )
@@ -68,8 +72,15 @@ func (r *run) endPods(s *homelabv1.Step, span tracing.Span) (*agentv1.StepResult
 	if err := dispatch.CheckBudgets(s, impact); err != nil {
 		return nil, outcome{err: err}
 	}
+	if err := r.deferForWorkloads(s, impact); err != nil {
+		return nil, outcome{err: err}
+	}
+
 	began := time.Now()
 	result, v := r.sendWithRetries(s, span)
+	if v.err == nil {
+		r.warnOfLostClaims(s, impact)
+	}
 	if v.err == nil && !impact.GetOutage().GetDrained() {
 		r.noteUndrained(s, impact)
 	}
@@ -77,6 +88,34 @@ func (r *run) endPods(s *homelabv1.Step, span tracing.Span) (*agentv1.StepResult
 		r.noteFailing(s, time.Since(began))
 	}
 	return result, v
+}
+
+func (r *run) warnOfLostClaims(s *homelabv1.Step, impact *homelabv1.Impact) {
+	for _, claim := range impact.GetLostClaims() {
+		r.warnf(s.GetGuest(), "claim %s loses its volume with the old disk, so the run does not wait for its pods\n%v", claim,
+			remediation.Status.To("to see how to get the volume back, or to delete the claim"))
+	}
+}
+
+// settle finishes what this run or an earlier one has left of its drains. Only a person's run that has gone well waits for that.
+func (r *run) settle(ctx context.Context, w fleet.State) {
+	if r.pauseReason() != "" || r.hasDone("", homelabv1.Action_ACTION_REBOOT) {
+		return
+	}
+
+	timeout := spec.DefaultVerify
+	if r.req.Unattended || !r.flawless() {
+		timeout = r.timing.PodLeast
+	}
+	err := r.dispatch.Workloads.Settle(ctx, w, timeout)
+	if err == nil {
+		return
+	}
+
+	r.warnf("", "the cleanup after a drain has failed: %v\n%v", err, remediation.Apply.To("to try again"))
+	if r.req.Options.Heal {
+		r.count(func(sum *homelabv1.Summary) { sum.Skipped++ }) // so that heal does not try again at once
+	}
 }
 
 // noteFailing makes problems of the workloads that a drain has waited for in vain. If that fails, the checks in the background do
@@ -117,9 +156,14 @@ func (r *run) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) rec
 			notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.NotBack(missing, time.Since(began)))
 			return "", errors.Join(notBack, ws.Conclude(r.life, asked, states, records.After(0, 0)))
 		}
-		if text := workload.WaitingFor(missing); text != reported {
-			reported = text
-			r.reportMissing(s, missing)
+
+		text := remediation.Text{Words: workload.WaitingFor(missing)}
+		if time.Since(began) > workload.LongWait {
+			text = remediation.Textf("%v; %v", text, workload.ToSkip("to skip the wait", missing))
+		}
+		if text.Words != reported {
+			reported = text.Words
+			r.reportMissing(s, missing, text)
 		}
 		if err := r.nextPoll(); err != nil {
 			return "", err
@@ -142,19 +186,25 @@ func (r *run) checkWorkloads(s *homelabv1.Step, asked records.Workloads, deadlin
 	return states, err
 }
 
-func (r *run) reportMissing(s *homelabv1.Step, missing []*homelabv1.WorkloadState) {
+func (r *run) reportMissing(s *homelabv1.Step, missing []*homelabv1.WorkloadState, text remediation.Text) {
 	limit := r.dispatch.Workloads.Timeout(s)
 	if workload.AnyStarting(missing) {
 		limit += r.timing.PodExtra
 	}
-	r.report(s, &homelabv1.Event{
+	r.report(s, worded(&homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(homelabv1.Action_ACTION_AWAIT).ColumnPhase(),
-		Text: workload.WaitingFor(missing), Limit: durationpb.New(limit),
-	})
+		Limit: durationpb.New(limit),
+	}, text))
 }
 
 // reportBack warns of the workloads that still lack a Node, and returns the result of a wait that is over.
 func (r *run) reportBack(s *homelabv1.Step, states []*homelabv1.WorkloadState) string {
+	for _, state := range states {
+		if state.GetWorkload().GetReadyBefore() > 1 {
+			r.count(func(sum *homelabv1.Summary) { sum.Replicated = append(sum.Replicated, state) })
+		}
+	}
+
 	back, needNode := workload.Outcome(states)
 	if needNode != "" {
 		r.warn(s, needNode)

@@ -54,6 +54,8 @@ type State struct {
 	CorrectedGuests []string
 	// FormerNames are the names whose stored records belong to a VM with another name by now.
 	FormerNames []string
+	// Pods are the pods that need attention. Only the checks in the background read them.
+	Pods *homelabv1.PodFindings
 	// CorrectedImages names the corrected records of images.
 	CorrectedImages []string
 	Hosts           map[string]HostState // every host of the Spec, and the spare targets

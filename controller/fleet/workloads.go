@@ -2,11 +2,13 @@ package fleet
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -50,4 +52,17 @@ func (f *Fleet) readWorkloadsOn(ctx context.Context, sp *spec.Spec, sv Server, r
 	ctx, cancel := context.WithTimeout(ctx, workloadsTimeout)
 	defer cancel()
 	return client.ReadWorkloads(ctx, req)
+}
+
+// HasRollingTaint reports whether a Node of the Spec's cluster shows that a drain has left something to do.
+func (w State) HasRollingTaint(sp *spec.Spec) bool {
+	tainted := func(n *homelabv1.Node) bool { return slices.Contains(n.GetTaints(), k3s.RollingTaint) }
+	for _, host := range w.Hosts {
+		for guest, look := range host.Looks {
+			if sp.Guests[guest] != nil && slices.ContainsFunc(look.GetK3S().GetNodes().GetNodes(), tainted) {
+				return true
+			}
+		}
+	}
+	return false
 }

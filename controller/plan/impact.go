@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -10,25 +11,30 @@ import (
 	"github.com/homeiac/homelab/internal/workload"
 )
 
-// Outage is the steps of a plan that end pods at the same time: that of one guest, or those of a host that is drained.
+// Outage is the steps of a plan that end pods at the same time: that of one guest, those of a host that is drained,
+// or those of guests stop.
 type Outage []*homelabv1.Step
 
 // Outages returns those of a plan.
 func Outages(p *homelabv1.Plan) (all []Outage) {
-	var ofHost Outage
+	var together Outage
 	for _, s := range p.GetSteps() {
 		switch {
 		case s.GetNode() == "", s.GetAction() == homelabv1.Action_ACTION_AWAIT:
-		case slices.Contains(p.GetDrain().GetGuests(), s.GetGuest()):
-			ofHost = append(ofHost, s)
+		case slices.Contains(p.GetDrain().GetGuests(), s.GetGuest()), stopsByName(s):
+			together = append(together, s)
 		default:
 			all = append(all, Outage{s})
 		}
 	}
-	if len(ofHost) > 0 {
-		all = append(all, ofHost)
+	if len(together) > 0 {
+		all = append(all, together)
 	}
 	return all
+}
+
+func stopsByName(s *homelabv1.Step) bool {
+	return s.GetAction() == homelabv1.Action_ACTION_STOP && !s.GetRestarts() && !s.GetGuardsWorkloads()
 }
 
 // Message returns the outage for an agent.
@@ -36,7 +42,11 @@ func (o Outage) Message() *homelabv1.Outage {
 	m := &homelabv1.Outage{}
 	for _, s := range o {
 		m.Nodes = append(m.Nodes, s.GetNode())
-		m.Drained = m.GetDrained() || s.GetAction() == homelabv1.Action_ACTION_DRAIN
+		m.LostClaims = append(m.LostClaims, s.GetLostClaims()...)
+		if s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+			m.Drained = true
+			m.Surges = m.GetSurges() || s.GetGuardsWorkloads()
+		}
 	}
 	return m
 }
@@ -44,6 +54,9 @@ func (o Outage) Message() *homelabv1.Outage {
 // AddImpacts gives a plan the impact of each of its Outages, and the warnings that sum them up. Its digest stays.
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	p.Impacts = impacts
+	if text := workload.Surges(impacts); text != "" {
+		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
+	}
 	for _, text := range workload.Warnings(impacts) {
 		p.Notes = append(p.Notes, blocker.Warning(text).Note("", ""))
 	}
@@ -73,7 +86,7 @@ func ruleOf(s *homelabv1.Step) budgetRule {
 	switch {
 	case s.GetKeepsBudgets():
 		return keeps
-	case s.GetIgnoresBudgets():
+	case s.GetIgnoresBudgets(), stopsByName(s):
 		return ignores
 	case action.ProtectsDisk(s):
 		return takesDisk
@@ -94,4 +107,17 @@ func (r budgetRule) warning(kept workload.RemainingPods) blocker.Reason {
 		return blocker.Warning(text + "they stop with their guest all the same").With(
 			remediation.Edit("k3s.overrideBudgets", "never", "to prevent that, set k3s.overrideBudgets: never"))
 	}
+}
+
+// NodesOfStages returns the Nodes of a Spec that the stages of an update or a reboot may drain.
+func NodesOfStages(st *assess.State, stages []Stage) (nodes []string) {
+	for _, g := range st.Guests {
+		drains := func(s Stage) bool {
+			return s.Op.Is(assess.OpHostTurn) && s.Op.Reboot() != nil && s.Op.Host == g.Want.Host
+		}
+		if g.Want.IsMember() && slices.ContainsFunc(stages, drains) {
+			nodes = append(nodes, g.Want.NodeName())
+		}
+	}
+	return nodes
 }

@@ -15,7 +15,8 @@ const (
 	BySnippets = "snippets"
 )
 
-// Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps.
+// Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps, or a drain has left
+// something to finish.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	if w.Specs.Own.Heals() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
 		w.Request = fleet.PlanOptions{Heal: true}
@@ -37,7 +38,8 @@ func (r *Reconciler) repair(ctx context.Context, u *backoff, by string, retry ti
 		return
 	}
 	p := r.planner.Make(sp, w)
-	if len(p.GetSteps()) == 0 || len(p.GetByName()) > 0 || !r.lockIsFree(ctx) {
+	settles := w.Request.Heal && w.Pods.GetCanSettle()
+	if (len(p.GetSteps()) == 0 && !settles) || len(p.GetByName()) > 0 || !r.lockIsFree(ctx) {
 		return
 	}
 	u.running.Store(true)

@@ -79,6 +79,8 @@ type Maintenance struct {
 	// LeftOut says why the last update has left the guest out. MissedWindows counts the windows that did since it was up to date.
 	LeftOut       string `json:"leftOut,omitempty"`
 	MissedWindows int32  `json:"missedWindows,omitempty"`
+	// Deferrals counts the windows in a row that have deferred the guest's restart for the sake of a workload.
+	Deferrals int32 `json:"deferrals,omitempty"`
 	// FailedWindow is the run that failed at this guest in a window, or 0. Its Spec uses no window until a person has updated.
 	FailedWindow int64 `json:"failedWindow,omitempty"`
 }
@@ -201,6 +203,19 @@ func (m *Maintenance) LeaveOut(why string) { m.LeftOut, _, _ = strings.Cut(why, 
 func (m *Maintenance) MissWindow(why string) {
 	m.LeaveOut(why)
 	m.MissedWindows++
+}
+
+// mostDeferrals keeps a replica that stays down, or a Job that always runs, from preventing a restart for good.
+const mostDeferrals = 2
+
+// DeferRestart reports whether a restart is deferred, and counts that. wanted is whether there is a reason to defer it.
+func (m *Maintenance) DeferRestart(wanted bool) bool {
+	if !wanted || m.Deferrals >= mostDeferrals {
+		m.Deferrals = 0
+		return false
+	}
+	m.Deferrals++
+	return true
 }
 
 // CatchUp notes that a system has all updates. If it is a new one, it now shows whether they work.

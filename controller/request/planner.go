@@ -11,7 +11,9 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -57,6 +59,10 @@ func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan, first bool) {
 	pl.holdForVersion(req, w, p)
 	pl.addImpacts(ctx, req.Spec, w, p)
+	if w.Request.Op == nil && w.HasRollingTaint(req.Spec) {
+		const text = "apply cleans up after an earlier drain: it removes the taint " + k3s.RollingKey + ", and old pods whose replacements are Ready"
+		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
+	}
 	pl.addNextPart(ctx, req, w, p)
 	if req.StoresSpec(p) {
 		p.SpecChange = pl.specChange(req, w, p)

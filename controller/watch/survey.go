@@ -95,8 +95,7 @@ func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool
 			if err != nil {
 				return err
 			}
-			views[i].moved, err = w.movedWorkloads(ctx, views[i], looks)
-			return err
+			return w.addWorkloads(ctx, &views[i], looks)
 		})
 	}
 	return views, g.Wait()
@@ -150,7 +149,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.Heals(), File: path.Base(v.spec.File),
-			MissingWorkloads: v.moved.Missing(),
+			MissingWorkloads: v.moved.Missing(), Pods: v.state.Pods,
 		},
 	}
 	if sp.K3s != nil {

@@ -6,6 +6,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/workload"
 )
@@ -13,32 +15,64 @@ import (
 // workloadsTimeout is how long a status waits for the pods. Without them, it shows what was seen last.
 const workloadsTimeout = 8 * time.Second
 
-// movedWorkloads returns the workloads that runs have moved, and that are not back. With looks, it checks them first. It reads no
-// pod if there are none.
-func (w *Watcher) movedWorkloads(ctx context.Context, v view, looks bool) (records.Workloads, error) {
+// addWorkloads gives a view the moved workloads that are not back, and the pods that need attention. With looks, it checks them
+// first. It reads no pod unless a record or a Node gives a reason.
+func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err error) {
 	sp := v.spec.Complete
 	table := w.fleet.Store.Workloads
 	if sp == nil || sp.K3s == nil || v.spec.Destroyed {
-		return nil, nil
+		return nil
 	}
-	moved, err := table.Get(ctx, v.spec.ID)
-	if err != nil || len(moved) == 0 || !looks {
-		return moved, err
+	v.moved, err = table.Get(ctx, v.spec.ID)
+	if err != nil || (len(v.moved) == 0 && !v.state.HasRollingTaint(sp) && !v.hasLostNode()) {
+		return err
 	}
+
 	// A run records a workload before it evicts its pods, which would pass as back.
+	v.state.Pods = w.lastFindings(sp)
 	_, running, err := w.fleet.Store.RunLock.Holder(ctx)
-	if err != nil || running || v.spec.Goal != nil || len(fleet.StepsInFlight(v.state.Hosts)) > 0 {
-		return moved, err
+	if err != nil || running || !looks || len(fleet.StepsInFlight(v.state.Hosts)) > 0 {
+		return err
 	}
+
 	reading, cancel := context.WithTimeout(ctx, workloadsTimeout)
 	defer cancel()
-	resp, err := w.fleet.ReadWorkloads(reading, sp, w.fleet.HealthyServers(sp, v.state), nil, moved.Messages())
+	resp, err := w.fleet.ReadWorkloads(reading, sp, w.fleet.HealthyServers(sp, v.state), nil, v.moved.Messages())
 	if err != nil {
 		w.fleet.Log.Debug("workloads not read", "error", err)
-		return moved, nil
+		return nil
 	}
+	v.state.Pods = resp.GetFindings()
+	if v.spec.Goal != nil {
+		return nil
+	}
+
 	now := w.fleet.Now()
-	return table.Change(ctx, v.spec.ID, func(all records.Workloads) records.Workloads {
-		return all.Observe(moved, resp.GetStates(), now, records.After(spec.DefaultVerify, workload.ExtraTime))
+	v.moved, err = table.Change(ctx, v.spec.ID, func(all records.Workloads) records.Workloads {
+		return all.Observe(v.moved, resp.GetStates(), now, records.After(spec.DefaultVerify, workload.ExtraTime))
 	})
+	return err
+}
+
+// hasLostNode reports whether a node of the Spec is on a host that is unreachable, and that was not drained.
+func (v *view) hasLostNode() bool {
+	for name, g := range v.spec.Complete.Guests {
+		host := v.state.Guests[name].Host
+		_, drained := v.state.Drained[host]
+		if g.IsMember() && !drained && v.state.Hosts[host].State == homelabv1.HostState_HOST_STATE_SILENT {
+			return true
+		}
+	}
+	return false
+}
+
+// lastFindings returns the pods of the published status, so that their problems last while the pods cannot be read.
+func (w *Watcher) lastFindings(sp *spec.Spec) *homelabv1.PodFindings {
+	for _, s := range problem.Specs(w.Latest()) {
+		if s.GetSpec() == sp.Name {
+			pods := s.GetSpecState().GetPods()
+			return &homelabv1.PodFindings{Released: pods.GetReleased(), Stuck: pods.GetStuck()}
+		}
+	}
+	return nil
 }

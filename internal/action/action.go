@@ -277,6 +277,9 @@ var table = []struct {
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "let pods onto %s again", Phase: "uncordoning", ShortPhase: "uncordon", Done: "takes pods again",
 		Limit: Slack,
 	}},
+	{homelabv1.Action_ACTION_SETTLE, Info{
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "finish moving pods through %s", Phase: "draining", Done: "pods moved", Limit: Slack, ExtraTime: drainTime,
+	}},
 	{homelabv1.Action_ACTION_LABEL, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "labels to change on %s", Limit: Slack,
 	}},
@@ -333,7 +336,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
 	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
-	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
+	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_SETTLE, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS,
 }
 

@@ -12,6 +12,13 @@ import (
 // would wrongly mark the next cordon as ours.
 const FieldManager = "homelab"
 
+// RollingTaint steers evicted pods away from a Node that a rolling change drains later. A Node also has the taint while it has a
+// released pod, so any observation shows that a run has left something to do, even after the records are lost.
+const (
+	RollingKey   = "homelab/rolling"
+	RollingTaint = RollingKey + ":PreferNoSchedule"
+)
+
 // CordonScript cordons a Node. An existing cordon keeps its field manager.
 func CordonScript(node string) string {
 	return scriptEnv + "timeout -k 1 10 k3s kubectl patch node " + quote(node) + " --type=merge --field-manager=" + FieldManager +

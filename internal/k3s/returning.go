@@ -44,7 +44,7 @@ var (
 		".feature.node.kubernetes.io/", "nvidia.com/", ".amd.com/", ".intel.com/", ".kubevirt.io/", "cpumanager", "topology.", "plan.upgrade.cattle.io/", "kube-vip.io/has-ip",
 	}
 	// aboutFailure are the taints of a Node that is down, short of resources, or being repaired.
-	aboutFailure = []string{".node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", ".medik8s.io/", "drbd.linbit.com/", "weave.works/kured", ReturningKey}
+	aboutFailure = []string{".node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", ".medik8s.io/", "drbd.linbit.com/", "weave.works/kured", ReturningKey, RollingKey}
 )
 
 func matchesAny(setting string, patterns []string) bool {

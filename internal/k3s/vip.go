@@ -1,10 +1,13 @@
 package k3s
 
 import (
+	_ "embed"
 	"fmt"
 	"net/netip"
 	"regexp"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // VIPImage is the kube-vip image, which provides the API's virtual IP. An air-gapped site must
@@ -67,6 +70,12 @@ func VIPsIn(out string) (vips []netip.Addr) {
 	}
 	return vips
 }
+
+//go:embed scripts/hand-over-vip.sh
+var handOverVIPSh string
+
+// HandOverVIPScript lets another server take the virtual IP over, while this server still answers there.
+func HandOverVIPScript(vip string) string { return scriptEnv + sh.WithArgs(handOverVIPSh, vip) }
 
 // EndVIPScript kills kube-vip on a server whose k3s is stopped.
 const EndVIPScript = scriptEnv + "pkill -x kube-vip || :\n"

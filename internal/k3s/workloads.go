@@ -15,6 +15,11 @@ const (
 	AllNodes   Collection = "/api/v1/nodes"
 	AllVolumes Collection = "/api/v1/persistentvolumes"
 	AllBudgets Collection = "/apis/policy/v1/poddisruptionbudgets"
+
+	AllServices     Collection = "/api/v1/services"
+	AllDeployments  Collection = "/apis/apps/v1/deployments"
+	AllStatefulSets Collection = "/apis/apps/v1/statefulsets"
+	AllEvents       Collection = "/api/v1/events"
 )
 
 // PageScript prints a page of a collection. next is empty for the first. With --raw, kubectl does not decode the objects,
@@ -61,6 +66,12 @@ func EvictScript(namespace, name, uid string) string {
 		namespace, name, uid)
 	path := "/api/v1/namespaces/" + namespace + "/pods/" + name + "/eviction"
 	return scriptEnv + "printf '%s' " + quote(eviction) + " | timeout -k 1 15 k3s kubectl create --raw " + quote(path) + " -f -\n"
+}
+
+// RenameLabelScript gives the value of a pod's label another key, in one change.
+func RenameLabelScript(namespace, name, from, to, value string) string {
+	patch := fmt.Sprintf(`{"metadata":{"labels":{%q:null,%q:%q}}}`, from, to, value)
+	return scriptEnv + "timeout -k 1 15 k3s kubectl patch pod " + quote(name) + " -n " + quote(namespace) + " --type=merge -p " + quote(patch) + "\n"
 }
 
 // OwnPodsScript prints the pods of a member's own Node, which its kubelet may read; see ParsePage.

@@ -99,6 +99,9 @@ const (
 	GhostMember       Kind = "ghost-member"
 	MemberDiffers     Kind = "member-differs"
 	WorkloadNotBack   Kind = "workload-not-back"
+	PodReleased       Kind = "pod-released"
+	PodsStuck         Kind = "pods-stuck"
+	NodePressure      Kind = "node-pressure"
 	VolumeMissing     Kind = "volume-missing"
 	VolumeUnclaimed   Kind = "volume-unclaimed"
 )
@@ -245,6 +248,9 @@ var Kinds = []KindInfo{
 	{GhostMember, CheckCluster, "", Warning, later, "An etcd member belongs to no guest, but counts in the quorum", "`hlctl k3s members`"},
 	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec, or a guest runs without its data disks", "`hlctl plan`"},
 	{WorkloadNotBack, CheckCluster, "", Warning, 0, "homelab has moved a workload's pods, and it is not as Ready as before. [No other member is interrupted](workloads.md#waiting-for-workloads)", "repair, scale or delete it. To go on without it: `hlctl resume NAMESPACE/NAME`"},
+	{PodReleased, CheckCluster, "", Warning, shortly, "A drain has [released a pod](workloads.md#one-replica) from its Deployment, and has not removed the pod yet", "`hlctl apply`, once the replacement pod is Ready"},
+	{PodsStuck, CheckCluster, "", Warning, shortly, "A host is unreachable, and Kubernetes does not move the volumes of its pods to another node", "start the host, or [release the volumes](workloads.md#when-a-host-is-off)"},
+	{NodePressure, CheckCluster, "", Warning, shortly, "A node is short of disk space or memory, so it evicts pods and rejects new ones", "raise the guest's `disk` or `memory` in the Spec"},
 	{VolumeMissing, CheckCluster, "", Warning, shortly, "The Node or the folder of a claim's [local volume](recovery.md#volumes-of-pods) is gone, so its pods cannot use it", "`hlctl guests undo NAME` while the old disk is kept, or delete the claim"},
 	{VolumeUnclaimed, CheckCluster, "", Info, 0, "A folder has the files of a volume, but no claim, as after a restore. It still protects its disk", "copy the files into a new claim's folder, and remove the old folder"},
 }

@@ -285,6 +285,24 @@ var states = []struct {
 		shop := &homelabv1.Workload{Kind: "Deployment", Namespace: "home", Name: "shop", Nodes: []string{"k3s-4"}}
 		f.Status.SpecState = &controllerv1.SpecState{MissingWorkloads: []*homelabv1.WorkloadState{{Workload: shop, Reason: "CrashLoopBackOff"}}}
 	}, "", []string{"workload-not-back:home/shop warning: kubectl -n home get pods -o wide"}},
+	{"a pod is released", func(f *fleet) {
+		f.Status.SpecState = &controllerv1.SpecState{Pods: &homelabv1.PodFindings{Released: []string{"home/shop-1"}}}
+	}, "", []string{"pod-released:home/shop-1 warning: hlctl apply"}},
+	{"pods are stuck on a host that is off", func(f *fleet) {
+		f.HostOff(5)
+		f.Status.SpecState = &controllerv1.SpecState{Pods: &homelabv1.PodFindings{Stuck: []*homelabv1.StuckPods{{Node: "k3s-4"}, {Node: "k3s-5", Pods: []string{"home/db-0"}}}}}
+	}, "", []string{
+		"host-silent:pve5 critical: hlctl hosts", "  guest-unknown:k3s-5 warning",
+		"pods-stuck:k3s-5 warning: hlctl exec k3s-1 -- sudo k3s kubectl taint node k3s-5 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
+	}},
+	{"Nodes reject pods", func(f *fleet) {
+		nodes := f.Status.GetCluster().GetNodes()
+		nodes[0].Taints = []string{"node.kubernetes.io/memory-pressure:NoSchedule"}
+		nodes[1].Taints = []string{"node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"}
+	}, "", []string{
+		"node-pressure:k3s-1 warning: hlctl apply",
+		"node-cordoned:k3s-2 warning: hlctl exec k3s-1 -- sudo k3s kubectl taint node k3s-2 node.kubernetes.io/out-of-service:NoExecute-",
+	}},
 	{"a claim lacks its folder, and a folder its claim", func(f *fleet) {
 		f.Status.Cluster.MissingVolumes = []*controllerv1.MissingVolume{{Volume: &homelabv1.LocalVolume{Claim: "home/shop", Path: "/a"}, Guest: "k3s-2"}}
 		f.Advise("volume-missing:home/shop", remediation.Undo.To("to get it back", "k3s-2"))

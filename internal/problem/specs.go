@@ -85,6 +85,8 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.failedGoal(s.GetSpecState())
 	j.window(s.GetSpecState())
 	j.workloads(s.GetSpecState())
+	j.releasedPods(s.GetSpecState())
+	j.judgeNodes()
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {
 		p.Spec = name

@@ -50,7 +50,7 @@ func (j *judge) workloads(s *controllerv1.SpecState) {
 	for _, missing := range s.GetMissingWorkloads() {
 		id := workload.IDOf(missing.GetWorkload())
 		nodes := strings.Join(missing.GetWorkload().GetNodes(), ", ")
-		p := j.add(WorkloadNotBack, Subject{Type: Cluster, Name: id.Path()}, workload.ToSeePods(id), "%s is not back after its pods on %s were stopped", id, nodes)
+		p := j.add(WorkloadNotBack, Subject{Type: Cluster, Name: id.Path()}, workload.ToSeePods(id), "%s is not back after maintenance on %s", id, nodes)
 		p.Detail = evidence(missing.GetReason())
 		if !missing.GetExcused() {
 			p.Else = workload.ToGoOnWithout(id.Path())

@@ -1,6 +1,6 @@
 // Package workload judges what the end of a Node's pods does to applications: what it will cost (impact.go), in which
-// order replicas may leave (pace.go), what keeps a pod on its Node (staying.go), and whether a workload is back
-// (recovery.go). It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
+// order replicas may leave (pace.go), which replacements start first (surge.go), what keeps a pod on its Node (staying.go),
+// and whether a workload is back (recovery.go). It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
 //
 // It is no scheduler. It knows cordons, taints, node affinity and the Nodes of volumes. Whether a pod fits, it learns
 // only from the pod's own status.
@@ -16,14 +16,23 @@ import (
 
 // Cluster is a Kubernetes cluster at one moment.
 type Cluster struct {
-	Now     time.Time
-	Nodes   []Node
-	Pods    []*Pod
-	Budgets []Budget
-	Volumes []Volume
-	// Owners has the objects of the workloads that LackingPods returns, unless they no longer exist.
+	Now      time.Time
+	Nodes    []Node
+	Pods     []*Pod
+	Budgets  []Budget
+	Volumes  []Volume
+	Services []Service
+	Events   []Event
+	// Owners has the objects of the workloads, as far as they are needed. That of a deleted workload is empty.
 	Owners map[ID]Owner
 }
+
+// The kinds of Kubernetes' own workloads.
+const (
+	Deployment  = "Deployment"
+	StatefulSet = "StatefulSet"
+	DaemonSet   = "DaemonSet"
+)
 
 // ID identifies a workload.
 type ID struct {
@@ -31,6 +40,10 @@ type ID struct {
 	Kind      string `json:"kind"`
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
+}
+
+func appsID(kind, namespace, name string) ID {
+	return ID{Group: "apps", Kind: kind, Namespace: namespace, Name: name}
 }
 
 // IDOf returns the id of a workload.
@@ -56,15 +69,20 @@ func compareIDs(a, b ID) int {
 type metadata struct {
 	Namespace, Name, UID string
 	Generation           int64
-	Labels               map[string]string
+	GenerateName         string
+	Labels, Annotations  map[string]string
 	OwnerReferences      []ownerReference
+	CreationTimestamp    time.Time
 	// DeletionTimestamp is the end of a terminating pod's grace period.
 	DeletionTimestamp time.Time
 }
 
 func (m metadata) path() string { return m.Namespace + "/" + m.Name }
 
-type condition struct{ Type, Status, Reason, Message string }
+type condition struct {
+	Type, Status, Reason, Message string
+	LastTransitionTime            time.Time
+}
 
 type conditions []condition
 
@@ -116,3 +134,10 @@ func paths(pods []*Pod) (all []string) {
 }
 
 func distinct(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+
+func nodesOf(pods []*Pod) (nodes []string) {
+	for _, p := range pods {
+		nodes = append(nodes, p.Spec.NodeName)
+	}
+	return distinct(nodes)
+}

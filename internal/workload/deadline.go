@@ -5,6 +5,9 @@ import "time"
 // ExtraTime is how much longer than its timeout a wait may last while something is under way.
 const ExtraTime = 10 * time.Minute
 
+// LongWait is the time after which a wait explains itself.
+const LongWait = 30 * time.Second
+
 // followUp is the time for what follows from something that was under way. Longhorn lifts its budget only after the last
 // pod with a volume has ended, and an application stops crashing only after its database is Ready.
 const followUp = 30 * time.Second

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -12,29 +13,116 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 	impact := &homelabv1.Impact{Outage: o}
 	all := c.byWorkload()
 	for _, id := range slices.SortedFunc(maps.Keys(all), compareIDs) {
-		ready := filter(all[id], c.serves)
-		ending := onNodes(ready, o.GetNodes())
-		if len(ending) == 0 {
-			continue
-		}
-		w := id.Workload(len(ready), o.GetNodes())
-		impact.Workloads = append(impact.Workloads, w)
-		if len(ending) < len(ready) {
-			continue
-		}
-		if cause, down := c.whyDown(ending, o); down {
-			impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: cause})
-		}
+		c.addWorkload(impact, id, all[id])
 	}
-	ending := filter(onNodes(c.Pods, o.GetNodes()), func(p *Pod) bool { return p.live() && !p.belongsToNode() })
-	impact.BarePods = paths(filter(ending, func(p *Pod) bool { return p.controller().Kind == "" }))
-	impact.Budgets = c.closedBudgets(ending, o)
+
+	var evicted []*Pod
+	for _, p := range c.Evictable(o.GetNodes()) {
+		id, _ := p.workload()
+		switch owner := p.controller(); {
+		case id.Kind == Deployment && slices.Contains(impact.GetSurging(), id.Path()):
+			continue // its replacement opens its budget
+		case p.released():
+			c.addReleased(impact, p, all)
+		case owner.Kind == "":
+			impact.BarePods = append(impact.BarePods, p.Path())
+		case owner.Kind == "Job" && p.failure() == "":
+			impact.Jobs = distinct(append(impact.Jobs, p.Metadata.Namespace+"/"+owner.Name))
+		}
+		evicted = append(evicted, p)
+	}
+	impact.Budgets = c.closedBudgets(evicted, o)
+
 	for _, n := range c.Nodes {
 		if !n.open() && !slices.Contains(o.GetNodes(), n.Metadata.Name) {
 			impact.ClosedNodes = append(impact.ClosedNodes, n.Metadata.Name)
 		}
 	}
 	return impact
+}
+
+// addWorkload adds what the outage does to one workload.
+func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods []*Pod) {
+	o := impact.GetOutage()
+	ready := filter(pods, c.serves)
+	ending := onNodes(ready, o.GetNodes())
+	if len(ending) == 0 {
+		return
+	}
+
+	lost := 0
+	for _, p := range ending {
+		if claims := c.lostClaims(p, o); len(claims) > 0 {
+			lost++
+			impact.LostClaims = distinct(append(impact.LostClaims, claims...))
+		}
+	}
+	w := id.Workload(len(ready)-lost, o.GetNodes())
+	if id.Kind == DaemonSet {
+		w = id.Workload(len(ending)-lost, nodesOf(ending))
+	}
+	if w.GetReadyBefore() > 0 {
+		impact.Workloads = append(impact.Workloads, w)
+	}
+
+	switch cause, down := c.whyDown(ending, o); {
+	case lost > 0:
+		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_LOST_VOLUME})
+	case id.Kind == DaemonSet:
+	case c.surges(ready, o):
+		impact.Surging = append(impact.Surging, id.Path())
+	case down && len(ending) == len(ready):
+		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: cause})
+	}
+	if id.Kind == StatefulSet || ending[0].ofOperator() {
+		c.addLostMajority(impact, id, pods)
+	}
+}
+
+// addReleased adds the Deployment of a pod that an earlier drain has released. A replacement that is starting is awaited. Whether a
+// failing one still holds the drain up depends on the records, which hlctl resume changes.
+func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Pod) {
+	w := p.releasedFrom()
+	switch c.state(w, all[IDOf(w)]).GetRecovery() {
+	case Back:
+	case Failing:
+		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA})
+	default:
+		impact.Workloads = append(impact.Workloads, w)
+	}
+}
+
+// lostClaims returns the claims without which a pod cannot start after an outage. Kubernetes creates the folder of a hostPath again.
+func (c *Cluster) lostClaims(p *Pod, o *homelabv1.Outage) (claims []string) {
+	for _, v := range c.Volumes {
+		claim := v.Spec.ClaimRef.Namespace + "/" + v.Spec.ClaimRef.Name
+		if v.Spec.Local != nil && p.uses(&v) && slices.Contains(o.GetLostClaims(), claim) {
+			claims = append(claims, claim)
+		}
+	}
+	return claims
+}
+
+// addLostMajority adds a workload of three or more replicas that has a Ready majority now, and not during the outage.
+func (c *Cluster) addLostMajority(impact *homelabv1.Impact, id ID, pods []*Pod) {
+	o := impact.GetOutage()
+	replicas := *cmp.Or(c.Owners[id].Spec.Replicas, new(len(pods)))
+	ready := filter(pods, c.serves)
+	ending := onNodes(ready, o.GetNodes())
+
+	together := max(len(c.stranded(ending, o)), min(len(ending), mostAtOnce(len(ready))))
+	needsOwnNode := len(ending[0].Spec.Affinity.PodAntiAffinity.Required) > 0
+	if needsOwnNode && !c.hasOtherNode(ending[0], slices.Concat(nodesOf(pods), o.GetNodes())) {
+		together = len(ending)
+	}
+
+	majority := replicas/2 + 1
+	remaining := len(ready) - together
+	if replicas >= 3 && len(ready) >= majority && remaining < majority {
+		impact.LostMajorities = append(impact.LostMajorities, &homelabv1.LostMajority{
+			Name: id.Path(), Replicas: int32(replicas), Remaining: int32(remaining), Avoidable: replicas-together >= majority,
+		})
+	}
 }
 
 // whyDown judges a workload whose Ready pods all end.
@@ -44,6 +132,8 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 		return homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA, len(pods) == 1
 	case c.boundByVolume(pods[0], o.GetNodes()):
 		return homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME, true
+	case c.hasOtherNode(pods[0], o.GetNodes()):
+		return homelabv1.DownCause_DOWN_CAUSE_NOT_DRAINED, true
 	}
 	return homelabv1.DownCause_DOWN_CAUSE_NO_OTHER_NODE, true
 }

@@ -124,9 +124,64 @@ func TestHundredsOfWorkloadsTakeAFewLines(t *testing.T) {
 	impact := twoNodes("", "", all).Impact(drainOfA())
 	const want = `down while their Node is away (a volume binds them to it): home/photos
 down until they have started on another Node (one replica): home/web000, home/web001, home/web002, home/web003, home/web004 and 297 more
-all applications are affected: while CoreDNS is down, no pod can look up a name; docs/guide/upkeep.md shows how to run two
-all applications are affected: while Traefik is down, no Ingress answers; docs/guide/upkeep.md shows how to run two`
+all applications are affected: while CoreDNS is down, no pod can look up a name; docs/reference/workloads.md says how it can stay up
+all applications are affected: while Traefik is down, no Ingress answers; docs/reference/workloads.md says how it can stay up`
 	if got := strings.Join(workload.Warnings([]*homelabv1.Impact{impact, impact}), "\n"); got != want || len(impact.GetDown()) != len(all) {
 		t.Errorf("%d are down:\n%s", len(impact.GetDown()), got)
+	}
+}
+
+func TestImpactNamesALostMajorityAndWhetherWaitingHelps(t *testing.T) {
+	const ownNode = "spec: {affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{}]}}}"
+	member := func(node string, more ...string) *workload.Pod {
+		return wt.Pod("db", node, append([]string{"metadata: {ownerReferences: [{kind: StatefulSet, name: db}]}"}, more...)...)
+	}
+	for name, tc := range map[string]struct {
+		pods         pods
+		named, waits bool
+	}{
+		"one of three":                 {pods: pods{member("a", onLocal), member("b"), member("b")}},
+		"two that move in turn":        {pods: pods{member("a"), member("a"), member("b")}},
+		"two that cannot move":         {pods: pods{member("a", onLocal), member("a", onLocal), member("b")}, named: true},
+		"two that find no free Node":   {pods: pods{member("a", ownNode), member("a", ownNode), member("b")}, named: true},
+		"another is down":              {pods: pods{member("a"), member("b", wt.Crashing), member("b")}, named: true, waits: true},
+		"an operator's":                {pods: pods{member("a", ofOperator), member("b", ofOperator, wt.Crashing), member("b", ofOperator)}, named: true, waits: true},
+		"the majority is lost already": {pods: pods{member("a"), member("b", wt.Crashing), member("b", wt.Crashing)}},
+		"only two replicas":            {pods: pods{member("a"), member("b")}},
+		"a Deployment":                 {pods: append(both(onLocal), wt.Pod("shop-3", "b"))},
+		"a running Job":                {pods: pods{wt.Pod("backup", "a", ownedBy("Job"))}, waits: true},
+		"a Job that cannot start":      {pods: pods{wt.Pod("backup", "a", ownedBy("Job"), wt.Crashing)}},
+	} {
+		impact := twoNodes("", "", tc.pods).Impact(drainOfA())
+		warnings := strings.Join(workload.Warnings([]*homelabv1.Impact{impact}), "\n")
+		if got := strings.Contains(warnings, "majority"); got != tc.named {
+			t.Errorf("%s: the warnings are %q; want a lost majority: %t", name, warnings, tc.named)
+		}
+		if why := workload.WhyWait(impact); (why != "") != tc.waits {
+			t.Errorf("%s: the reason to wait is %q; want one: %t", name, why, tc.waits)
+		}
+	}
+}
+
+func TestImpactAwaitsNoPodWhoseVolumeIsRemoved(t *testing.T) {
+	for kind, awaited := range map[string]int{"local": 0, "hostPath": 1} {
+		c := twoNodes("", "", pods{wt.Pod("db-1", "a", onLocal)})
+		c.Volumes[1] = wt.Object[workload.Volume]("{spec: {claimRef: {namespace: home, name: local}, " + kind + ": {}}, status: {phase: Bound}}")
+		drain := drainOfA()
+		drain.LostClaims = []string{"home/local"}
+
+		if got := c.Impact(drain).GetWorkloads(); len(got) != awaited {
+			t.Errorf("%s: the run awaits %v; want %d workloads", kind, got, awaited)
+		}
+	}
+}
+
+func TestBudgetOfAnOperatorGetsExtraTime(t *testing.T) {
+	for owner, want := range map[string]bool{ofOperator: true, "": false} {
+		c := twoNodes("", "", pods{wt.Pod("db-1", "a", owner)})
+		c.Budgets = budgets{wt.Budget("db", 1, 1, 1)}
+		if got := c.RemainingPods("a", c).UnderWay; got != want {
+			t.Errorf("owner %q: extra time is %t; want %t", owner, got, want)
+		}
 	}
 }

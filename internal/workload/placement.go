@@ -3,6 +3,8 @@ package workload
 import (
 	"slices"
 	"strconv"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // Node holds the parts of a Node that we need.
@@ -98,11 +100,10 @@ func (s nodeSelector) selects(n *Node) bool {
 // Volume holds the parts of a PersistentVolume that we need.
 type Volume struct {
 	Spec struct {
-		AccessModes  []string
-		ClaimRef     struct{ Namespace, Name string }
-		NodeAffinity struct{ Required nodeSelector }
-		HostPath     *struct{}
-		NFS          *struct{}
+		AccessModes          []string
+		ClaimRef             struct{ Namespace, Name string }
+		NodeAffinity         struct{ Required nodeSelector }
+		HostPath, Local, NFS *struct{}
 	}
 	Status struct{ Phase string }
 }
@@ -144,7 +145,11 @@ func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
 
 // canMove reports whether a Node that stays up is open to the pod's successor.
 func (c *Cluster) canMove(p *Pod, away []string) bool {
-	return !c.boundByVolume(p, away) && c.anyOtherNode(away, func(n *Node) bool { return n.open() && c.admits(n, p) })
+	return !c.boundByVolume(p, away) && c.hasOtherNode(p, away)
+}
+
+func (c *Cluster) hasOtherNode(p *Pod, away []string) bool {
+	return c.anyOtherNode(away, func(n *Node) bool { return n.open() && c.admits(n, p) })
 }
 
 func (c *Cluster) admits(n *Node, p *Pod) bool {
@@ -164,4 +169,23 @@ func (c *Cluster) anyOtherNode(away []string, matches func(*Node) bool) bool {
 		}
 	}
 	return false
+}
+
+// stuckPods returns the pods that could use their volumes elsewhere, if Kubernetes knew that their Node is really off.
+func (c *Cluster) stuckPods() (all []*homelabv1.StuckPods) {
+	for _, n := range c.Nodes {
+		if n.ready() {
+			continue
+		}
+
+		down := []string{n.Metadata.Name}
+		stuck := filter(onNodes(c.Pods, down), func(p *Pod) bool {
+			attached := slices.ContainsFunc(c.Volumes, func(v Volume) bool { return p.uses(&v) && (v.attachesOnce() || p.InStatefulSet()) })
+			return attached && !p.finished() && !p.belongsToNode() && c.hasOtherNode(p, down)
+		})
+		if len(stuck) > 0 {
+			all = append(all, &homelabv1.StuckPods{Node: n.Metadata.Name, Pods: paths(stuck)})
+		}
+	}
+	return all
 }

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -19,17 +20,34 @@ type Pod struct {
 			NodeAffinity struct {
 				Required nodeSelector `json:"requiredDuringSchedulingIgnoredDuringExecution"`
 			}
+			PodAntiAffinity struct {
+				Required []struct{} `json:"requiredDuringSchedulingIgnoredDuringExecution"`
+			}
 		}
-		Tolerations []toleration
-		Volumes     []struct {
-			PersistentVolumeClaim struct{ ClaimName string }
-		}
+		Tolerations                []toleration
+		Volumes                    []podVolume
+		HostNetwork                bool
+		ResourceClaims             []struct{}
+		InitContainers, Containers []container
 	}
 	Status struct {
 		Phase                                    string
 		Conditions                               conditions
 		InitContainerStatuses, ContainerStatuses []containerStatus
 	}
+}
+
+type podVolume struct {
+	PersistentVolumeClaim                               struct{ ClaimName string }
+	ConfigMap, Secret, Projected, DownwardAPI, EmptyDir *struct{}
+}
+
+type container struct {
+	ReadinessProbe  *struct{}
+	Lifecycle       struct{ PreStop *struct{} }
+	Ports           []struct{ HostPort int }
+	Resources       struct{ Limits map[string]json.RawMessage }
+	SecurityContext struct{ Privileged bool }
 }
 
 type ownerReference struct {
@@ -46,8 +64,9 @@ type containerStatus struct {
 }
 
 type termination struct {
-	Reason   string
-	ExitCode int
+	Reason    string
+	ExitCode  int
+	StartedAt time.Time
 }
 
 // crashed is false for a container that ended with its machine, whose reason is Unknown.
@@ -74,16 +93,16 @@ var objectName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,600}$`)
 func (p *Pod) workload() (id ID, ok bool) {
 	owner := p.controller()
 	runsToCompletion := owner.Kind == "Job" || cmp.Or(p.Spec.RestartPolicy, "Always") != "Always"
-	if runsToCompletion || p.belongsToNode() {
+	if runsToCompletion || owner.Kind == "Node" || p.released() {
 		return ID{}, false
 	}
 	id = ID{Kind: owner.Kind, Namespace: p.Metadata.Namespace, Name: owner.Name}
 	if group, _, named := strings.Cut(owner.APIVersion, "/"); named {
 		id.Group = group
 	}
-	deployment, hashed := strings.CutSuffix(owner.Name, "-"+p.Metadata.Labels["pod-template-hash"])
+	deployment, hashed := strings.CutSuffix(owner.Name, "-"+p.Metadata.Labels[HashLabel])
 	if hashed && owner.Kind == "ReplicaSet" {
-		id.Kind = "Deployment"
+		id.Kind = Deployment
 		id.Name = deployment
 	}
 	return id, objectName.MatchString(id.Kind) && objectName.MatchString(id.Name) && objectName.MatchString(cmp.Or(id.Group, "core"))
@@ -92,13 +111,21 @@ func (p *Pod) workload() (id ID, ok bool) {
 // belongsToNode reports whether the pod is static or of a DaemonSet. No drain evicts those.
 func (p *Pod) belongsToNode() bool {
 	kind := p.controller().Kind
-	return kind == "DaemonSet" || kind == "Node"
+	return kind == DaemonSet || kind == "Node"
 }
 
 // ofOperator reports whether a controller that is no part of Kubernetes manages the pod.
 func (p *Pod) ofOperator() bool {
 	return !slices.Contains([]string{"", "v1", "apps/v1", "batch/v1"}, p.controller().APIVersion)
 }
+
+// HasClaim reports whether the pod uses a PersistentVolumeClaim.
+func (p *Pod) HasClaim() bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v podVolume) bool { return v.PersistentVolumeClaim.ClaimName != "" })
+}
+
+// InStatefulSet reports whether a StatefulSet manages the pod.
+func (p *Pod) InStatefulSet() bool { return p.controller().Kind == StatefulSet }
 
 func (p *Pod) finished() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
@@ -138,6 +165,19 @@ func (p *Pod) failure() string {
 		}
 	}
 	return ""
+}
+
+// crashedStart returns when the container that keeps a pod in its crash back-off last started, or the zero time.
+func (p *Pod) crashedStart() time.Time {
+	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		switch {
+		case c.State.Terminated.crashed():
+			return c.State.Terminated.StartedAt
+		case c.State.Waiting.Reason == "CrashLoopBackOff":
+			return c.LastState.Terminated.StartedAt
+		}
+	}
+	return time.Time{}
 }
 
 // progress says what a pod that is not Ready, and has no failure, is doing.

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -19,22 +20,59 @@ const (
 // Owner holds the parts of a workload's own object that we need. CloudNativePG calls its replicas instances.
 type Owner struct {
 	Metadata metadata
-	Spec     struct{ Replicas, Instances *int }
-	Status   struct{ Conditions conditions }
+	Spec     struct {
+		Replicas, Instances *int
+		Strategy            struct {
+			Type          string
+			RollingUpdate struct{ MaxSurge json.RawMessage } // a number or a percentage
+		}
+	}
+	Status struct {
+		Conditions             conditions
+		DesiredNumberScheduled int // of a DaemonSet
+	}
 	// Unreadable says why nothing is known of the object. It then counts neither as scaled down nor as deleted.
 	Unreadable string `json:"-"`
+}
+
+// AddOwners adds a list of Deployments or StatefulSets.
+func (c *Cluster) AddOwners(kind string, owners []Owner) {
+	for _, o := range owners {
+		c.Owners[appsID(kind, o.Metadata.Namespace, o.Metadata.Name)] = o
+	}
 }
 
 // LackingPods returns the workloads that have fewer pods than were Ready before. Only their own objects tell whether they
 // were scaled down, or cannot create pods.
 func (c *Cluster) LackingPods(moved []*homelabv1.Workload) (ids []ID) {
+	moved = slices.Clone(moved)
+	for _, p := range c.releasedPods() {
+		moved = append(moved, p.releasedFrom())
+	}
+
 	all := c.byWorkload()
 	for _, w := range moved {
-		if len(filter(all[IDOf(w)], (*Pod).live)) < int(w.GetReadyBefore()) {
+		pods, before := awaitedPods(w, all[IDOf(w)])
+		if len(filter(pods, (*Pod).live)) < before {
 			ids = append(ids, IDOf(w))
 		}
 	}
 	return ids
+}
+
+// awaitedPods returns those of a workload's pods that count for its recovery, and how many were Ready before. A DaemonSet needs a
+// pod on each of the same Nodes again.
+func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int) {
+	if w.GetKind() != DaemonSet {
+		return pods, int(w.GetReadyBefore())
+	}
+
+	return filter(pods, func(p *Pod) bool {
+		return slices.ContainsFunc(w.GetNodes(), func(node string) bool {
+			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: metadata{Name: node}})
+			return meantForNode || p.Spec.NodeName == node
+		})
+	}), len(w.GetNodes())
 }
 
 // States returns how far each workload is.
@@ -46,30 +84,43 @@ func (c *Cluster) States(moved []*homelabv1.Workload) (states []*homelabv1.Workl
 	return states
 }
 
-// expected returns how many pods of a workload must be Ready.
+// expected returns how many of a workload's awaited pods must be Ready.
 func (c *Cluster) expected(w *homelabv1.Workload, pods []*Pod) int {
-	wanted := len(pods) // an operator may replace a pod only after its end
+	awaited, before := awaitedPods(w, pods)
 	owner := c.Owners[IDOf(w)]
-	if owner.Unreadable != "" {
-		return int(w.GetReadyBefore())
-	}
-	if replicas := cmp.Or(owner.Spec.Replicas, owner.Spec.Instances); replicas != nil {
-		wanted = *replicas
-	}
-	if !owner.Metadata.DeletionTimestamp.IsZero() {
+	replicas := cmp.Or(owner.Spec.Replicas, owner.Spec.Instances)
+
+	switch {
+	case owner.Unreadable != "":
+		return before
+	case !owner.Metadata.DeletionTimestamp.IsZero():
 		return 0
+	case replicas != nil:
+		return min(*replicas, before)
 	}
-	return min(wanted, int(w.GetReadyBefore()))
+	uncreated := max(0, owner.Status.DesiredNumberScheduled-len(pods))
+	return min(len(awaited)+uncreated, before) // an operator may replace a pod only after its end
 }
 
-func (c *Cluster) state(w *homelabv1.Workload, pods []*Pod) *homelabv1.WorkloadState {
-	ready := len(filter(pods, c.serves))
-	expected := c.expected(w, pods)
-	if ready >= expected {
-		return &homelabv1.WorkloadState{Workload: w, Recovery: Back}
+func (c *Cluster) state(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadState {
+	pods, _ := awaitedPods(w, all)
+	ready := filter(pods, c.serves)
+	expected := c.expected(w, all)
+	if len(ready) >= expected {
+		return &homelabv1.WorkloadState{Workload: w, Recovery: Back, OnlyNode: c.onlyNode(ready)}
 	}
-	recovery, why := c.whyMissing(w, pods, expected-ready)
-	return &homelabv1.WorkloadState{Workload: w, Recovery: recovery, Reason: fmt.Sprintf("%d of %d pods Ready; %s", ready, expected, why)}
+
+	recovery, why := c.whyMissing(w, pods, expected-len(ready))
+	return &homelabv1.WorkloadState{Workload: w, Recovery: recovery, Reason: fmt.Sprintf("%d of %d pods Ready; %s", len(ready), expected, why)}
+}
+
+// onlyNode returns the Node that several replicas share although they could be spread, or "". Operators place their own pods.
+func (c *Cluster) onlyNode(replicas []*Pod) string {
+	nodes := nodesOf(replicas)
+	if len(replicas) < 2 || len(nodes) > 1 || replicas[0].ofOperator() || !c.canMove(replicas[0], nodes) {
+		return ""
+	}
+	return nodes[0]
 }
 
 // whyMissing judges a workload that lacks a number of Ready pods.
@@ -82,7 +133,7 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 			homeless = append(homeless, p)
 		case p.terminating():
 			ending = append(ending, p)
-		case p.failure() != "":
+		case p.failure() != "" && !c.deservesRestart(p):
 			failing = append(failing, p)
 		default:
 			starting = append(starting, p)
@@ -102,6 +153,8 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 		return Failing, c.describe(slices.Concat(failing, homeless)[0])
 	case len(ending) > 0:
 		return Starting, c.describe(ending[0])
+	case nodeAway && w.GetKind() == DaemonSet:
+		return NeedsNode, "its Node is down"
 	}
 	owner := c.Owners[IDOf(w)]
 	if owner.Unreadable != "" {
@@ -109,6 +162,20 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 	}
 	failure := owner.Status.Conditions.get("ReplicaFailure")
 	return Failing, withMessage(cmp.Or(failure.Reason, "no new pod was created"), failure.Message)
+}
+
+// deservesRestart reports whether a crashed pod has not started since the pod of another workload became Ready. The crash may only
+// have been for lack of that workload, and the kubelet's back-off lasts up to five minutes.
+func (c *Cluster) deservesRestart(p *Pod) bool {
+	started := p.crashedStart()
+	own, _ := p.workload()
+	return !started.IsZero() && slices.ContainsFunc(c.Pods, func(other *Pod) bool {
+		if other.Status.Conditions.get("Ready").LastTransitionTime.Before(started) {
+			return false
+		}
+		id, ok := other.workload()
+		return ok && id != own && c.serves(other)
+	})
 }
 
 // lacksNode reports whether no Node takes a pod, or its Node is down.
@@ -124,7 +191,7 @@ func (c *Cluster) describe(p *Pod) string {
 	if node := p.Spec.NodeName; node != "" && !c.node(node).ready() {
 		return p.Metadata.Name + ": Node " + node + " is not Ready"
 	}
-	return p.Metadata.Name + ": " + cmp.Or(p.failure(), p.progress())
+	return p.Metadata.Name + ": " + cmp.Or(p.failure(), c.lastWarning(p), p.progress())
 }
 
 // Awaited returns the workloads for which waiting can help.

@@ -2,6 +2,8 @@ package workload_test
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -71,5 +73,81 @@ func TestAWorkloadWhoseObjectCannotBeReadIsNotTakenForDeleted(t *testing.T) {
 	c.Owners = map[workload.ID]workload.Owner{workload.IDOf(shop): {Unreadable: "conversion webhook failed"}}
 	if got := c.States([]*homelabv1.Workload{shop})[0]; got.GetRecovery() != workload.Failing || !strings.Contains(got.GetReason(), "webhook") {
 		t.Error(got)
+	}
+}
+
+func TestDaemonSetIsBackWhenTheSameNodeHasAReadyPod(t *testing.T) {
+	const forA = `spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution:
+  {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [a]}]}]}}}}`
+	daemon := func(node string, more ...string) *workload.Pod {
+		return wt.Pod("ingress", node, append(more, ownedBy("DaemonSet"))...)
+	}
+	moved := twoNodes("", "", pods{daemon("a"), daemon("b")}).Impact(drainOfA()).GetWorkloads()
+
+	for name, tc := range map[string]struct {
+		a       string
+		pods    pods
+		desired int
+		want    homelabv1.Recovery
+	}{
+		"Ready, and broken elsewhere": {pods: pods{daemon("a"), daemon("b", wt.Crashing)}, want: workload.Back},
+		"Ready only elsewhere":        {pods: pods{daemon("a", wt.Starting), daemon("b")}, want: workload.Starting},
+		"not scheduled yet":           {pods: pods{daemon("", wt.Unschedulable, forA), daemon("b")}, desired: 2, want: workload.Failing},
+		"not created yet":             {pods: pods{daemon("b")}, desired: 2, want: workload.Failing},
+		"no longer wanted there":      {pods: pods{daemon("b")}, desired: 1, want: workload.Back},
+		"its Node is off":             {a: wt.NotReady, pods: pods{daemon("b")}, desired: 2, want: workload.NeedsNode},
+	} {
+		c := twoNodes(tc.a, "", tc.pods)
+		for _, id := range c.LackingPods(moved) {
+			c.Owners = map[workload.ID]workload.Owner{id: wt.Object[workload.Owner](fmt.Sprintf("status: {desiredNumberScheduled: %d}", tc.desired))}
+		}
+		if got := c.States(moved)[0]; got.GetRecovery() != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+func ago(d time.Duration) string { return strconv.Quote(now.Add(-d).Format(time.RFC3339)) }
+
+func TestCrashCountsOnlyAfterTheOtherWorkloadsAreBack(t *testing.T) {
+	db := wt.Pod("db-1", "a", "status: {conditions: [{lastTransitionTime: "+ago(time.Minute)+"}]}")
+	for started, want := range map[time.Duration]homelabv1.Recovery{3 * time.Minute: workload.Starting, time.Second: workload.Failing} {
+		shop := wt.Pod("shop-1", "b", wt.Crashing, "status: {containerStatuses: [{lastState: {terminated: {startedAt: "+ago(started)+"}}}]}")
+		got := twoNodes("", "", pods{db, shop}).States([]*homelabv1.Workload{wt.Moved("shop", 1, "a")})[0]
+		if got.GetRecovery() != want {
+			t.Errorf("last started %v ago: got %v, want %v", started, got, want)
+		}
+	}
+}
+
+func TestLongWaitShowsTheWarningOfKubernetes(t *testing.T) {
+	moved := []*homelabv1.Workload{wt.Moved("shop", 1, "a")}
+	for age, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
+		c := twoNodes("", "", pods{wt.Pod("shop-1", "a", wt.Starting, "{status: {phase: Pending}, metadata: {creationTimestamp: "+ago(age)+"}}")})
+		if c.NeedsEvents(moved) {
+			c.Events = []workload.Event{wt.Object[workload.Event]("{type: Warning, reason: FailedMount, involvedObject: {uid: shop-1}, lastTimestamp: " + ago(0) + "}")}
+		}
+		if got := c.States(moved)[0].GetReason(); strings.Contains(got, "FailedMount") != want {
+			t.Errorf("after %v, the reason is %q; want FailedMount: %t", age, got, want)
+		}
+	}
+}
+
+func TestSummaryNamesReplicasThatEndOnOneNode(t *testing.T) {
+	moved := []*homelabv1.Workload{wt.Moved("shop", 2, "a")}
+	together := twoNodes("", "", both()).States(moved)
+	apart := twoNodes("", "", pods{wt.Pod("shop-1", "a"), wt.Pod("shop-2", "b")}).States(moved)
+
+	for name, tc := range map[string]struct {
+		states []*homelabv1.WorkloadState
+		want   string
+	}{
+		"together in the end": {slices.Concat(apart, together), "all replicas of home/shop now run on a\nto spread them: kubectl -n home rollout restart deployment/shop"},
+		"apart again":         {states: slices.Concat(together, apart)},
+		"no other Node":       {states: twoNodes("", tainted, both()).States(moved)},
+	} {
+		if got := strings.Join(workload.Remarks(&homelabv1.Summary{Replicated: tc.states}), ""); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
 	}
 }

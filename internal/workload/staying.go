@@ -17,7 +17,7 @@ type RemainingPods struct {
 	// Kept are the pods whose eviction Budgets prevent. Ending are evicted. Nothing is known about the Others.
 	Kept, Ending, Others []string
 	Budgets              []string
-	// UnderWay is true if one of them will go: its budget can open, or it is within its grace period.
+	// UnderWay is true if one of them will go: its budget can open, its operator may lift that budget, or it is within its grace period.
 	UnderWay bool
 }
 
@@ -33,7 +33,7 @@ func (c *Cluster) RemainingPods(node string, earlier *Cluster) (s RemainingPods)
 			s.UnderWay = s.UnderWay || c.Now.Before(p.Metadata.DeletionTimestamp.Add(killTime))
 		case len(keepers) > 0:
 			s.Kept = append(s.Kept, p.Path())
-			s.UnderWay = s.UnderWay || c.canOpen(keepers)
+			s.UnderWay = s.UnderWay || c.canOpen(keepers) || p.ofOperator()
 			for _, b := range keepers {
 				s.Budgets = append(s.Budgets, b.Metadata.path())
 			}

@@ -82,7 +82,7 @@ var shared = []struct{ path, name, loss string }{
 // Warnings sums up which workloads and pods the outages take down, in a few lines however many there are.
 func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	down := map[homelabv1.DownCause][]string{}
-	var all, bare, closed []string
+	var all, bare, closed, jobs, majorities []string
 	for _, impact := range impacts {
 		for _, d := range impact.GetDown() {
 			path := IDOf(d.GetWorkload()).Path()
@@ -91,6 +91,10 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 		}
 		bare = append(bare, impact.GetBarePods()...)
 		closed = append(closed, impact.GetClosedNodes()...)
+		jobs = append(jobs, impact.GetJobs()...)
+		for _, m := range impact.GetLostMajorities() {
+			majorities = append(majorities, describeMajority(m))
+		}
 	}
 	single := down[homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA]
 	noNode := "no other Node takes them"
@@ -105,10 +109,14 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	add("down while their Node is away (a volume binds them to it)", down[homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME])
 	add("down while their Node is away ("+noNode+")", down[homelabv1.DownCause_DOWN_CAUSE_NO_OTHER_NODE])
 	add("down until they have started on another Node (one replica)", single)
+	add("these workloads are unavailable until their pods run again, because the node is not drained", down[homelabv1.DownCause_DOWN_CAUSE_NOT_DRAINED])
+	add("these workloads have pods that will not start again, because their local volumes are removed", down[homelabv1.DownCause_DOWN_CAUSE_LOST_VOLUME])
+	add("these workloads lose the majority of their replicas, and may stop accepting writes", majorities)
+	add("these running Jobs are interrupted", jobs)
 	for _, s := range shared {
 		text := "all applications are affected: while " + s.name + " is down, " + s.loss
 		if slices.Contains(single, s.path) {
-			text += "; docs/guide/upkeep.md shows how to run two"
+			text += "; docs/reference/workloads.md says how it can stay up"
 		}
 		if slices.Contains(all, s.path) {
 			lines = append(lines, text)
@@ -116,6 +124,65 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	}
 	add("pods that do not come back (they have no controller)", bare)
 	return lines
+}
+
+func describeMajority(m *homelabv1.LostMajority) string {
+	return fmt.Sprintf("%s (%d of %d left)", m.GetName(), m.GetRemaining(), m.GetReplicas())
+}
+
+// WhyWait says why an outage may cost less at a later time, or returns "".
+func WhyWait(impact *homelabv1.Impact) string {
+	for _, m := range impact.GetLostMajorities() {
+		if m.GetAvoidable() {
+			return describeMajority(m) + " would lose its majority, because another replica is down"
+		}
+	}
+	if len(impact.GetJobs()) > 0 {
+		return "these Jobs are running: " + few(impact.GetJobs())
+	}
+	return ""
+}
+
+// Surges names the workloads whose replacements start first, or returns "".
+func Surges(impacts []*homelabv1.Impact) string {
+	var all []string
+	for _, impact := range impacts {
+		all = append(all, impact.GetSurging()...)
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return "a replacement pod starts before the old pod stops: " + few(ownFirst(all))
+}
+
+// Crowded returns the workloads whose replicas share one Node. Of several states of a workload, the last counts.
+func Crowded(states []*homelabv1.WorkloadState) (crowded []*homelabv1.WorkloadState) {
+	for _, s := range states {
+		id := IDOf(s.GetWorkload())
+		crowded = slices.DeleteFunc(crowded, func(earlier *homelabv1.WorkloadState) bool { return IDOf(earlier.GetWorkload()) == id })
+		if s.GetOnlyNode() != "" && (id.Kind == Deployment || id.Kind == StatefulSet) {
+			crowded = append(crowded, s)
+		}
+	}
+	return crowded
+}
+
+// Remarks returns what a summary says about applications: the overrides, and the replicas that share a Node.
+func Remarks(sum *homelabv1.Summary) (remarks []string) {
+	for _, o := range sum.GetOverrides() {
+		remarks = append(remarks, Overridden(o))
+	}
+	for _, s := range Crowded(sum.GetReplicated()) {
+		id := IDOf(s.GetWorkload())
+		spread := remediation.OnHost("", "to spread them", "kubectl -n %s rollout restart %s/%s", id.Namespace, strings.ToLower(id.Kind), id.Name)
+		remarks = append(remarks, fmt.Sprintf("all replicas of %s now run on %s\n%v", id.Path(), s.GetOnlyNode(), spread))
+	}
+	return remarks
+}
+
+// ToSkip returns the way past a long wait for workloads.
+func ToSkip(purpose string, states []*homelabv1.WorkloadState) remediation.Way {
+	return remediation.Resume.To(purpose, IDOf(states[0].GetWorkload()).Path())
 }
 
 // ownFirst sorts the names of objects, those of k3s last.

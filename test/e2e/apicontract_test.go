@@ -93,6 +93,11 @@ func kubectlCalls() []kubectlCall {
 		{of: "PageScript", script: k3s.PageScript(k3s.AllVolumes, ""), read: readPage, want: "[pvc-1]"},
 		{of: "OwnerScript", script: k3s.OwnerScript("apps", "Deployment", "db", "gone"), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: `""`},
 		{of: "OwnerScript", script: k3s.OwnerScript("example.org", "Gone", "db", "web"), fails: true, read: readUnknownKind, want: "true"},
+		{of: "RenameLabelScript", script: k3s.RenameLabelScript("kube-system", "gone", "a", "b", "c"), fails: true},
+		{of: "RenameLabelScript", script: k3s.RenameLabelScript("db", "web-0", "app", "was", "web")},
+		{script: "k3s kubectl -n db get pods -l 'was=web,!app' -o name", read: func(r result) string { return r.stdout }, want: "web-0"},
+		// No kube-vip runs here: internal/k3s tests the rest of the script.
+		{of: "HandOverVIPScript", script: "pgrep() { :; }\n" + k3s.HandOverVIPScript("192.0.2.50")},
 		{of: "EvictScript", script: k3s.EvictScript("db", "gone", "uid"), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},

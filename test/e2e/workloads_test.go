@@ -27,7 +27,7 @@ func TestAnApplicationStaysUpBesideTheOnlyServer(t *testing.T) {
 		}
 	}
 
-	l.mustTell(l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2"), "while CoreDNS is down")
+	l.mustTell(l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2"), "before the old pod stops: kube-system/coredns")
 	mustHaveStayedUp("the restarts")
 	l.mustDo(0, "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
 	l.mustDo(0, "hosts", "drain", "pve1", "--without-quorum")
@@ -45,6 +45,34 @@ func TestAnApplicationStaysUpBesideTheOnlyServer(t *testing.T) {
 		status := l.hlctl("status").stdout
 		return !strings.Contains(status, "shop"), status
 	})
+}
+
+func TestOneReplicaStaysUpAndHealFinishesItsMove(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	spec := l.hasty(l.spec, oneServer, func(d doc) {
+		d["heal"] = "auto"
+		at(d, "defaults", "timeouts")["verify"] = "1s"
+	})
+	l.mustApply(spec, 0)
+	oneReplica := strings.NewReplacer("replicas: 2", "replicas: 1", "Seconds: 5", "Seconds: 2").Replace(labShop)
+	for _, object := range []string{oneReplica, "{kind: Service, metadata: {name: shop}, spec: {selector: {app: shop}}}"} {
+		l.inGuest("k3s-1", "echo '"+object+"' | k3s kubectl create -f -")
+	}
+	l.eventually(time.Minute, "the replica is Ready", func() (bool, string) { return l.fewestReady() == "1", l.fewestReady() })
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
+	l.mustTell(l.mustDo(3, "guests", "restart", "k3s-1"), "before the old pod stops: default/shop", "CrashLoopBackOff")
+	l.awaitStatus("is left over from a drain")
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
+	l.eventually(time.Minute, "heal has removed the released pod and the taint", func() (bool, string) {
+		r := l.hlctl("exec", "k3s-1", "--", "sh", "-c", "k3s kubectl get pods -o json && k3s kubectl get nodes -o json")
+		return r.exit == 0 && !strings.Contains(r.stdout, `"homelab/r`), r.String()
+	})
+	if fewest := l.fewestReady(); fewest != "1" {
+		t.Errorf("the shop had %q Ready pods; want 1 at all times", fewest)
+	}
 }
 
 // fewestReady returns the lowest number of Ready pods that labShop has had since it was complete.

@@ -18,6 +18,7 @@ func markPodEnd(c *chain) {
 		}
 		s.Node = c.Guest.Want.NodeName()
 		s.GuardsWorkloads = c.Pods.Guarded
+		s.LostClaims = c.Pods.LostClaims
 		s.KeepsBudgets = c.Pods.KeepsBudgets && !action.ProtectsDisk(s) // that has a stricter rule
 		return
 	}

@@ -411,7 +411,9 @@ type Summary struct {
 	// The title of that part; empty if it has none.
 	NextTitle string `protobuf:"bytes,220,opt,name=next_title,json=nextTitle,proto3" json:"next_title,omitempty"`
 	// The guests whose change went on although pods had not left their Nodes.
-	Overrides     []*Override `protobuf:"bytes,260,rep,name=overrides,proto3" json:"overrides,omitempty"`
+	Overrides []*Override `protobuf:"bytes,260,rep,name=overrides,proto3" json:"overrides,omitempty"`
+	// The last state of each workload with several replicas that the run has moved.
+	Replicated    []*WorkloadState `protobuf:"bytes,580,rep,name=replicated,proto3" json:"replicated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +532,13 @@ func (x *Summary) GetOverrides() []*Override {
 	return nil
 }
 
+func (x *Summary) GetReplicated() []*WorkloadState {
+	if x != nil {
+		return x.Replicated
+	}
+	return nil
+}
+
 var File_homelab_v1_event_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_event_proto_rawDesc = "" +
@@ -562,7 +571,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"only_waits\x18\x0e \x01(\bR\tonlyWaits\x125\n" +
 	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12.\n" +
-	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x9c\x03\n" +
+	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xd8\x03\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -578,7 +587,10 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	" \x01(\bR\tcontinues\x12\x1e\n" +
 	"\n" +
 	"next_title\x18\xdc\x01 \x01(\tR\tnextTitle\x123\n" +
-	"\toverrides\x18\x84\x02 \x03(\v2\x14.homelab.v1.OverrideR\toverrides*\xad\x02\n" +
+	"\toverrides\x18\x84\x02 \x03(\v2\x14.homelab.v1.OverrideR\toverrides\x12:\n" +
+	"\n" +
+	"replicated\x18\xc4\x04 \x03(\v2\x19.homelab.v1.WorkloadStateR\n" +
+	"replicated*\xad\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_RUN_STARTED\x10\x01\x12\x18\n" +
@@ -616,6 +628,7 @@ var file_homelab_v1_event_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
 	(*WayOut)(nil),                // 6: homelab.v1.WayOut
 	(*Override)(nil),              // 7: homelab.v1.Override
+	(*WorkloadState)(nil),         // 8: homelab.v1.WorkloadState
 }
 var file_homelab_v1_event_proto_depIdxs = []int32{
 	4,  // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
@@ -628,11 +641,12 @@ var file_homelab_v1_event_proto_depIdxs = []int32{
 	6,  // 7: homelab.v1.Event.ways_out:type_name -> homelab.v1.WayOut
 	4,  // 8: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
 	7,  // 9: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 10: homelab.v1.Summary.replicated:type_name -> homelab.v1.WorkloadState
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_event_proto_init() }

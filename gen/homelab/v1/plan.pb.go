@@ -141,6 +141,8 @@ const (
 	// Move a k3s that another tool has installed to homelab's layout, at its version and with its settings, and restart it.
 	// Only an agent that reports a K3sInstallation is sent this.
 	Action_ACTION_TAKEOVER Action = 500
+	// Finish what drains have left in the cluster: remove released pods, and the taints of a rolling change. No plan has this step.
+	Action_ACTION_SETTLE Action = 580
 )
 
 // Enum value maps for Action.
@@ -198,6 +200,7 @@ var (
 		410: "ACTION_REMOVE_KERNELS",
 		411: "ACTION_HOST_REMOVE_KERNELS",
 		500: "ACTION_TAKEOVER",
+		580: "ACTION_SETTLE",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":         0,
@@ -252,6 +255,7 @@ var (
 		"ACTION_REMOVE_KERNELS":      410,
 		"ACTION_HOST_REMOVE_KERNELS": 411,
 		"ACTION_TAKEOVER":            500,
+		"ACTION_SETTLE":              580,
 	}
 )
 
@@ -820,7 +824,9 @@ type Step struct {
 	Gated bool `protobuf:"varint,262,opt,name=gated,proto3" json:"gated,omitempty"`
 	// The result of the safety check in the plan, for a step that drains a Node or stops a VM, a k3s or a host.
 	// If it is missing, the step accepts no risk.
-	Safety        *SafetyCheck `protobuf:"bytes,540,opt,name=safety,proto3" json:"safety,omitempty"`
+	Safety *SafetyCheck `protobuf:"bytes,540,opt,name=safety,proto3" json:"safety,omitempty"`
+	// The claims (namespace/name) whose volumes are on the disk that the guest loses; set with node.
+	LostClaims    []string `protobuf:"bytes,580,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1250,6 +1256,13 @@ func (x *Step) GetGated() bool {
 func (x *Step) GetSafety() *SafetyCheck {
 	if x != nil {
 		return x.Safety
+	}
+	return nil
+}
+
+func (x *Step) GetLostClaims() []string {
+	if x != nil {
+		return x.LostClaims
 	}
 	return nil
 }
@@ -2122,7 +2135,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
 	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
-	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x9e\x0f\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xc0\x0f\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2190,7 +2203,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04node\x18\x84\x02 \x01(\tR\x04node\x12*\n" +
 	"\x10guards_workloads\x18\x85\x02 \x01(\bR\x0fguardsWorkloads\x12\x15\n" +
 	"\x05gated\x18\x86\x02 \x01(\bR\x05gated\x120\n" +
-	"\x06safety\x18\x9c\x04 \x01(\v2\x17.homelab.v1.SafetyCheckR\x06safety\x1a;\n" +
+	"\x06safety\x18\x9c\x04 \x01(\v2\x17.homelab.v1.SafetyCheckR\x06safety\x12 \n" +
+	"\vlost_claims\x18\xc4\x04 \x03(\tR\n" +
+	"lostClaims\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
@@ -2263,7 +2278,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\x92\b\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xa6\b\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2317,7 +2332,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fACTION_ADMIT\x10\xc0\x02\x12\x1a\n" +
 	"\x15ACTION_REMOVE_KERNELS\x10\x9a\x03\x12\x1f\n" +
 	"\x1aACTION_HOST_REMOVE_KERNELS\x10\x9b\x03\x12\x14\n" +
-	"\x0fACTION_TAKEOVER\x10\xf4\x03*\xa0\x01\n" +
+	"\x0fACTION_TAKEOVER\x10\xf4\x03\x12\x12\n" +
+	"\rACTION_SETTLE\x10\xc4\x04*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

@@ -96,6 +96,10 @@ const (
 	DownCause_DOWN_CAUSE_NO_OTHER_NODE DownCause = 2
 	// It has one Ready pod, whose successor needs time to start.
 	DownCause_DOWN_CAUSE_ONE_REPLICA DownCause = 3
+	// Its local volume is removed, so its pod cannot start again.
+	DownCause_DOWN_CAUSE_LOST_VOLUME DownCause = 4
+	// Another Node could run its pods, but they stop without a drain.
+	DownCause_DOWN_CAUSE_NOT_DRAINED DownCause = 5
 )
 
 // Enum value maps for DownCause.
@@ -105,12 +109,16 @@ var (
 		1: "DOWN_CAUSE_LOCAL_VOLUME",
 		2: "DOWN_CAUSE_NO_OTHER_NODE",
 		3: "DOWN_CAUSE_ONE_REPLICA",
+		4: "DOWN_CAUSE_LOST_VOLUME",
+		5: "DOWN_CAUSE_NOT_DRAINED",
 	}
 	DownCause_value = map[string]int32{
 		"DOWN_CAUSE_UNSPECIFIED":   0,
 		"DOWN_CAUSE_LOCAL_VOLUME":  1,
 		"DOWN_CAUSE_NO_OTHER_NODE": 2,
 		"DOWN_CAUSE_ONE_REPLICA":   3,
+		"DOWN_CAUSE_LOST_VOLUME":   4,
+		"DOWN_CAUSE_NOT_DRAINED":   5,
 	}
 )
 
@@ -141,7 +149,7 @@ func (DownCause) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{1}
 }
 
-// Workload is a Kubernetes object that keeps pods running, such as a Deployment. DaemonSets and Jobs are none.
+// Workload is a Kubernetes object that keeps pods running, such as a Deployment or a DaemonSet. A Job is not a workload.
 type Workload struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its API group; empty for the core group.
@@ -154,7 +162,7 @@ type Workload struct {
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// How many of its pods were Ready before an outage.
 	ReadyBefore int32 `protobuf:"varint,5,opt,name=ready_before,json=readyBefore,proto3" json:"ready_before,omitempty"`
-	// The Nodes of that outage.
+	// The Nodes of that outage. For a DaemonSet, only those on which it had a Ready pod.
 	Nodes         []string `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -242,7 +250,9 @@ type WorkloadState struct {
 	// What is missing, with Kubernetes' reason, in one line; empty if it is back.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Whether a person has said that changes go on without it. Only a status sets it.
-	Excused       bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
+	Excused bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
+	// The Node that has all of its several Ready pods, although another Node could run them; otherwise empty.
+	OnlyNode      string `protobuf:"bytes,5,opt,name=only_node,json=onlyNode,proto3" json:"only_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,13 +315,24 @@ func (x *WorkloadState) GetExcused() bool {
 	return false
 }
 
+func (x *WorkloadState) GetOnlyNode() string {
+	if x != nil {
+		return x.OnlyNode
+	}
+	return ""
+}
+
 // Outage is a set of Nodes whose pods end at the same time.
 type Outage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The Nodes.
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Whether they are drained. Otherwise their pods end with the VMs.
-	Drained       bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
+	Drained bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
+	// Whether the drain starts the replacement of a last pod first, where that is safe. An older controller does not set it.
+	Surges bool `protobuf:"varint,3,opt,name=surges,proto3" json:"surges,omitempty"`
+	// The claims (namespace/name) whose volumes are on disks that these Nodes lose.
+	LostClaims    []string `protobuf:"bytes,4,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +379,20 @@ func (x *Outage) GetDrained() bool {
 		return x.Drained
 	}
 	return false
+}
+
+func (x *Outage) GetSurges() bool {
+	if x != nil {
+		return x.Surges
+	}
+	return false
+}
+
+func (x *Outage) GetLostClaims() []string {
+	if x != nil {
+		return x.LostClaims
+	}
+	return nil
 }
 
 // DownWorkload is a workload that an outage leaves without a Ready pod.
@@ -502,7 +537,15 @@ type Impact struct {
 	// The budgets that keep pods there.
 	Budgets []*ClosedBudget `protobuf:"bytes,5,rep,name=budgets,proto3" json:"budgets,omitempty"`
 	// The other Nodes that are cordoned or not Ready.
-	ClosedNodes   []string `protobuf:"bytes,6,rep,name=closed_nodes,json=closedNodes,proto3" json:"closed_nodes,omitempty"`
+	ClosedNodes []string `protobuf:"bytes,6,rep,name=closed_nodes,json=closedNodes,proto3" json:"closed_nodes,omitempty"`
+	// The Deployments (namespace/name) whose replacement pod starts before their last pod leaves.
+	Surging []string `protobuf:"bytes,7,rep,name=surging,proto3" json:"surging,omitempty"`
+	// The Jobs (namespace/name) that have a running pod there.
+	Jobs []string `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The workloads that lose the majority of their replicas.
+	LostMajorities []*LostMajority `protobuf:"bytes,9,rep,name=lost_majorities,json=lostMajorities,proto3" json:"lost_majorities,omitempty"`
+	// Those of the outage's lost claims without which a pod cannot start again.
+	LostClaims    []string `protobuf:"bytes,10,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -579,6 +622,34 @@ func (x *Impact) GetClosedNodes() []string {
 	return nil
 }
 
+func (x *Impact) GetSurging() []string {
+	if x != nil {
+		return x.Surging
+	}
+	return nil
+}
+
+func (x *Impact) GetJobs() []string {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *Impact) GetLostMajorities() []*LostMajority {
+	if x != nil {
+		return x.LostMajorities
+	}
+	return nil
+}
+
+func (x *Impact) GetLostClaims() []string {
+	if x != nil {
+		return x.LostClaims
+	}
+	return nil
+}
+
 // Override says that a guest's change went on although pods had not left its Node.
 type Override struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -643,6 +714,198 @@ func (x *Override) GetBudgets() []string {
 	return nil
 }
 
+// LostMajority is a StatefulSet, or an operator's workload, that an outage leaves with at most half of its replicas.
+type LostMajority struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its namespace and name (db/postgres).
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its number of replicas.
+	Replicas int32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// How many of them stay Ready.
+	Remaining int32 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// Whether it would keep its majority if all replicas were Ready.
+	Avoidable     bool `protobuf:"varint,4,opt,name=avoidable,proto3" json:"avoidable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostMajority) Reset() {
+	*x = LostMajority{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostMajority) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostMajority) ProtoMessage() {}
+
+func (x *LostMajority) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostMajority.ProtoReflect.Descriptor instead.
+func (*LostMajority) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *LostMajority) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LostMajority) GetReplicas() int32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *LostMajority) GetRemaining() int32 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
+func (x *LostMajority) GetAvoidable() bool {
+	if x != nil {
+		return x.Avoidable
+	}
+	return false
+}
+
+// PodFindings are the pods that need attention between runs.
+type PodFindings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pods (namespace/name) that a drain has released from their ReplicaSets.
+	Released []string `protobuf:"bytes,1,rep,name=released,proto3" json:"released,omitempty"`
+	// Whether ACTION_SETTLE has something to do now.
+	CanSettle bool `protobuf:"varint,2,opt,name=can_settle,json=canSettle,proto3" json:"can_settle,omitempty"`
+	// The pods whose volumes a Node that is down keeps from other Nodes.
+	Stuck         []*StuckPods `protobuf:"bytes,3,rep,name=stuck,proto3" json:"stuck,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PodFindings) Reset() {
+	*x = PodFindings{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PodFindings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PodFindings) ProtoMessage() {}
+
+func (x *PodFindings) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PodFindings.ProtoReflect.Descriptor instead.
+func (*PodFindings) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PodFindings) GetReleased() []string {
+	if x != nil {
+		return x.Released
+	}
+	return nil
+}
+
+func (x *PodFindings) GetCanSettle() bool {
+	if x != nil {
+		return x.CanSettle
+	}
+	return false
+}
+
+func (x *PodFindings) GetStuck() []*StuckPods {
+	if x != nil {
+		return x.Stuck
+	}
+	return nil
+}
+
+// StuckPods are the pods with volumes on one Node that is down.
+type StuckPods struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The Node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The pods, as namespace/name.
+	Pods          []string `protobuf:"bytes,2,rep,name=pods,proto3" json:"pods,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StuckPods) Reset() {
+	*x = StuckPods{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StuckPods) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StuckPods) ProtoMessage() {}
+
+func (x *StuckPods) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StuckPods.ProtoReflect.Descriptor instead.
+func (*StuckPods) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StuckPods) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *StuckPods) GetPods() []string {
+	if x != nil {
+		return x.Pods
+	}
+	return nil
+}
+
 var File_homelab_v1_workload_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_workload_proto_rawDesc = "" +
@@ -655,15 +918,19 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12!\n" +
 	"\fready_before\x18\x05 \x01(\x05R\vreadyBefore\x12\x14\n" +
-	"\x05nodes\x18\x06 \x03(\tR\x05nodes\"\xa5\x01\n" +
+	"\x05nodes\x18\x06 \x03(\tR\x05nodes\"\xc2\x01\n" +
 	"\rWorkloadState\x120\n" +
 	"\bworkload\x18\x01 \x01(\v2\x14.homelab.v1.WorkloadR\bworkload\x120\n" +
 	"\brecovery\x18\x02 \x01(\x0e2\x14.homelab.v1.RecoveryR\brecovery\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\aexcused\x18\x04 \x01(\bR\aexcused\"8\n" +
+	"\aexcused\x18\x04 \x01(\bR\aexcused\x12\x1b\n" +
+	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"q\n" +
 	"\x06Outage\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
-	"\adrained\x18\x02 \x01(\bR\adrained\"m\n" +
+	"\adrained\x18\x02 \x01(\bR\adrained\x12\x16\n" +
+	"\x06surges\x18\x03 \x01(\bR\x06surges\x12\x1f\n" +
+	"\vlost_claims\x18\x04 \x03(\tR\n" +
+	"lostClaims\"m\n" +
 	"\fDownWorkload\x120\n" +
 	"\bworkload\x18\x01 \x01(\v2\x14.homelab.v1.WorkloadR\bworkload\x12+\n" +
 	"\x05cause\x18\x02 \x01(\x0e2\x15.homelab.v1.DownCauseR\x05cause\"e\n" +
@@ -671,29 +938,50 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x19\n" +
 	"\bmay_open\x18\x03 \x01(\bR\amayOpen\x12\x12\n" +
-	"\x04node\x18\x04 \x01(\tR\x04node\"\x8a\x02\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\"\x9c\x03\n" +
 	"\x06Impact\x12*\n" +
 	"\x06outage\x18\x01 \x01(\v2\x12.homelab.v1.OutageR\x06outage\x122\n" +
 	"\tworkloads\x18\x02 \x03(\v2\x14.homelab.v1.WorkloadR\tworkloads\x12,\n" +
 	"\x04down\x18\x03 \x03(\v2\x18.homelab.v1.DownWorkloadR\x04down\x12\x1b\n" +
 	"\tbare_pods\x18\x04 \x03(\tR\bbarePods\x122\n" +
 	"\abudgets\x18\x05 \x03(\v2\x18.homelab.v1.ClosedBudgetR\abudgets\x12!\n" +
-	"\fclosed_nodes\x18\x06 \x03(\tR\vclosedNodes\"N\n" +
+	"\fclosed_nodes\x18\x06 \x03(\tR\vclosedNodes\x12\x18\n" +
+	"\asurging\x18\a \x03(\tR\asurging\x12\x12\n" +
+	"\x04jobs\x18\b \x03(\tR\x04jobs\x12A\n" +
+	"\x0flost_majorities\x18\t \x03(\v2\x18.homelab.v1.LostMajorityR\x0elostMajorities\x12\x1f\n" +
+	"\vlost_claims\x18\n" +
+	" \x03(\tR\n" +
+	"lostClaims\"N\n" +
 	"\bOverride\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x18\n" +
-	"\abudgets\x18\x03 \x03(\tR\abudgets*}\n" +
+	"\abudgets\x18\x03 \x03(\tR\abudgets\"z\n" +
+	"\fLostMajority\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\x05R\breplicas\x12\x1c\n" +
+	"\tremaining\x18\x03 \x01(\x05R\tremaining\x12\x1c\n" +
+	"\tavoidable\x18\x04 \x01(\bR\tavoidable\"u\n" +
+	"\vPodFindings\x12\x1a\n" +
+	"\breleased\x18\x01 \x03(\tR\breleased\x12\x1d\n" +
+	"\n" +
+	"can_settle\x18\x02 \x01(\bR\tcanSettle\x12+\n" +
+	"\x05stuck\x18\x03 \x03(\v2\x15.homelab.v1.StuckPodsR\x05stuck\"3\n" +
+	"\tStuckPods\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04pods\x18\x02 \x03(\tR\x04pods*}\n" +
 	"\bRecovery\x12\x18\n" +
 	"\x14RECOVERY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rRECOVERY_BACK\x10\x01\x12\x15\n" +
 	"\x11RECOVERY_STARTING\x10\x02\x12\x14\n" +
 	"\x10RECOVERY_FAILING\x10\x03\x12\x17\n" +
-	"\x13RECOVERY_NEEDS_NODE\x10\x04*~\n" +
+	"\x13RECOVERY_NEEDS_NODE\x10\x04*\xb6\x01\n" +
 	"\tDownCause\x12\x1a\n" +
 	"\x16DOWN_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17DOWN_CAUSE_LOCAL_VOLUME\x10\x01\x12\x1c\n" +
 	"\x18DOWN_CAUSE_NO_OTHER_NODE\x10\x02\x12\x1a\n" +
-	"\x16DOWN_CAUSE_ONE_REPLICA\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x16DOWN_CAUSE_ONE_REPLICA\x10\x03\x12\x1a\n" +
+	"\x16DOWN_CAUSE_LOST_VOLUME\x10\x04\x12\x1a\n" +
+	"\x16DOWN_CAUSE_NOT_DRAINED\x10\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_workload_proto_rawDescOnce sync.Once
@@ -708,7 +996,7 @@ func file_homelab_v1_workload_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_homelab_v1_workload_proto_goTypes = []any{
 	(Recovery)(0),         // 0: homelab.v1.Recovery
 	(DownCause)(0),        // 1: homelab.v1.DownCause
@@ -719,21 +1007,26 @@ var file_homelab_v1_workload_proto_goTypes = []any{
 	(*ClosedBudget)(nil),  // 6: homelab.v1.ClosedBudget
 	(*Impact)(nil),        // 7: homelab.v1.Impact
 	(*Override)(nil),      // 8: homelab.v1.Override
+	(*LostMajority)(nil),  // 9: homelab.v1.LostMajority
+	(*PodFindings)(nil),   // 10: homelab.v1.PodFindings
+	(*StuckPods)(nil),     // 11: homelab.v1.StuckPods
 }
 var file_homelab_v1_workload_proto_depIdxs = []int32{
-	2, // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
-	0, // 1: homelab.v1.WorkloadState.recovery:type_name -> homelab.v1.Recovery
-	2, // 2: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
-	1, // 3: homelab.v1.DownWorkload.cause:type_name -> homelab.v1.DownCause
-	4, // 4: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
-	2, // 5: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
-	5, // 6: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
-	6, // 7: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	2,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
+	0,  // 1: homelab.v1.WorkloadState.recovery:type_name -> homelab.v1.Recovery
+	2,  // 2: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
+	1,  // 3: homelab.v1.DownWorkload.cause:type_name -> homelab.v1.DownCause
+	4,  // 4: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
+	2,  // 5: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
+	5,  // 6: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
+	6,  // 7: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
+	9,  // 8: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
+	11, // 9: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_workload_proto_init() }
@@ -747,7 +1040,7 @@ func file_homelab_v1_workload_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_workload_proto_rawDesc), len(file_homelab_v1_workload_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,20 @@ const (
 	NotReady      = `status: {conditions: [{type: Ready, status: Unknown}]}`
 )
 
+// Probed gives a pod a readiness probe, and Released releases it from its ReplicaSet.
+const (
+	Probed   = `spec: {containers: [{readinessProbe: {}}]}`
+	Released = `metadata: {labels: {homelab/released: v1}, ownerReferences: []}`
+)
+
+// Expose gives a cluster the Service and the object of the Deployment home/APP, with the default strategy.
+func Expose(c *workload.Cluster, app string, replicas int, more ...string) {
+	name := "metadata: {namespace: home, name: " + app + "}"
+	spec := fmt.Sprintf("spec: {replicas: %d, strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 25%%}}}", replicas)
+	c.Services = append(c.Services, Object[workload.Service](name, "spec: {selector: {app: "+app+"}}"))
+	c.Owners = map[workload.ID]workload.Owner{workload.IDOf(Moved(app, 0)): Object[workload.Owner](append([]string{name, spec}, more...)...)}
+}
+
 // Object decodes pieces of YAML into one object.
 func Object[T any](pieces ...string) (object T) {
 	for _, piece := range pieces {
@@ -58,7 +72,7 @@ func Pod(name, node string, more ...string) *workload.Pod {
 	app, _, _ := strings.Cut(name, "-")
 	pod := fmt.Sprintf(`
 metadata:
-  {namespace: home, name: %s, uid: %[1]s, labels: {app: %s, pod-template-hash: v1},
+  {namespace: home, name: %s, uid: %[1]s, generateName: %s-v1-, labels: {app: %[2]s, pod-template-hash: v1},
    ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: %[2]s-v1, controller: true}]}
 spec: {nodeName: %q}
 status: {phase: Running, conditions: [{type: Ready, status: "True"}]}`, name, app, node)

@@ -613,8 +613,12 @@ type RunRequest struct {
 	Outage *v1.Outage `protobuf:"bytes,262,opt,name=outage,proto3" json:"outage,omitempty"`
 	// How long a successor may fail before the drain is refused; set with workloads.
 	WorkloadTimeout *durationpb.Duration `protobuf:"bytes,263,opt,name=workload_timeout,json=workloadTimeout,proto3" json:"workload_timeout,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The Nodes that the same command drains later, and that evicted pods should avoid; for drain.
+	PendingNodes []string `protobuf:"bytes,580,rep,name=pending_nodes,json=pendingNodes,proto3" json:"pending_nodes,omitempty"`
+	// The virtual IP, if the guest holds it and another server should take it over before the step.
+	HandOverVip   string `protobuf:"bytes,581,opt,name=hand_over_vip,json=handOverVip,proto3" json:"hand_over_vip,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunRequest) Reset() {
@@ -932,6 +936,20 @@ func (x *RunRequest) GetWorkloadTimeout() *durationpb.Duration {
 		return x.WorkloadTimeout
 	}
 	return nil
+}
+
+func (x *RunRequest) GetPendingNodes() []string {
+	if x != nil {
+		return x.PendingNodes
+	}
+	return nil
+}
+
+func (x *RunRequest) GetHandOverVip() string {
+	if x != nil {
+		return x.HandOverVip
+	}
+	return ""
 }
 
 // ImagePeer is an agent that can send an image or a snapshot.
@@ -3304,7 +3322,9 @@ type ReadWorkloadsResponse struct {
 	// One for each outage.
 	Impacts []*v1.Impact `protobuf:"bytes,1,rep,name=impacts,proto3" json:"impacts,omitempty"`
 	// One for each moved workload.
-	States        []*v1.WorkloadState `protobuf:"bytes,2,rep,name=states,proto3" json:"states,omitempty"`
+	States []*v1.WorkloadState `protobuf:"bytes,2,rep,name=states,proto3" json:"states,omitempty"`
+	// The pods that need attention; unset from an older agent.
+	Findings      *v1.PodFindings `protobuf:"bytes,3,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3353,6 +3373,13 @@ func (x *ReadWorkloadsResponse) GetStates() []*v1.WorkloadState {
 	return nil
 }
 
+func (x *ReadWorkloadsResponse) GetFindings() *v1.PodFindings {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
@@ -3390,7 +3417,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xdd\r\n" +
+	"\x0fPrepareResponse\"\xa8\x0e\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3441,7 +3468,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"extra_time\x18\x84\x02 \x01(\v2\x19.google.protobuf.DurationR\textraTime\x123\n" +
 	"\tworkloads\x18\x85\x02 \x03(\v2\x14.homelab.v1.WorkloadR\tworkloads\x12+\n" +
 	"\x06outage\x18\x86\x02 \x01(\v2\x12.homelab.v1.OutageR\x06outage\x12E\n" +
-	"\x10workload_timeout\x18\x87\x02 \x01(\v2\x19.google.protobuf.DurationR\x0fworkloadTimeout\"9\n" +
+	"\x10workload_timeout\x18\x87\x02 \x01(\v2\x19.google.protobuf.DurationR\x0fworkloadTimeout\x12$\n" +
+	"\rpending_nodes\x18\xc4\x04 \x03(\tR\fpendingNodes\x12#\n" +
+	"\rhand_over_vip\x18\xc5\x04 \x01(\tR\vhandOverVip\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
@@ -3585,10 +3614,11 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x14ReadWorkloadsRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12,\n" +
 	"\aoutages\x18\x02 \x03(\v2\x12.homelab.v1.OutageR\aoutages\x12*\n" +
-	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\"x\n" +
+	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\"\xad\x01\n" +
 	"\x15ReadWorkloadsResponse\x12,\n" +
 	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
-	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states*\x95\x01\n" +
+	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states\x123\n" +
+	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings*\x95\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
@@ -3715,7 +3745,8 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*v1.BackupPlace)(nil),         // 79: homelab.v1.BackupPlace
 	(*v1.Impact)(nil),              // 80: homelab.v1.Impact
 	(*v1.WorkloadState)(nil),       // 81: homelab.v1.WorkloadState
-	(*v1.Packages)(nil),            // 82: homelab.v1.Packages
+	(*v1.PodFindings)(nil),         // 82: homelab.v1.PodFindings
+	(*v1.Packages)(nil),            // 83: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	52, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
@@ -3783,55 +3814,56 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	65, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
 	80, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
 	81, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	82, // 65: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	73, // 66: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,  // 67: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 68: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 69: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 70: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 71: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 72: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 73: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 74: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	20, // 75: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 76: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 77: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 78: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 79: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 80: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 81: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 82: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 83: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 84: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 85: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 86: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 87: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 88: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 89: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 90: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 91: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 92: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 93: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 94: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 95: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	21, // 96: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 97: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 98: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 99: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 100: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 101: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 102: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 103: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 104: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 105: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 106: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 107: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 108: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	88, // [88:109] is the sub-list for method output_type
-	67, // [67:88] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	82, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	83, // 66: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	73, // 67: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 68: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 69: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 70: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 71: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 72: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 73: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 74: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 75: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	20, // 76: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 77: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 78: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 79: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 80: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 81: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 82: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 83: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 84: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 85: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 86: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 87: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 88: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 89: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 90: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 91: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 92: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 93: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 94: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 95: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 96: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	21, // 97: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 98: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 99: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 100: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 101: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 102: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 103: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 104: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 105: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 106: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 107: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 108: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 109: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	89, // [89:110] is the sub-list for method output_type
+	68, // [68:89] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }

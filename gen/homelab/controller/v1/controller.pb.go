@@ -2632,7 +2632,9 @@ type SpecState struct {
 	// The goal that has failed, and that nobody has continued or dismissed; unset for none.
 	FailedGoal *GoalStatus `protobuf:"bytes,330,opt,name=failed_goal,json=failedGoal,proto3" json:"failed_goal,omitempty"`
 	// Its updates.window, as it was written; empty for none, and from older controllers.
-	Window        string `protobuf:"bytes,440,opt,name=window,proto3" json:"window,omitempty"`
+	Window string `protobuf:"bytes,440,opt,name=window,proto3" json:"window,omitempty"`
+	// The pods that need attention; unset if there was no reason to read the pods.
+	Pods          *v1.PodFindings `protobuf:"bytes,580,opt,name=pods,proto3" json:"pods,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2756,6 +2758,13 @@ func (x *SpecState) GetWindow() string {
 		return x.Window
 	}
 	return ""
+}
+
+func (x *SpecState) GetPods() *v1.PodFindings {
+	if x != nil {
+		return x.Pods
+	}
+	return nil
 }
 
 // GoalStatus is a confirmed request that has not succeeded.
@@ -7647,7 +7656,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x8b\x04\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xb9\x04\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7664,7 +7673,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x0fupdate_obstacle\x18\xac\x02 \x01(\tR\x0eupdateObstacle\x12C\n" +
 	"\vfailed_goal\x18\xca\x02 \x01(\v2!.homelab.controller.v1.GoalStatusR\n" +
 	"failedGoal\x12\x17\n" +
-	"\x06window\x18\xb8\x03 \x01(\tR\x06window\"\xd2\x01\n" +
+	"\x06window\x18\xb8\x03 \x01(\tR\x06window\x12,\n" +
+	"\x04pods\x18\xc4\x04 \x01(\v2\x17.homelab.v1.PodFindingsR\x04pods\"\xd2\x01\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
@@ -8199,14 +8209,15 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.EtcdMember)(nil),             // 123: homelab.v1.EtcdMember
 	(*v1.KeptDisk)(nil),               // 124: homelab.v1.KeptDisk
 	(*v1.WorkloadState)(nil),          // 125: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 126: homelab.v1.ImageType
-	(v1.Verification)(0),              // 127: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 128: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 129: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 130: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 131: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 132: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 133: homelab.v1.K3sLook
+	(*v1.PodFindings)(nil),            // 126: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 127: homelab.v1.ImageType
+	(v1.Verification)(0),              // 128: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 129: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 130: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 131: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 132: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 133: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 134: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -8267,152 +8278,153 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	24,  // 55: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
 	125, // 56: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
 	24,  // 57: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	112, // 58: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	115, // 59: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	126, // 60: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	127, // 61: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	112, // 62: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	112, // 63: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	108, // 64: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 65: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	107, // 66: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 67: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	112, // 68: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 69: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 70: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	24,  // 71: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	128, // 72: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	118, // 73: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 74: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	124, // 75: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	129, // 76: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	130, // 77: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	118, // 78: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	103, // 79: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	130, // 80: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	130, // 81: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	118, // 82: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	112, // 83: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 84: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	112, // 85: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	112, // 86: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	65,  // 87: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	58,  // 88: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	131, // 89: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 90: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	112, // 91: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	112, // 92: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	112, // 93: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 94: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 95: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	112, // 96: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	112, // 97: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	112, // 98: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 99: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 100: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 101: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	112, // 102: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	112, // 103: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	112, // 104: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 105: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 106: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 107: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 108: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	112, // 109: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 110: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 111: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	112, // 112: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 113: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	112, // 114: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	132, // 115: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 116: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	130, // 117: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	132, // 118: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 119: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 120: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	118, // 121: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	116, // 122: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	104, // 123: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	112, // 124: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	112, // 125: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 126: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	117, // 127: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	133, // 128: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 129: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 130: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 131: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 132: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 133: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 134: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 135: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 136: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 137: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 138: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 139: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 140: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 141: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 142: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 143: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 144: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 145: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 146: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 147: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 148: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 149: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 150: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 151: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 152: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 153: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 154: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 155: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 156: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 157: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 158: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 159: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 160: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 161: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 162: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	97,  // 163: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 164: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 165: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 166: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 167: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 168: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 169: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 170: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 171: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 172: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 173: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 174: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 175: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 176: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 177: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 178: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 179: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 180: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 181: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 182: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 183: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 184: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 185: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 186: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 187: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 188: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 189: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 190: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 191: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 192: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 193: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 194: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 195: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 196: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 197: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	98,  // 198: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	164, // [164:199] is the sub-list for method output_type
-	129, // [129:164] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	126, // 58: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	112, // 59: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	115, // 60: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	127, // 61: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	128, // 62: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	112, // 63: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	112, // 64: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	108, // 65: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 66: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	107, // 67: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 68: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	112, // 69: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 70: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 71: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	24,  // 72: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	129, // 73: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	118, // 74: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 75: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	124, // 76: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	130, // 77: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	131, // 78: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	118, // 79: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	103, // 80: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	131, // 81: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	131, // 82: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	118, // 83: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	112, // 84: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 85: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	112, // 86: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	112, // 87: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	65,  // 88: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	58,  // 89: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	132, // 90: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 91: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	112, // 92: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	112, // 93: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	112, // 94: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 95: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 96: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	112, // 97: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	112, // 98: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	112, // 99: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 100: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 101: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 102: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	112, // 103: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	112, // 104: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	112, // 105: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 106: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 107: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 108: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 109: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	112, // 110: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 111: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 112: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	112, // 113: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 114: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	112, // 115: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	133, // 116: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 117: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	131, // 118: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	133, // 119: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 120: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 121: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	118, // 122: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	116, // 123: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	104, // 124: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	112, // 125: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	112, // 126: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 127: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	117, // 128: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	134, // 129: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 130: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 131: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 132: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 133: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 134: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 135: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 136: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 137: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 138: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 139: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 140: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 141: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 142: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 143: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 144: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 145: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 146: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 147: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 148: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 149: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 150: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 151: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 152: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 153: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 154: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 155: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 156: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 157: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 158: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 159: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 160: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 161: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 162: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 163: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	97,  // 164: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 165: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 166: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 167: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 168: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 169: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 170: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 171: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 172: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 173: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 174: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 175: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 176: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 177: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 178: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 179: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 180: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 181: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 182: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 183: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 184: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 185: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 186: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 187: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 188: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 189: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 190: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 191: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 192: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 193: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 194: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 195: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 196: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 197: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 198: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	98,  // 199: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	165, // [165:200] is the sub-list for method output_type
+	130, // [130:165] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
