@@ -62,11 +62,17 @@ type traffic struct {
 // askDuring has the client ask the Service ten times a second: during a change, and until all replicas are back.
 func (c *cluster) askDuring(change func()) traffic {
 	c.t.Helper()
-	stop := c.startClient(serviceURL)
+	return c.askDeployment("web", serviceURL, change)
+}
+
+func (c *cluster) askDeployment(name, url string, change func()) traffic {
+	c.t.Helper()
+	stop := c.startClient(url)
 	began := time.Now()
 	change()
 	seen := traffic{took: time.Since(began)}
-	c.kubectl("rollout status deployment/web --timeout=3m")
+	c.kubectl("rollout status deployment/" + name + " --timeout=3m")
+
 	for line := range strings.Lines(stop()) {
 		seen.requests++
 		if line != "ok\n" {

@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -50,6 +51,75 @@ func TestBenchRollingUpdate(t *testing.T) {
 	times := ours.took.Seconds() / script.took.Seconds()
 	figure(times <= bound && len(ours.failures) == 0, "rolling update of %d guests: %.2f times as long as the script (bound %.1f), with %d failed requests (bound 0)",
 		len(guests), times, bound, len(ours.failures))
+}
+
+// An update under one replica, with the default soak: by the script that waits for the rollout and soaks, and by hlctl.
+func TestBenchOneReplica(t *testing.T) {
+	const bound = 1.2
+	measure := func(name string, update func(*cluster)) (seen traffic) {
+		t.Run(name, func(t *testing.T) {
+			c := useCluster(t)
+			c.setTimeout("soak", 30*time.Second)
+			c.deploySolo("worker-1")
+			c.script("publish.sh")
+			boots := c.nodeInfo("bootID")
+
+			seen = c.askDeployment(solo.Name, soloURL, func() { update(c) })
+			c.mustHaveChanged("bootID", boots, guests...)
+			fmt.Printf("%-6s %s: %d of %d requests failed, in %.0f s and %d moves\n", "", name, len(seen.failures), seen.requests, seen.took.Seconds(), c.moves(solo))
+		})
+		return seen
+	}
+
+	script := measure("script", func(c *cluster) { c.updateByHand(c.setting("soak")) })
+	ours := measure("hlctl", func(c *cluster) { c.hlctl(0, "update --yes") })
+	if script.requests == 0 || ours.requests == 0 {
+		return
+	}
+	times := ours.took.Seconds() / script.took.Seconds()
+	figure(times <= bound && len(ours.failures) == 0, "update under one replica: %.2f times as long as the script (bound %.1f), with %d failed requests (bound 0)",
+		times, bound, len(ours.failures))
+}
+
+// measureCrash kills the VM under solo. It returns the times until that VM runs, if it does, and until solo answers again.
+func measureCrash(t *testing.T, heal string) (started, answered time.Duration) {
+	t.Run(heal, func(t *testing.T) {
+		c := useCluster(t)
+		usual := c.must("cat", "homelab.yaml")
+		c.set("onUnhealthy", "repair")
+		c.write("homelab.yaml", c.must("cat", "homelab.yaml")+"\nheal: "+heal+"\n")
+		c.hlctl(0, apply)
+		c.deploySolo("worker-2")
+		t.Cleanup(func() {
+			c.await("the repair", func() error {
+				return inSite(context.WithoutCancel(t.Context()), strings.Fields("hlctl "+apply)...).Run()
+			})
+			c.write("homelab.yaml", usual)
+			c.hlctl(0, apply)
+		})
+
+		began := time.Now()
+		c.must("hl-lab", "fault", labDir, "guest-crash", "worker-2")
+		if heal == "auto" {
+			c.must("timeout", "180", "sh", "-c", "until hl-lab qm "+labDir+" pve2 list | grep -q 'worker-2 *running'; do sleep 0.3; done")
+			started = time.Since(began)
+		}
+		c.must("timeout", "600", "sh", "-c", "sleep 1; until "+strings.Join(ask(soloURL), " ")+" | grep -q ^ok; do sleep 0.5; done")
+		answered = time.Since(began)
+	})
+	return started, answered
+}
+
+// The time until an application answers again after its VM is killed, with and without heal.
+func TestBenchKilledWorker(t *testing.T) {
+	const bound, startBound = 0.2, 10 * time.Second
+	started, healed := measureCrash(t, "auto")
+	figure(started <= startBound, "a killed worker runs again after %.1f s (bound %v), and its application answers after %.0f s", started.Seconds(), startBound, healed.Seconds())
+
+	if _, alone := measureCrash(t, "off"); alone > 0 {
+		times := healed.Seconds() / alone.Seconds()
+		figure(times <= bound, "with heal, the application needs %.2f times the %.0f s of Kubernetes alone (bound %.1f)", times, alone.Seconds(), bound)
+	}
 }
 
 // median returns the median time of five runs of a command.

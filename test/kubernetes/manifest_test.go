@@ -27,7 +27,7 @@ func (c *cluster) removeAtEnd(app string) {
 		}
 		c.kubectl("delete validatingwebhookconfigurations" + selector)
 		// The garbage collector would give the pods their whole grace period.
-		c.kubectl("delete deployments,replicasets,daemonsets --cascade=orphan" + selector)
+		c.kubectl("delete deployments,replicasets,daemonsets,statefulsets --cascade=orphan" + selector)
 		c.kubectl("delete pods --now --timeout=1m" + selector)
 		c.kubectl("delete controllerrevisions,services,configmaps,persistentvolumeclaims,persistentvolumes,priorityclasses" + selector)
 	})

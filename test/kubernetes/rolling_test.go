@@ -20,14 +20,15 @@ var (
 
 // rollWithoutFailure runs hlctl. No request may fail, a field of nodeInfo must change on exactly the given Nodes, and
 // nothing may be left to do.
-func (c *cluster) rollWithoutFailure(line, field string, nodes []string) {
+func (c *cluster) rollWithoutFailure(line, field string, nodes []string) (roll result) {
 	c.t.Helper()
 	before := c.nodeInfo(field)
-	seen := c.askDuring(func() { c.hlctl(0, line) })
+	seen := c.askDuring(func() { roll = c.hlctl(0, line) })
 	c.mustHaveNoFailure(seen)
 	c.mustHaveChanged(field, before, nodes...)
 	c.mustHaveNoCordon()
 	c.hlctl(0, apply, "nothing to do")
+	return roll
 }
 
 func (c *cluster) mustHaveNoFailure(seen traffic) {
@@ -67,8 +68,13 @@ func other(present, a, b string) string {
 func TestNoRequestFailsInAnUpdateWithoutABudget(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: apart, Start: slowStart})
+	c.deploySolo("worker-1", withClaim, recreated, slowDaemon)
 	c.script("publish.sh")
-	c.rollWithoutFailure("update --yes", "bootID", guests)
+
+	var roll result
+	c.keepSoloUp(func() { roll = c.rollWithoutFailure("update --yes -o json", "bootID", guests) })
+	c.mustHaveBeenEvicted(roll, withClaim, recreated)
+	c.mustHaveAwaitedDaemon(roll)
 }
 
 func TestNoRequestFailsInAnUpdateWithABudget(t *testing.T) {
@@ -103,5 +109,6 @@ func TestNoRequestFailsInAnUpgrade(t *testing.T) {
 	if version == oldVersion {
 		line += " --back"
 	}
-	c.rollWithoutFailure(line, "kubeletVersion", guests)
+	c.deploySolo("server-1")
+	c.keepSoloUp(func() { c.rollWithoutFailure(line, "kubeletVersion", guests) })
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// shorten applies another value of a timeout, until the end of the test.
-func (c *cluster) shorten(key string, limit time.Duration) {
+// setTimeout applies another value of a timeout, until the end of the test.
+func (c *cluster) setTimeout(key string, limit time.Duration) {
 	c.t.Helper()
 	usual := c.setting(key)
 	c.t.Cleanup(func() {
@@ -26,7 +26,7 @@ func (c *cluster) shorten(key string, limit time.Duration) {
 
 func TestABudgetThatNeverOpensStopsARecreationButNoRestart(t *testing.T) {
 	c := useCluster(t)
-	c.shorten("drain", 10*time.Second)
+	c.setTimeout("drain", 10*time.Second)
 	c.deploy(application{Nodes: []string{"worker-1"}, Allowed: []string{"worker-1"}, Budget: true})
 	boots := c.nodeInfo("bootID")
 	machines := c.nodeInfo("machineID")
@@ -52,7 +52,7 @@ func TestABudgetThatNeverOpensStopsARecreationButNoRestart(t *testing.T) {
 func TestASuccessorThatCrashesStopsTheRollout(t *testing.T) {
 	const restart, problem = "guests restart worker-1 worker-2 --yes", "workload-not-back"
 	c := useCluster(t)
-	c.shorten("verify", 20*time.Second)
+	c.setTimeout("verify", 20*time.Second)
 	c.deploy(application{Nodes: apart})
 	boots := c.nodeInfo("bootID")
 	c.kubectl(`patch configmap web -p {"data":{"CRASH":"true"}}`)

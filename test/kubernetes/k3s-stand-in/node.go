@@ -23,7 +23,7 @@ const crictlConfig = "runtime-endpoint: unix:///run/k3s/containerd/containerd.so
 
 // In place of flannel, the pods of the Node at X.X.X.N have 10.42.N.0/24, and the site's gateway routes between those.
 const podNetwork = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true,
-	"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.42.%d.0/24"}}]}`
+	"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.42.%d.0/24"}}, {"type": "portmap", "capabilities": {"portMappings": true}}]}`
 
 // startNode starts containerd, the kubelet and kube-proxy, for the API server at endpoint.
 func (m *member) startNode(ctx context.Context, endpoint string) error {

@@ -15,6 +15,6 @@ for guest; do
 	kube wait --for=condition=Ready --timeout=3m "node/$guest"
 	kube uncordon "$guest"
 	[ "$soak" != none ] || continue
-	kube rollout status deployment/web --timeout=3m
+	kube rollout status deployments --timeout=3m
 	sleep "$soak"
 done
