@@ -1923,9 +1923,11 @@ type VirtualMachine struct {
 	// The login user that it was created with; empty when not known.
 	User string `protobuf:"bytes,140,opt,name=user,proto3" json:"user,omitempty"`
 	// What an image would copy of it. Set only for a template, by drivers that have CopyTemplate.
-	TemplateDisk  *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TemplateDisk *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
+	// The settings without the pending changes. It is set only if there are such changes.
+	RunningHardware *Hardware `protobuf:"bytes,600,opt,name=running_hardware,json=runningHardware,proto3" json:"running_hardware,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *VirtualMachine) Reset() {
@@ -2248,6 +2250,13 @@ func (x *VirtualMachine) GetUser() string {
 func (x *VirtualMachine) GetTemplateDisk() *TemplateDisk {
 	if x != nil {
 		return x.TemplateDisk
+	}
+	return nil
+}
+
+func (x *VirtualMachine) GetRunningHardware() *Hardware {
+	if x != nil {
+		return x.RunningHardware
 	}
 	return nil
 }
@@ -3114,7 +3123,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xa0\v\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xe2\v\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3165,7 +3174,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
 	"\x0eother_settings\x18- \x03(\tR\rotherSettings\x12\x13\n" +
 	"\x04user\x18\x8c\x01 \x01(\tR\x04user\x12>\n" +
-	"\rtemplate_disk\x18\xd6\x03 \x01(\v2\x18.homelab.v1.TemplateDiskR\ftemplateDisk\"\x8c\x01\n" +
+	"\rtemplate_disk\x18\xd6\x03 \x01(\v2\x18.homelab.v1.TemplateDiskR\ftemplateDisk\x12@\n" +
+	"\x10running_hardware\x18\xd8\x04 \x01(\v2\x14.homelab.v1.HardwareR\x0frunningHardware\"\x8c\x01\n" +
 	"\fTemplateDisk\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12\x12\n" +
@@ -3364,37 +3374,38 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	17, // 34: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
 	18, // 35: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
 	20, // 36: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
-	6,  // 37: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	32, // 38: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	33, // 39: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	33, // 40: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	33, // 41: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	33, // 42: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	23, // 43: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	31, // 44: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	22, // 45: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	30, // 46: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	34, // 47: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	25, // 48: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	33, // 49: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	33, // 50: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	33, // 51: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	33, // 52: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	33, // 53: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	35, // 54: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	36, // 55: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	33, // 56: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	37, // 57: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	33, // 58: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	24, // 59: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	38, // 60: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	39, // 61: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	31, // 62: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	10, // 37: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
+	6,  // 38: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	32, // 39: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	33, // 40: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	33, // 41: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	33, // 42: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	33, // 43: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	23, // 44: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	31, // 45: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	22, // 46: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	30, // 47: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	34, // 48: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	25, // 49: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	33, // 50: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	33, // 51: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	33, // 52: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	33, // 53: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	33, // 54: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	35, // 55: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	36, // 56: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	33, // 57: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	37, // 58: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	33, // 59: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	24, // 60: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	38, // 61: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	39, // 62: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	31, // 63: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }

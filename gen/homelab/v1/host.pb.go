@@ -1645,7 +1645,11 @@ type Observation struct {
 	// The host's pending updates, by the lists that it has; unset until they were read, and from older agents.
 	Packages *Packages `protobuf:"bytes,221,opt,name=packages,proto3" json:"packages,omitempty"`
 	// What runs in its PVE cluster; unset from older agents.
-	Uptimes       *Uptimes `protobuf:"bytes,390,opt,name=uptimes,proto3" json:"uptimes,omitempty"`
+	Uptimes *Uptimes `protobuf:"bytes,390,opt,name=uptimes,proto3" json:"uptimes,omitempty"`
+	// Whether the agent installs packages in a running guest.
+	InstallsPackages bool `protobuf:"varint,600,opt,name=installs_packages,json=installsPackages,proto3" json:"installs_packages,omitempty"`
+	// Whether the installed QEMU and qemu-server can corrupt VXLAN traffic between guests (Proxmox bug 7627).
+	CorruptsVxlan bool `protobuf:"varint,601,opt,name=corrupts_vxlan,json=corruptsVxlan,proto3" json:"corrupts_vxlan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2140,6 +2144,20 @@ func (x *Observation) GetUptimes() *Uptimes {
 		return x.Uptimes
 	}
 	return nil
+}
+
+func (x *Observation) GetInstallsPackages() bool {
+	if x != nil {
+		return x.InstallsPackages
+	}
+	return false
+}
+
+func (x *Observation) GetCorruptsVxlan() bool {
+	if x != nil {
+		return x.CorruptsVxlan
+	}
+	return false
 }
 
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
@@ -2766,7 +2784,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xdc\x15\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xb2\x16\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2846,7 +2864,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x13replaces_cloud_init\x18\x97\x01 \x01(\bR\x11replacesCloudInit\x12\x18\n" +
 	"\aboot_id\x18\xdc\x01 \x01(\tR\x06bootId\x121\n" +
 	"\bpackages\x18\xdd\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12.\n" +
-	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\"x\n" +
+	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\x12,\n" +
+	"\x11installs_packages\x18\xd8\x04 \x01(\bR\x10installsPackages\x12&\n" +
+	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +

@@ -400,7 +400,9 @@ type Operation struct {
 	// The guests and hosts; for update and reboot. For update, empty is all guests.
 	Names []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
 	// The guests and hosts whose failed updates no longer keep other machines from the same versions; for update.
-	Despite       []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
+	Despite []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
+	// Whether a restart powers the VMs off without a shutdown.
+	Force         bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,6 +547,13 @@ func (x *Operation) GetDespite() []string {
 		return x.Despite
 	}
 	return nil
+}
+
+func (x *Operation) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // PlanRequest holds the Spec.
@@ -1241,8 +1250,10 @@ type GuestStatus struct {
 	// Says that the guest is a node of the cluster, and that its entry in the Spec has no role, or another role or Node name.
 	// Unset otherwise, and from older controllers.
 	UndeclaredNode *v1.Note `protobuf:"bytes,500,opt,name=undeclared_node,json=undeclaredNode,proto3" json:"undeclared_node,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node pool that the guest belongs to; empty if there is none.
+	Pool          string `protobuf:"bytes,600,opt,name=pool,proto3" json:"pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GuestStatus) Reset() {
@@ -1560,6 +1571,13 @@ func (x *GuestStatus) GetUndeclaredNode() *v1.Note {
 		return x.UndeclaredNode
 	}
 	return nil
+}
+
+func (x *GuestStatus) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 // OldVm is a VM that another one replaced after its host was removed.
@@ -6692,7 +6710,9 @@ func (x *NotificationResult) GetError() string {
 type GetSpecRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the text includes all that was chosen for a short Spec. A controller that ignores this has no short Specs.
-	Resolved      bool `protobuf:"varint,1,opt,name=resolved,proto3" json:"resolved,omitempty"`
+	Resolved bool `protobuf:"varint,1,opt,name=resolved,proto3" json:"resolved,omitempty"`
+	// A guest whose Spec is meant; empty for the default Spec.
+	Guest         string `protobuf:"bytes,600,opt,name=guest,proto3" json:"guest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6732,6 +6752,13 @@ func (x *GetSpecRequest) GetResolved() bool {
 		return x.Resolved
 	}
 	return false
+}
+
+func (x *GetSpecRequest) GetGuest() string {
+	if x != nil {
+		return x.Guest
+	}
+	return ""
 }
 
 // GetSpecResponse holds the Spec.
@@ -7434,7 +7461,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xc1\x03\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xd8\x03\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -7454,7 +7481,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"data_disks\x18F \x01(\bR\tdataDisks\x12\x11\n" +
 	"\x03all\x18\xdc\x01 \x01(\bR\x03all\x12\x15\n" +
 	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
-	"\adespite\x18\xd4\x02 \x03(\tR\adespite\"\xea\x02\n" +
+	"\adespite\x18\xd4\x02 \x03(\tR\adespite\x12\x15\n" +
+	"\x05force\x18\xd8\x04 \x01(\bR\x05force\"\xea\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -7503,7 +7531,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xbc\v\n" +
+	"\x04part\"\xd1\v\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7551,7 +7579,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\bto_renew\x18\xae\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoRenew\x126\n" +
 	"\tunclaimed\x18\xaf\x02 \x03(\v2\x17.homelab.v1.LocalVolumeR\tunclaimed\x12:\n" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x12:\n" +
-	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\"/\n" +
+	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\x12\x13\n" +
+	"\x04pool\x18\xd8\x04 \x01(\tR\x04pool\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xee\b\n" +
@@ -7932,9 +7961,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2).homelab.controller.v1.NotificationResultR\aresults\"D\n" +
 	"\x12NotificationResult\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\",\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"C\n" +
 	"\x0eGetSpecRequest\x12\x1a\n" +
-	"\bresolved\x18\x01 \x01(\bR\bresolved\"z\n" +
+	"\bresolved\x18\x01 \x01(\bR\bresolved\x12\x15\n" +
+	"\x05guest\x18\xd8\x04 \x01(\tR\x05guest\"z\n" +
 	"\x0fGetSpecResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x17\n" +
 	"\x04text\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04text\x12\x0e\n" +
