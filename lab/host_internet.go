@@ -12,7 +12,7 @@ import (
 )
 
 func (l *Lab) internet() internet.Internet {
-	return internet.Internet{Dir: l.path("internet"), Stable: l.K3sVersion}
+	return internet.Internet{Dir: l.path("internet"), Stable: "v1.37.2+k3s1"}
 }
 
 // proxyAddress is where the agent of a host reaches the lab's internet.

@@ -1,11 +1,13 @@
 #!/bin/sh
 # Builds hlctl, hl-agent and hl-controller of a release into bin/releases/COMMIT/, unless they are there.
+# With the argument lab, it builds these and hl-lab into bin/releases/COMMIT-lab/.
 # The folder appears only when it is complete, so two of these can run at once.
 set -eu
 
-commit=${1:?usage: test/build-release.sh COMMIT}
+commit=${1:?usage: test/build-release.sh COMMIT [lab]}
 cd "$(dirname "$0")/.."
-target=bin/releases/$commit
+folder=$commit${2:+-lab}
+target=bin/releases/$folder
 [ ! -d "$target" ] || exit 0
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
@@ -24,5 +26,5 @@ git archive --output "$work/source.tar" "$commit"
 tar -x -f "$work/source.tar" -C "$work/source"
 # Without -buildvcs=false, the programs would name the commit of the checkout around them.
 CGO_ENABLED=0 go -C "$work/source" build -trimpath -buildvcs=false -tags grpcnotrace -ldflags '-s -w' \
-	-o "$work/$commit/" ./cli/hlctl ./agent/hl-agent ./controller/hl-controller
-mv "$work/$commit" bin/releases/ 2>/dev/null || [ -d "$target" ]
+	-o "$work/$folder/" ./cli/hlctl ./agent/hl-agent ./controller/hl-controller ${2:+./lab/hl-lab}
+mv "$work/$folder" bin/releases/ 2>/dev/null || [ -d "$target" ]

@@ -127,7 +127,7 @@ func (n Internet) release(channel k3s.Channel) string {
 	if stable := n.release(k3s.Stable); channel.Allows(stable) {
 		return stable
 	}
-	for _, version := range []string{k3s.LastEtcd35.String(), "v1.34.3+k3s1", n.Stable, "v1.36.0+k3s1"} {
+	for _, version := range []string{k3s.LastEtcd35.String(), "v1.34.3+k3s1", n.Stable, "v1.35.0+k3s1", "v1.36.2+k3s1"} {
 		if channel.Allows(version) {
 			return version
 		}

@@ -61,7 +61,7 @@ func (g *guideReader) scenes() map[string]func() {
 			l.fault("updates", "worker-1", "kernel")
 			l.fault("updates", "pve3", "kernel")
 		},
-		"Upgrade k3s":          func() { l.fault("k3s-channel", "stable", "v1.35.1+k3s1") },
+		"Upgrade k3s":          func() { l.fault("k3s-channel", "stable", "v1.37.3+k3s1") },
 		"Upgrade the OS image": func() { g.changeAndApply("guests: {worker-1: {image: ubuntu-26.04}}") },
 		"Your own machine is lost": func() {
 			g.must("rm -r .config/homelab/* .kube")

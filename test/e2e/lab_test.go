@@ -57,13 +57,8 @@ type lab struct {
 // running, and nobody may have come to a host's API port.
 func newLab(t *testing.T, o options) *lab {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // the sockets in it need a short path
-	if err != nil {
-		t.Fatal(err)
-	}
-	fmt.Fprintln(undertaker, dir)
-	l := &lab{t: t, dir: dir, unprepared: o.unprepared, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
-	t.Cleanup(l.end)
+	l := emptyLab(t)
+	l.unprepared = o.unprepared
 	if o.hosts == 0 {
 		o.hosts = 3
 	}
@@ -85,6 +80,19 @@ func newLab(t *testing.T, o options) *lab {
 	}
 	l.up(append(args, o.more...)...)
 	l.net = l.readConfig().Net
+	return l
+}
+
+// emptyLab returns a lab with an empty folder, which is not started yet.
+func emptyLab(t *testing.T) *lab {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // the sockets in it need a short path
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintln(undertaker, dir)
+	l := &lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
+	t.Cleanup(l.end)
 	return l
 }
 

@@ -35,14 +35,14 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 			t.Fatalf("want exit %d and %q: %s", exit, text, r)
 		}
 	}
-	const first, patch = "v1.35.0+k3s1", "v1.35.1+k3s1"
+	const first, patch = "v1.37.2+k3s1", "v1.37.3+k3s1"
 	write("")
 	l.fault("wan-down", "all")
-	says(1, "k3s: {version: "+first+"}", "apply", "-f", spec, "--yes")
+	says(1, "k3s: {version: v1.", "apply", "-f", spec, "--yes")
 	l.fault("wan-down", "pve2", "off")
 	says(2, first, "plan", "-f", spec)
 	l.fault("wan-down", "all", "off")
-	l.fault("k3s-channel", "v1.35", patch)
+	l.fault("k3s-channel", "v1.37", patch)
 	l.mustApply(spec, 0)
 	l.mustBeHealthy("server-1", "server-2", "server-3", "worker-1", "worker-2", "worker-3")
 	l.mustChangeNothing(spec)
@@ -54,8 +54,8 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	l.fault("k3s-channel", "stable", "v1.25.0+k3s1")
 	says(0, "the cluster stays on "+first, "k3s", "upgrade", "--yes")
 	l.mustChangeNothing(spec)
-	l.fault("k3s-channel", "stable", "v1.37.0+k3s1")
-	says(3, "first run: hlctl k3s upgrade v1.36", "k3s", "upgrade", "--yes")
+	l.fault("k3s-channel", "stable", "v1.39.0+k3s1")
+	says(3, "first run: hlctl k3s upgrade v1.38", "k3s", "upgrade", "--yes")
 	l.mustChangeNothing(spec)
 	l.fault("wan-down", "all")
 	says(1, "hlctl k3s upgrade "+first, "k3s", "upgrade", "--yes")

@@ -64,9 +64,10 @@ func daemon(ctx context.Context, c *shell.Call, o *system.OS, role string, args 
 	switch {
 	case err != nil:
 	case p.cfg.on("cluster-reset"):
-		if err = p.reset(ctx); err == nil {
-			return 0
+		if err := p.reset(ctx); err != nil {
+			p.logf("error", "Shutdown request received: %v", err)
 		}
+		return 0 // also after an error, as in k3s
 	case role == "server":
 		err = p.serve(ctx)
 	default:

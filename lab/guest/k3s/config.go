@@ -35,7 +35,7 @@ var flags = map[string]bool{
 	"etcd-snapshot-schedule-cron": true, "etcd-snapshot-retention": true, "etcd-snapshot-dir": true, "etcd-disable-snapshots": false,
 	"selinux": false, "flannel-iface": true, "bind-address": true, "advertise-address": true, "debug": false, "v": true,
 	"protect-kernel-defaults": false, "default-local-storage-path": true, "egress-selector-mode": true, "snapshotter": true,
-	"tls-san-security": false, "rootless": false, "etcd-s3": false, "resolv-conf": true,
+	"tls-san-security": false, "rootless": false, "etcd-s3": false, "alsologtostderr": false, "resolv-conf": true,
 }
 
 // environment gives the flag of a variable of the unit's environment file.

@@ -36,6 +36,8 @@ func (p *process) reset(ctx context.Context) error {
 	case exists(p.v, resetFlag):
 		return errors.New("starting kubernetes: preparing server: cluster-reset was successfully performed, please remove the cluster-reset flag and start k3s normally, " +
 			"if you need to perform another cluster reset, you must first manually delete the " + resetFlag + " file")
+	case exists(p.v, "/var/lib/hl-lab-reset-fails"):
+		return errors.New("start managed database: no space left on device")
 	case !exists(p.v, file):
 		return fmt.Errorf("starting kubernetes: preparing server: start managed database: etcd: snapshot path does not exist: %s", file)
 	}

@@ -290,7 +290,8 @@ func (s *store) checkPassword(ctx context.Context, nodeName, password string) er
 	if err != nil {
 		return err
 	}
-	if string(old.Data["hash"]) != string(hash) {
+	released := "$1:" + hashCA([]byte(nodeName+":"+password)) // as in lab folders of earlier releases
+	if stored := string(old.Data["hash"]); stored != string(hash) && stored != released {
 		return errPassword
 	}
 	return nil
