@@ -44,6 +44,8 @@ func (sn *snapshots) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	}
 	snap := &homelabv1.Snapshot{Cluster: id, Spec: r.sp.Name}
 	switch op := r.state.Request.Op; {
+	case r.continuesUpgrade():
+		sn.noteWayBack(ctx, s, id)
 	case r.upgrades(s.GetGuest()):
 		snap.Before = "upgrade"
 	case s.GetRestores():
@@ -63,24 +65,58 @@ func (sn *snapshots) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	return nil
 }
 
+// continuesUpgrade reports whether the plan upgrades k3s, and a server has the new version already. A snapshot of such a
+// cluster does not lead back to the old version.
+func (r *run) continuesUpgrade() bool {
+	if !slices.ContainsFunc(r.steps, func(s *homelabv1.Step) bool { return action.Upgrades(s.GetChanges()) }) {
+		return false
+	}
+	st := r.assess(r.state)
+	return slices.ContainsFunc(st.Servers, func(g *assess.Guest) bool { return st.Node(g).GetVersion() == r.sp.K3s.Version })
+}
+
+// noteWayBack names the snapshot that the first run of an upgrade has taken, if a host has it.
+func (sn *snapshots) noteWayBack(ctx context.Context, s *homelabv1.Step, cluster string) {
+	var newest *homelabv1.Snapshot
+	for _, host := range sn.run.sp.HostNames() {
+		has, _ := sn.listOn(ctx, host) // another host has a copy
+		for _, snap := range has.GetSnapshots() {
+			leadsBack := snap.GetCluster() == cluster && strings.HasPrefix(snap.GetName(), "before-upgrade-") && snap.GetK3SVersion() != sn.run.sp.K3s.Version
+			if leadsBack && snap.GetAt().AsTime().After(newest.GetAt().AsTime()) {
+				newest = snap
+			}
+		}
+	}
+
+	if newest != nil {
+		text := fmt.Sprintf("to go back to k3s %s, use etcd snapshot %s", newest.GetK3SVersion(), newest.GetName())
+		sn.run.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Step: s.GetId(), Host: s.GetHost(), Text: text})
+	}
+}
+
+// listOn returns the snapshots that a host has.
+func (sn *snapshots) listOn(ctx context.Context, host string) (*agentv1.ListSnapshotsResponse, error) {
+	client, err := sn.run.agent(host)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{})
+}
+
 // keepOn returns how many snapshots a host keeps. An older agent counts those of all clusters together, so it may delete
 // only while all that it has are of this cluster.
 func (sn *snapshots) keepOn(ctx context.Context, host string) int32 {
 	r := sn.run
 	record := sn.cluster.get()
-	if r.state.Request.Op.Is(assess.OpRestore) || record.GetRestoring() != "" {
+	if r.state.Request.Op.Is(assess.OpRestore) || record.GetRestoring() != "" || r.continuesUpgrade() {
 		return keepAll // the oldest snapshot may be the one to restore
 	}
 	if r.state.Recovered() {
 		return keepAll
 	}
-	client, err := r.agent(host)
-	if err != nil {
-		return keepAll
-	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	has, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{})
+	has, err := sn.listOn(ctx, host)
 	atRisk := func(snap *homelabv1.Snapshot) bool { return !snap.GetNamed() && !snapshot.IsOf(snap, r.sp, record) }
 	switch {
 	case err != nil:

@@ -149,7 +149,9 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 	r.settle(ctx, w)
 	r.forgetDrains(w)
 	complete = r.endMaintenance(w, p, complete)
-	if len(r.succeeded) > 0 && len(r.failed) == 0 {
+	if r.restoring != "" && w.Cluster.GetCaHash() != "" {
+		r.takeSnapshot(w, store.SnapshotStatus{}) // the last one holds the cluster that was discarded
+	} else if len(r.succeeded) > 0 && len(r.failed) == 0 {
 		r.takeFirstSnapshot(w)
 	}
 	r.endRestore()

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -24,20 +25,28 @@ func RecordSnapshotFailure(ctx context.Context, f *fleet.Fleet, id store.SpecID,
 }
 
 // takeFirstSnapshot takes a snapshot of a cluster that has none, at the end of a run that has changed something. A run of
-// its own would be in the way of the next command. A failure does not fail the run; SnapshotIfDue tries again.
+// its own would be in the way of the next command.
 func (r *run) takeFirstSnapshot(w fleet.State) {
-	sp := r.req.Spec
 	last, err := r.fleet.Store.Snapshots.Get(r.life, r.specID)
-	if err != nil || !last.Of(w.Cluster).At.IsZero() || SnapshotsSince(sp, w, last).IsZero() {
-		return
+	if err == nil && last.Of(w.Cluster).At.IsZero() && !SnapshotsSince(r.req.Spec, w, last).IsZero() {
+		r.takeSnapshot(w, last)
 	}
+}
+
+// takeSnapshot takes a snapshot that the plan does not name. A failure does not fail the run; SnapshotIfDue tries again.
+func (r *run) takeSnapshot(w fleet.State, last store.SnapshotStatus) {
 	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnapshot}}
-	p := r.planner.Make(sp, w)
-	for _, s := range p.GetSteps() {
-		if err := r.sendUnplanned(w, p, s); err != nil {
-			r.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, remediation.Snapshot.To("to take one"))
-			RecordSnapshotFailure(r.life, r.fleet, r.specID, last, remediation.TextOf(err).Fact())
-		}
+	p := r.planner.Make(r.req.Spec, w)
+
+	var err error
+	if len(p.GetSteps()) > 0 {
+		err = r.sendUnplanned(w, p, p.GetSteps()[0])
+	} else if r.restoring != "" {
+		err = errors.New("no server is healthy")
+	}
+	if err != nil {
+		r.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, remediation.Snapshot.To("to take one"))
+		RecordSnapshotFailure(r.life, r.fleet, r.specID, last, remediation.TextOf(err).Fact())
 	}
 }
 

@@ -181,7 +181,8 @@ func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
 	for _, r := range rules {
 		for _, line := range slices.Backward(lines) {
 			lower := strings.ToLower(line)
-			if sure && r.kind == FailureUnreachable && !strings.Contains(lower, "level=fatal") {
+			endsK3s := strings.Contains(lower, "level=fatal") || strings.Contains(lower, "shutdown request received")
+			if sure && r.kind == FailureUnreachable && !endsK3s {
 				continue
 			}
 			// Ignore this line: a joining server logs it while its own etcd starts (k3s v1.36.3).

@@ -8,18 +8,34 @@ import (
 
 func TestOnlyAResetThatSucceedsCountsAsARestore(t *testing.T) {
 	const flag = "/var/lib/rancher/k3s/server/db/reset-flag"
-	for exit, want := range []string{"r1", ""} {
+	const done = "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now"
+	for _, c := range []struct {
+		k3s  reply
+		want string
+	}{
+		{k3s: reply{out: done}, want: "r1"},
+		{k3s: reply{out: done, exit: 1}},
+		{k3s: reply{out: "level=error msg=Shutdown request received"}},
+	} {
 		g := &guest{
 			files:    map[string]string{flag: ""}, // of an attempt that failed
-			commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "sync": {}, "k3s": {exit: exit}},
+			commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "sync": {}, "k3s": c.k3s},
 		}
 		g.run(t, "(\n"+RestoreScript("r1")+") || true\n")
 		reset := slices.IndexFunc(g.ran, func(line string) bool { return strings.HasPrefix(line, "k3s server --cluster-reset") })
 		if reset < 0 || !slices.Contains(g.ran[:reset], "rm -f "+flag) {
-			t.Errorf("exit %d: it ran %q", exit, g.ran)
+			t.Errorf("after %v, it ran %q", c.k3s, g.ran)
 		}
-		if got := g.files[restoredPath]; got != want {
-			t.Errorf("exit %d: recorded as restored: %q, want %q", exit, got, want)
+		if got := g.files[restoredPath]; got != c.want {
+			t.Errorf("after %v, recorded as restored: %q, want %q", c.k3s, got, c.want)
 		}
+	}
+}
+
+func TestAShutdownRequestIsTheCauseOfTheLatestStart(t *testing.T) {
+	const start = "Starting k3s.service - Lightweight Kubernetes...\n"
+	journal := start + "level=fatal msg=\"not authorized\"\n" + start + "level=error msg=\"Shutdown request received: connection refused\"\n"
+	if got := Classify(journal, FailureContext{}).Kind; got != FailureUnreachable {
+		t.Errorf("the cause is %s, want %s", got, FailureUnreachable)
 	}
 }

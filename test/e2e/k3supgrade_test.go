@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -72,8 +73,8 @@ func TestK3sIsUpgradedMemberByMember(t *testing.T) {
 	if r := l.hlctl("why", "k3s-3"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "PodDisruptionBudget default/web prevents the eviction of default/web-2") {
 		t.Errorf("who blocked the drain is not named: %s", r)
 	}
-	if r := l.hlctl("k3s", "snapshot", "ls"); !strings.Contains(r.stdout, "before-upgrade-") {
-		t.Error(r)
+	if r := l.hlctl("k3s", "snapshot", "ls"); !strings.Contains(r.stdout, "before-upgrade-") || regexp.MustCompile(`before-upgrade-.*v1\.35\.1`).MatchString(r.stdout) {
+		t.Errorf("want before-upgrade snapshots of the old version only: %s", r)
 	}
 	l.mustChangeNothing(raised)
 

@@ -43,7 +43,11 @@ func run(ctx context.Context, args []string) error {
 
 	switch {
 	case args[0] == "server" && c.flags.last("cluster-reset") == "true":
-		return restore(ctx, c, c.flags.last("cluster-reset-restore-path"))
+		err := restore(ctx, c, c.flags.last("cluster-reset-restore-path"))
+		if err == nil {
+			fmt.Fprintln(os.Stderr, "Managed etcd cluster membership has been reset")
+		}
+		return err
 	case args[0] == "server":
 		return runMember(ctx, c, (*member).startServer)
 	case args[0] == "agent":
