@@ -48,6 +48,20 @@ func TestOneHostWithInternetResolvesAChannelOnce(t *testing.T) {
 	}
 }
 
+func TestAChannelServerWithoutStableHasAnOutage(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "pve1")
+	f.channels = func(string, string) (string, error) { return "", nil }
+	c := f.up()
+
+	for _, channel := range []k3s.Channel{k3s.Stable, "latest", "v1.37"} {
+		_, err := c.api.Chooser.ChannelVersion(t.Context(), fleettest.Parse(t, fleettest.Spec(1)), channel)
+		if err == nil || !strings.Contains(err.Error(), "has an outage") {
+			t.Errorf("%s: got %v, want an outage", channel, err)
+		}
+	}
+}
+
 func TestOldAgentsCannotResolveAChannel(t *testing.T) {
 	t.Parallel()
 	c := newFleet(t, "pve1").up()

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -19,7 +20,12 @@ import (
 
 // Host reads the facts of one machine. It caches nothing.
 type Host struct {
-	root string
+	root  string
+	vxlan struct {
+		sync.Mutex
+		stamp    string // see PackageStamp
+		corrupts bool
+	}
 }
 
 // New returns a Host for the file system at root ("/" on a real machine).
@@ -37,6 +43,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	o := &homelabv1.Observation{
 		At:              timestamppb.New(now),
 		PveVersion:      h.pveVersion(),
+		CorruptsVxlan:   h.corruptsVXLAN(),
 		UptimeSeconds:   h.uptime(now),
 		BootId:          h.BootID(),
 		ShuttingDown:    h.shuttingDown(),

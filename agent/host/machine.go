@@ -19,6 +19,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/hardware"
+	"github.com/homeiac/homelab/internal/packages"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
@@ -127,10 +128,29 @@ func (h *Host) pveVersion() string {
 			return string(m[1])
 		}
 	}
+	return h.packageVersion("pve-manager")
+}
+
+// corruptsVXLAN reports whether the host has the versions of Proxmox bug 7627. It reads the list of packages only after a change.
+func (h *Host) corruptsVXLAN() bool {
+	h.vxlan.Lock()
+	defer h.vxlan.Unlock()
+
+	if stamp := h.PackageStamp(); stamp != h.vxlan.stamp {
+		server := h.packageVersion("qemu-server")
+		lacksFix := server != "" && packages.CompareKernels(server, "9.1.18") < 0
+		h.vxlan.corrupts = lacksFix && packages.CompareKernels(h.packageVersion("pve-qemu-kvm"), "10.2") >= 0
+		h.vxlan.stamp = stamp
+	}
+	return h.vxlan.corrupts
+}
+
+// packageVersion returns the version of a Debian package, or "" if it cannot be read.
+func (h *Host) packageVersion(wanted string) string {
 	pkg := false
 	for line := range h.lines("var/lib/dpkg/status") {
 		if name, ok := strings.CutPrefix(line, "Package: "); ok {
-			pkg = name == "pve-manager"
+			pkg = name == wanted
 		} else if v, ok := strings.CutPrefix(line, "Version: "); ok && pkg {
 			return v
 		}

@@ -210,7 +210,7 @@ func (m Model) cluster(version string) *clusterDoc {
 		Version: version, Source: of("source"), Registries: of("registries"), Env: of("env"), Snapshots: map[string]int{"every": 0},
 		Config: map[string]*yaml.Node{"disable": {Kind: yaml.SequenceNode}},
 	}
-	for _, addOn := range []string{"metrics-server", "servicelb", "traefik"} {
+	for _, addOn := range []string{"gateway-api-crd", "metrics-server", "servicelb", "traefik"} {
 		c.Config["disable"].Content = append(c.Config["disable"].Content, &yaml.Node{Kind: yaml.ScalarNode, Value: addOn})
 	}
 	for _, key := range []string{"cluster-cidr", "service-cidr", "cluster-dns", "flannel-backend", "system-default-registry"} {

@@ -80,7 +80,7 @@ func (c *Chooser) ChannelVersion(ctx context.Context, sp *spec.Spec, ch k3s.Chan
 	}
 	v, err := c.askChannel(ctx, sp, ch)
 	if err != nil {
-		return "", orPin(fmt.Errorf("%w\n  try again when a host reaches update.k3s.io", err), sp, ch)
+		return "", orPin(fmt.Errorf("%w\n  try again when update.k3s.io answers a host", err), sp, ch)
 	}
 	return v.String(), nil
 }
@@ -170,6 +170,10 @@ func releaseOf(ctx context.Context, client agentv1.AgentServiceClient, ch k3s.Ch
 	case err != nil:
 		return k3s.Version{}, err
 	case resp.GetVersion() == "":
+		stable, err := client.ResolveChannel(ctx, &agentv1.ResolveChannelRequest{Channel: string(k3s.Stable)})
+		if err == nil && stable.GetVersion() == "" {
+			return k3s.Version{}, errors.New("the channel server of k3s has an outage: it does not know the channel stable, which always exists")
+		}
 		return k3s.Version{}, fmt.Errorf("the channel server has no channel %s", ch)
 	}
 	v, err := k3s.ParseVersion(resp.GetVersion())

@@ -55,8 +55,8 @@ func CriticalDiffer(have, want map[string]string) []Setting {
 // Reenables returns the setting disable if a server with the settings want would deploy a packaged component that have
 // disables. k3s lets such a server join, and the component then runs in the whole cluster (k3s#2341).
 func Reenables(have, want map[string]string) []Setting {
-	wanted := listItems("disable", want["disable"]+" "+want["disable+"])
-	for _, component := range listItems("disable", have["disable"]) {
+	wanted := ListItems("disable", want["disable"]+" "+want["disable+"])
+	for _, component := range ListItems("disable", have["disable"]) {
 		if !slices.Contains(wanted, component) {
 			return []Setting{{"disable", have["disable"], want["disable"]}}
 		}

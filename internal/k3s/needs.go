@@ -46,7 +46,7 @@ func readNeeds(sections map[string]Section) Needs {
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		n.Time = time.Unix(seconds, 0)
 	}
-	text, _ = read(sections, "certificate", 0, 1) // not every version of k3s has all files
+	text, _ = read(sections, "certificate") // not every version of k3s has all files, and the exit code of cat varies
 	n.ValidUntil = EarliestExpiry([]byte(text))
 	text, reason := read(sections, "restarts", 0)
 	n.Stopped = reason == ""

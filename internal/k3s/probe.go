@@ -50,7 +50,7 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.
-	SystemScript = prologue + identityChecks + cloudInitChecks + "exit 0\n"
+	SystemScript = prologue + identityChecks + cloudInitChecks + "section root 2 grep '^/dev/mapper/[^ ]* / ' /proc/mounts\nexit 0\n"
 	// ProbeScript runs all checks.
 	ProbeScript = prologue + k3sChecks + identityChecks + cloudInitChecks + nodesCheck + "exit 0\n"
 )
@@ -76,13 +76,14 @@ func unknown[T any](reason string) Reading[T] { return Reading[T]{Reason: reason
 
 // Probe holds the results of all checks in a guest.
 type Probe struct {
-	Hostname  Reading[string]
-	MachineID Reading[string]
-	BootID    string // "" when it was not read
-	CloudInit Reading[CloudInit]
-	Addresses Reading[[]Address] // without loopback and k3s's own interfaces
-	Mounts    Reading[[]Mount]
-	Version   Reading[string] // the k3s binary's version; "" if k3s is not installed
+	MappedRoot bool // the root file system is on LVM, or encrypted
+	Hostname   Reading[string]
+	MachineID  Reading[string]
+	BootID     string // "" when it was not read
+	CloudInit  Reading[CloudInit]
+	Addresses  Reading[[]Address] // without loopback and k3s's own interfaces
+	Mounts     Reading[[]Mount]
+	Version    Reading[string] // the k3s binary's version; "" if k3s is not installed
 	// ServerUnit and AgentUnit are states from systemctl is-active: active, activating,
 	// deactivating, failed, inactive, or unknown when there is no such unit (inactive in older
 	// versions of systemd).
@@ -151,6 +152,8 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Config = readConfig(sections)
 	sum, _ := read(sections, "token-sum", 0)
 	p.TokenID = tokenIDOfSum(sum)
+	root, _ := read(sections, "root", 0)
+	p.MappedRoot = root != ""
 	p.Needs = readNeeds(sections)
 	p.VolumeFolders = readVolumeFolders(sections)
 	p.Nodes, p.Volumes = readNodes(sections)

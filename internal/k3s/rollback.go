@@ -15,7 +15,9 @@ import (
 const (
 	keptDir = "/var/lib/hl/k3s-before"
 	// keptImages holds hard links instead of copies, because image archives are large.
-	keptImages = ImagesDir + ".hl-before"
+	// k3s imports the archives in every folder whose name begins with "images". Earlier releases used such a name.
+	keptImages         = "/var/lib/rancher/k3s/agent/hl-images-before"
+	releasedKeptImages = ImagesDir + ".hl-before"
 )
 
 // Scripts for the rollback copies.
@@ -26,7 +28,7 @@ const (
 	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + keptDir + "/k3s --version\n"
 	// DropRollbackScript removes the rollback copies. It renames the folder first, so that a half-removed
 	// set is never used.
-	DropRollbackScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + "\n"
+	DropRollbackScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + " " + releasedKeptImages + "\n"
 )
 
 // keptFile is a file's path and the name of its copy. For a file that did not exist, the marker

@@ -62,10 +62,11 @@ func SameValue(key, a, b string) bool {
 	if a == b || !repeatable(key) {
 		return a == b
 	}
-	return slices.Equal(listItems(key, a), listItems(key, b))
+	return slices.Equal(ListItems(key, a), ListItems(key, b))
 }
 
-func listItems(key, value string) []string {
+// ListItems returns the items of a list from Comparable.
+func ListItems(key, value string) []string {
 	items := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune("[], ", r) })
 	if slices.Contains(setFlags, key) {
 		slices.Sort(items)

@@ -140,6 +140,11 @@ func (j *judge) hostSettings(h *homelabv1.HostStatus) {
 		p := j.add(ClockWrong, hostSubject(h), onHost(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
 		p.Detail = fmt.Sprintf("it is off by %.1f s", off.Seconds())
 	}
+	if h.GetObservation().GetCorruptsVxlan() && len(j.status.GetHosts()) > 1 {
+		fix := remediation.Update.To("update the host, and then stop and start its VMs", name)
+		p := j.add(VXLANAtRisk, hostSubject(h), fix, "The QEMU of %s can break TCP between pods on different hosts", name)
+		p.Detail = "qemu-server before 9.1.18 has Proxmox bug 7627, which probably affects guests with Linux 6.17 or later"
+	}
 	if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
 		p := j.add(PortsClosed, hostSubject(h), onHost(name, "to see the rule to add", "hl-agent ports"), "The firewall of %s closes a port of homelab", name)
 		p.Detail = evidence(open.GetReason())

@@ -41,6 +41,7 @@ const (
 	HostBack        Kind = "host-back"
 	ClockWrong      Kind = "clock-wrong"
 	PortsClosed     Kind = "ports-closed"
+	VXLANAtRisk     Kind = "vxlan-at-risk"
 	BridgeDown      Kind = "bridge-down"
 	RootFull        Kind = "root-full"
 	StorageInactive Kind = "storage-inactive"
@@ -191,6 +192,7 @@ var Kinds = []KindInfo{
 	{HostBack, CheckHosts, TopicHost, Warning, later, "A drained host has booted, and the drain has not ended yet", "`hlctl apply`"},
 	{ClockWrong, CheckClocks, "", Warning, later, "The host's clock is off by more than a second, so it gets no step that involves etcd", "on the host: `systemctl restart chrony`"},
 	{PortsClosed, CheckFirewall, "", Warning, later, "Proxmox's firewall closes a port of homelab", "on the host: `hl-agent ports` prints the rule to add"},
+	{VXLANAtRisk, CheckHosts, "", Info, 0, "With QEMU 10.2 or later and qemu-server before 9.1.18, TCP between pods on different hosts can fail", "`hlctl update HOST`, then `hlctl guests restart` for its nodes"},
 	{BridgeDown, CheckHosts, "", Critical, shortly, "A bridge that a guest uses is down", "on the host: `ifup BRIDGE`"},
 	{RootFull, CheckStorages, "", Warning, 0, "The host's root file system is more than 95 % full, so no step runs there", "free space there; `status` advises `hlctl images prune` if that would help"},
 	{StorageInactive, CheckStorages, TopicStorage, Critical, shortly, "A storage with a disk of a guest is not active", "on the host: `pvesm status`"},
@@ -211,7 +213,7 @@ var Kinds = []KindInfo{
 	{SSHRefused, CheckGuests, TopicGuest, Critical, 0, "The guest refuses SSH, so homelab cannot check it. It is not recreated for that", "`hlctl exec NAME -- systemctl restart ssh`, through its guest agent; the unit is `sshd` on Rocky and Alma"},
 	{WrongMachine, CheckGuests, TopicGuest, Critical, 0, "Another machine answers at the guest's address. homelab runs nothing there", "on the host: `ip neigh show ADDRESS` names its MAC"},
 	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},
-	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
+	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl apply` names the command that recreates the guest"},
 	{DiskMissing, CheckGuests, TopicGuest, Critical, 0, "The guest's VM lacks a data disk that it had. It gets no empty one instead", "`hlctl apply` brings the disk back, or says how to find it"},
 	{DiskNotMounted, CheckGuests, TopicGuest, Critical, shortly, "A data disk with `mount` is not mounted. k3s does not start without it. Only a warning if the guest's `/etc/fstab` lacks the mount: programs then use the system disk", "`hlctl apply` mounts it, or says why it cannot"},
 	{K3sDown, CheckGuests, TopicGuest, Critical, 0, "k3s does not run in the guest, or its Node is not Ready", "`hlctl apply`"},

@@ -59,7 +59,8 @@ func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 		small = append(small, probe{
 			p.Node, k3s.FetchInPod(p.Name, next.Address, k3s.SmallFile),
 			fmt.Sprintf("the pod on %s does not reach the pod on %s, not even with small packets", p.Node, next.Node),
-			remediation.Manual("allow UDP port 8472 (flannel's VXLAN) between the guests, in the firewalls of Proxmox, the guests and your network"),
+			remediation.Manual("allow UDP port 8472 (flannel's VXLAN) between the guests, in the firewalls of Proxmox, the guests and your network; " +
+				"if a host has QEMU 10.2 or later and qemu-server before 9.1.18 (Proxmox bug 7627), update the host, and stop and start its VMs"),
 		})
 		large = append(large, probe{
 			p.Node, k3s.FetchInPod(p.Name, next.Address, k3s.LargeFile),

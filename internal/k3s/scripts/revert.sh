@@ -3,13 +3,14 @@ with_images=$1
 shift
 export LC_ALL=C
 set -e
-kept=/var/lib/hl/k3s-before images=/var/lib/rancher/k3s/agent/images
-if [ "$with_images" = true ] && [ -d $images.hl-before ]; then
+kept=/var/lib/hl/k3s-before images=/var/lib/rancher/k3s/agent/images kept_images=/var/lib/rancher/k3s/agent/hl-images-before
+[ ! -d $images.hl-before ] || kept_images=$images.hl-before # from an earlier release
+if [ "$with_images" = true ] && [ -d $kept_images ]; then
 	mkdir -p $images
 	for f in "$images"/*; do
 		[ ! -f "$f" ] || rm "$f"
 	done
-	for f in "$images".hl-before/*; do
+	for f in "$kept_images"/*; do
 		[ ! -f "$f" ] || ln "$f" $images/ 2>/dev/null || cp -p "$f" $images/
 	done
 fi
