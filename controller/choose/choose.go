@@ -59,9 +59,11 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 	}
 	req.Spec = sp
 	req.Defaulting = &request.Defaulting{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
-	if len(result.New) > 0 {
-		req.Defaulting.Notes = append(req.Defaulting.Notes, newWarnings(short, sp)...)
+	shown := short.Warnings // by hlctl
+	if len(result.New) == 0 && in.Last != nil {
+		shown = slices.Concat(shown, in.Last.Warnings)
 	}
+	req.Defaulting.Notes = append(req.Defaulting.Notes, newWarnings(shown, sp)...)
 	if len(result.Surplus) > 0 {
 		req.Options.Delete = result.Surplus
 	}
@@ -148,10 +150,10 @@ func (c *Chooser) lookInside(ctx context.Context, short *spec.Spec, choices *spe
 	return resolve.GuestFactsOf(c.Assess(sp, w)), nil
 }
 
-// newWarnings returns the warnings that only the complete Spec has. hlctl shows the others.
-func newWarnings(short, complete *spec.Spec) (notes []*homelabv1.Note) {
+// newWarnings returns the warnings of a complete Spec that the user has not seen.
+func newWarnings(seen spec.Faults, complete *spec.Spec) (notes []*homelabv1.Note) {
 	for _, w := range complete.Warnings {
-		if !slices.ContainsFunc(short.Warnings, func(shown spec.Fault) bool { return shown.Message == w.Message }) {
+		if !slices.ContainsFunc(seen, func(shown spec.Fault) bool { return shown.Message == w.Message }) {
 			notes = append(notes, &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Cause: homelabv1.Cause_CAUSE_OTHER, Text: w.Message})
 		}
 	}

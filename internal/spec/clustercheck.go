@@ -20,6 +20,7 @@ func checkCluster(r *reader, s *Spec, guests []guestEntry) {
 	c.checkMembers()
 	c.warnOfOverlap()
 	c.warnOfSecrets()
+	c.warnOfSlips()
 	c.checkNeighbours()
 }
 

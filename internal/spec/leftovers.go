@@ -15,9 +15,6 @@ import (
 
 var k3sFlags = k3s.Flags()
 
-// packaged are the components that k3s's setting disable takes.
-var packaged = []string{"coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"}
-
 // warnOfFlag warns of a key in config that k3s does not know.
 func warnOfFlag(r *reader, e entry, at string) {
 	name := strings.TrimSuffix(e.key.Value, "+")

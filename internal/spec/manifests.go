@@ -60,6 +60,7 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 					r.warn(&yaml.Node{Line: m.by[name].key.Line, Column: n.Column}, m.at(name), "%s", doubt) // inlining moves the key's column
 				}
 			}
+			r.noteRivals(manifest)
 			c.Manifests[name] = text
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 // reader collects faults while it reads the YAML tree. It never stops at a fault.
 type reader struct {
+	rivals   map[string]string // by packaged component: an object of the manifests that conflicts with it
 	file     string
 	faults   Faults
 	warnings Faults
