@@ -148,7 +148,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		kind       errdefs.Kind
 		turn       func(*world, *inside, *homelabv1.GuestWant)
 	}{
-		{"cloud-init failed", "cloud-init failed: error; x; correct the cause, then: hlctl guests recreate k3s-1\nE: Unable to locate package", errdefs.ErrRefused, func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"error","errors":["x"]}` }},
+		{"cloud-init failed", "cloud-init failed: error; x; correct the cause, then: hlctl apply\nE: Unable to locate package", errdefs.ErrRefused, func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"error","errors":["x"]}` }},
 		{"hostname", "its hostname is ubuntu and should be k3s-1", errdefs.ErrRefused, func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.hostname = "ubuntu" }},
 		{"address", "on network lan is 127.0.0.9, but the Spec says 127.0.0.1", errdefs.ErrRefused, func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.address = "127.0.0.9" }},
 		{"another machine", "machine-id", errdefs.ErrDenied, func(_ *world, _ *inside, g *homelabv1.GuestWant) { g.MachineId = "ffff" }},

@@ -36,6 +36,9 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "another machine answers: its machine-id is %s and should be %s", p.MachineID.Value, id)
 	}
 	s.Looker.memory.change(want.GetIdentity(), func(l *remembered) { l.boot = max(time.Since(b.began), l.boot*3/4) })
+	if firstBoot := want.GetMachineId() == "" && want.GetIdentity().GetGeneration() > 0; firstBoot && p.MappedRoot {
+		e.Warn("the root file system of " + want.GetIdentity().GetGuest() + " is on LVM or encrypted, so it may not fill the disk; for LVM, run growpart, pvresize and lvextend -r in the guest")
+	}
 	text := "booted, reached over SSH"
 	if err := b.sh.SSHError(); err != nil {
 		text = fmt.Sprintf("booted, reached through the guest agent only (%v)", err)
@@ -251,7 +254,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		v := guest.CheckBoot(b.want, p)
 		switch {
 		case v.Cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, remediation.Recreate.To("correct the cause, then", b.want.GetIdentity().GetGuest()), b.log(ctx))
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, remediation.Apply.To("correct the cause, then"), b.log(ctx))
 		case v.Wrong != "":
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}

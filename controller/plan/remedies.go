@@ -80,7 +80,9 @@ func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []remediation.Way
 		return apply("to uncordon it")
 	case problem.OldClusterData:
 		return apply("to set that aside, and join it")
-	case problem.SSHRefused, problem.CloudInitFailed:
+	case problem.CloudInitFailed:
+		return apply("to continue")
+	case problem.SSHRefused:
 		return apply("to take it back")
 	case problem.NotMember:
 		return append(apply(joinPurpose(a.st, g)), remediation.K3sLogs.To("if that does not help", g.Name))

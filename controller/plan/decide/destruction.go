@@ -82,13 +82,17 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 }
 
 // safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
-// the hosts are silent. One of each is always allowed, and a guest that a person named does not count.
+// the hosts are silent. One of each is always allowed, and a guest that a person named does not count. Nor do the
+// other named guests, if neither it nor they have ever been healthy.
 func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	const shown = 6
 	t := p.Failures
 	unhealthy := t.Unhealthy
 	if named {
-		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool { return name == g.Name })
+		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool {
+			neitherHasWorked := !g.WasHealthy() && p.Desired.Destroy[name] && !p.Guest(name).WasHealthy()
+			return name == g.Name || neitherHasWorked
+		})
 	}
 	if most := max(1, t.Guests/3); len(unhealthy) > most {
 		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)",

@@ -49,7 +49,8 @@ func joinMembers(p *planner, needs needs) {
 		}
 	}
 	joinAll(p, slices.DeleteFunc(members, func(g *assess.Guest) bool {
-		return p.has(g, Recreate, Rename, TakeBack) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
+		rejoins := p.has(g, Recreate) && p.ClusterExists // as part of its recreation
+		return rejoins || p.has(g, Rename, TakeBack) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 	}))
 	noteSilentCluster(p)
 }

@@ -56,6 +56,9 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 		why := cmp.Or(whyNoMigration(p, g).Headline(), requested)
 		return SpecChanged, fmt.Sprintf("the Spec has it on %s; it is recreated there, because %s", g.Target.Name, why)
 	}
+	if failedFirstBoot(p, g) {
+		return Unhealthy, "cloud-init failed in its first boot"
+	}
 	return Unhealthy, g.Condition.Text(p.Now)
 }
 

@@ -54,6 +54,10 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return repair{}
 	case c.Health != assess.Unhealthy, g.Situation == assess.Booted && !repairable(c.Signal):
 		return repair{} // joinMembers reports problems of membership
+	case failedFirstBoot(p, g) && named:
+		return repair{kind: Recreate}
+	case failedFirstBoot(p, g):
+		return repair{blocked: refuseFailedBoot(p, g)}
 	case c.Signal == "", g.Situation == assess.StillBooting && g.Want.IsMember() && p.Spec.K3s != nil && !p.ClusterExists:
 		return repair{} // its boot is awaited
 	}

@@ -22,7 +22,8 @@ func (tu *turns) enter(q *queue, t *Task) {
 		g := last.Outcome()
 		soaks := last.Kind == decide.Recreate || last.Kind == decide.Install || last.Restarting != nil
 		unwatched := last.Disrupts == decide.StopsVM && !last.Boots // no command can run in it
-		if soaks && !unwatched && !g.Want.Standby() && !last.EtcdFull {
+		neverWorked := !q.st.ClusterExists && !last.Guest.WasHealthy() && last.Kind == decide.Recreate
+		if soaks && !unwatched && !neverWorked && !g.Want.Standby() && !last.EtcdFull {
 			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Precedes: t.Kind}}})
 		}
 		t.await(q.last[g.Name], Done)
