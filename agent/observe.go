@@ -43,6 +43,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.PlacesSnippets = true
 	o.HostKeys = s.guests.Keys.HostKeyNames()
 	o.TakesSshSettings = true
+	o.InstallsPackages = true
 	o.MountsDisks = true
 	o.Sweeps = true
 	o.TakesBack = true

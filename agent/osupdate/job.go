@@ -21,7 +21,7 @@ const (
 	silencePatience = 3 * time.Minute
 )
 
-var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Remove: "removing"}
+var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Add: "installing", packages.Remove: "removing"}
 
 var errInterrupted = errors.New("interrupted")
 
@@ -36,9 +36,14 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 		what = "updates"
 		e.Progress(phases[task], updates(int(p.GetUpdates())))
 	}
+	return m.startJob(ctx, task, what, packages.StartScript(task, p, m.proxy), e)
+}
+
+// startJob runs the script that starts a job, and waits for the end of the job. what names its packages in the log of calls.
+func (m *machine) startJob(ctx context.Context, task packages.Task, what, script string, e step.Emit) error {
 	var job packages.Job
 	err := e.Call(m.program, []string{string(task), what}, func() (int, error) {
-		_, err := m.run(ctx, scriptLimit, packages.StartScript(task, p, m.proxy))
+		_, err := m.run(ctx, scriptLimit, script)
 		if err == nil {
 			job, err = m.follow(ctx, packages.Job{State: packages.Running, Task: task}, e)
 		}
@@ -52,7 +57,7 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
 	}
 	// Somebody may have stopped it on purpose, so this is not tried again.
-	return fmt.Errorf("%s was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", p.GetManager(), errInterrupted, m.name)
+	return fmt.Errorf("the package manager was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", errInterrupted, m.name)
 }
 
 // await waits for the job that the machine may have, and returns it.
@@ -73,7 +78,7 @@ func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (pa
 				return job, err
 			}
 			answered = time.Now()
-			if job.Task != packages.Remove {
+			if job.Task == packages.Download || job.Task == packages.Install {
 				e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
 			}
 		case ctx.Err() != nil:

@@ -3,6 +3,13 @@ disk=$(readlink -f "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-$slot") || ex
 test -b "$disk" || { echo "the guest does not show disk $slot" >&2; exit 1; }
 # Without -v, the source of a btrfs subvolume is /dev/sda3[/root].
 findmnt -rnvo SOURCE,TARGET,FSTYPE | while read -r source target type; do
+	case $slot:$target:$source in
+	scsi0:/:/dev/mapper/*)
+		echo "the root file system is on $source, and homelab does not extend LVM or encrypted volumes; for LVM, run growpart, pvresize and lvextend -r -l +100%FREE $source in the guest" >&2
+		exit 1
+		;;
+	*:/boot*) continue ;;
+	esac
 	case $source in "$disk") ;; "$disk"[0-9]*)
 		growpart "$disk" "${source#"$disk"}" >/dev/null || [ $? -eq 1 ] || exit 1 ;;
 	*) continue ;; esac

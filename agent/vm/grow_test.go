@@ -2,6 +2,7 @@ package vm
 
 import (
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/internal/sh"
@@ -17,5 +18,18 @@ btrfs() { echo btrfs "$@" >&2; }
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", guest+sh.WithArgs(growScript, "scsi0")).CombinedOutput()
 	if want := "growpart /dev/sda 3\nbtrfs filesystem resize max /\n"; err != nil || string(out) != want {
 		t.Errorf("%q, %v; want %q", out, err, want)
+	}
+}
+
+func TestARootOnLVMIsReportedAsNotGrown(t *testing.T) {
+	const guest = `readlink() { echo /dev/sda; }
+test() { :; }
+findmnt() { echo /dev/sda2 /boot ext4; echo /dev/mapper/vg-root / ext4; }
+growpart() { :; }
+resize2fs() { :; }
+`
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", guest+sh.WithArgs(growScript, "scsi0")).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "lvextend -r -l +100%FREE /dev/mapper/vg-root") {
+		t.Errorf("got %q and %v, want a failure that names lvextend", out, err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sh"
 )
@@ -69,9 +70,16 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}
 	failures = append(failures, s.changeInside(ctx, req.GetWant(), c.inside, c.removedKeys, e))
 	changed := slices.Concat(c.now, c.later, slices.Sorted(maps.Keys(c.inside)))
+	if len(c.packages) > 0 {
+		changed = append(changed, "packages")
+	}
 	text := fmt.Sprintf("changed %s of VM %d", strings.Join(changed, ", "), id.GetVmid())
 	if why := s.growFileSystems(ctx, req.GetWant(), grownDisks(req.GetStep(), vm), e); why != "" {
 		text += "; " + why
+		e.Warn(why)
+	}
+	if len(c.packages) > 0 {
+		failures = append(failures, s.addPackages(ctx, req.GetWant(), c.packages, e))
 	}
 	if c.unplugs && runs && id.GetGeneration() > 0 {
 		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
@@ -91,6 +99,7 @@ type sortedChanges struct {
 	now, later  []string // settings of the VM that take effect at once, and at its next start
 	inside      map[string]bool
 	removedKeys []string // SSH keys
+	packages    []string
 	addresses   []*homelabv1.Change
 	unplugs     bool // an interface is removed
 	network     bool // the network data may change
@@ -108,6 +117,8 @@ func sortChanges(changes []*homelabv1.Change) sortedChanges {
 			if s == "sshKeys" && c.GetTo() == "" {
 				all.removedKeys = append(all.removedKeys, c.GetFrom())
 			}
+		case s == action.PackagesSetting:
+			all.packages = strings.Fields(c.GetTo())
 		case s == "gateway" || strings.HasSuffix(s, ".ip"):
 			all.addresses = append(all.addresses, c)
 		case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART:
@@ -234,13 +245,13 @@ func (s *settings) growFileSystems(ctx context.Context, want *homelabv1.GuestWan
 		return 0, nil
 	})
 	if err != nil {
-		return fmt.Sprintf("the guest does not use the new space yet: %v", err)
+		return fmt.Sprintf("%s does not use the new space yet: %v", want.GetIdentity().GetGuest(), err)
 	}
 	return ""
 }
 
 // growScript grows a disk's last partition, if it has any, and the file system on it. It skips a
-// disk that is unmounted, encrypted or in a volume group.
+// data disk that is unmounted, encrypted or in a volume group, and fails for such a root file system.
 //
 //go:embed grow.sh
 var growScript string

@@ -26,6 +26,8 @@ type Config struct {
 	Images  *Images
 	Saved   string // folder for saved VM configurations
 	Now     func() time.Time
+	// AddPackages installs packages in a running guest.
+	AddPackages func(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error
 }
 
 // Handlers returns the handler for each action on VMs and images.
@@ -35,6 +37,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	holders := &holders{open}
 	templates := &templates{open, c.Images}
 	power := &power{open}
+	settings := &settings{open, c.AddPackages}
 	return map[homelabv1.Action]step.Handler{
 		homelabv1.Action_ACTION_FETCH:    c.Images.fetchUnlessHung,
 		homelabv1.Action_ACTION_TEMPLATE: templates.create,
@@ -49,9 +52,9 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adoptAndRefill,
 		homelabv1.Action_ACTION_MIGRATE:  (&migration{open}).migrate,
 		homelabv1.Action_ACTION_SNIPPET:  open.placeSnippet,
-		homelabv1.Action_ACTION_CHANGE:   (&settings{open}).change,
-		homelabv1.Action_ACTION_MOUNT:    (&settings{open}).mount,
-		homelabv1.Action_ACTION_MOVE:     (&settings{open}).mount,
+		homelabv1.Action_ACTION_CHANGE:   settings.change,
+		homelabv1.Action_ACTION_MOUNT:    settings.mount,
+		homelabv1.Action_ACTION_MOVE:     settings.mount,
 		homelabv1.Action_ACTION_START:    power.refillAndStart,
 		homelabv1.Action_ACTION_STOP:     power.stop,
 		homelabv1.Action_ACTION_RESET:    power.reset,
@@ -82,9 +85,12 @@ type (
 		*intentKeeper
 		images *Images
 	}
-	holders   struct{ *intentKeeper }
-	power     struct{ *intentKeeper }
-	settings  struct{ *intentKeeper }
+	holders  struct{ *intentKeeper }
+	power    struct{ *intentKeeper }
+	settings struct {
+		*intentKeeper
+		addPackages func(context.Context, *homelabv1.GuestWant, []string, step.Emit) error
+	}
 	adoption  struct{ *intentKeeper }
 	migration struct{ *intentKeeper }
 )

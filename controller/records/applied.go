@@ -2,11 +2,13 @@ package records
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -96,6 +98,9 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 	for _, c := range s.GetChanges() {
 		switch setting := c.GetSetting(); {
 		case rec.Inside == nil:
+		case setting == action.PackagesSetting && rec.Packages != nil:
+			rec.Packages = new(*rec.Packages)
+			rec.Packages.Names = slices.Concat(rec.Packages.Names, strings.Fields(c.GetTo()))
 		case change.IsAddress(setting):
 			rec.Inside[setting] = change.Arrived(rec.Inside[setting])
 		case change.InGuest(setting):

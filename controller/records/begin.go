@@ -105,7 +105,7 @@ func (r *Run) settings(s *homelabv1.Step, b StepInput) Change {
 		rec.Applied = change.Union(want, rec.LastApplied())
 		inside := change.GuestSettings(r.sp, stated)
 		for _, c := range s.GetChanges() {
-			if setting := c.GetSetting(); change.InGuest(setting) && rec.Inside != nil {
+			if setting := c.GetSetting(); change.InGuest(setting) && setting != action.PackagesSetting && rec.Inside != nil {
 				rec.Inside[setting] = change.Sent(setting, rec.Inside[setting], inside[setting])
 			}
 		}

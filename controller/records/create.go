@@ -46,6 +46,7 @@ func (r *Run) creation(s *homelabv1.Step, b StepInput) Change {
 		rec.User = g.User
 		rec.OwnNetworkData = b.VM.OwnNetworkData
 		rec.Inside = change.GuestSettings(r.sp, g)
+		rec.Packages = new(g.Packages)
 		rec.DataDisks = DataDisks(r.sp, g)
 		rec.MACs = assignMACs(g, rec.MACs, b.NewMAC)
 		if b.VM.MemoryBytes > 0 {

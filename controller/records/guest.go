@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/cloudinit"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
@@ -90,6 +91,8 @@ type Guest struct {
 	Found   *homelabv1.Hardware `json:"found,omitempty"`
 	// Inside holds the in-guest settings (change.GuestSettings) applied at creation or later; nil if unknown.
 	Inside map[string]string `json:"inside,omitempty"`
+	// Packages is the cloudInit of its creation, with the packages that apply has installed since; nil if unknown.
+	Packages *cloudinit.Packages `json:"packages,omitempty"`
 	// AtAdoption holds the digests of the Spec's settings (change.Digests) when the VM was adopted; nil if unknown.
 	AtAdoption map[string]string `json:"atAdoption,omitempty"`
 	// DataDisks are the disks of the Spec that its VM got, until they are released.

@@ -143,7 +143,7 @@ var table = []struct {
 		Mark: "~", Minor: true, Sentence: "change settings of %s", Phase: "changing", Done: "changed",
 		// A 10 s old observation is accepted, so that changing many guests does not observe all
 		// hosts once per guest.
-		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockLimit,
+		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockLimit, ExtraTime: packagesTime,
 	}},
 	{homelabv1.Action_ACTION_SNAPSHOT, Info{
 		Subject: Etcd, Mark: "+", Minor: true, Sentence: "take an etcd snapshot before %s changes,", Phase: "taking a snapshot", ShortPhase: "snapshot",

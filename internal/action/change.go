@@ -4,11 +4,24 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/k3s"
 )
+
+// PackagesSetting is the change that installs packages in a running guest. Its new value is their names, separated by spaces.
+const PackagesSetting = "cloudInit.packages"
+
+// packagesTime returns the time that a step gets for installing packages.
+func packagesTime(req *agentv1.RunRequest) time.Duration {
+	if slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == PackagesSetting }) {
+		return installLimit
+	}
+	return 0
+}
 
 // ChangeText describes a changed setting for the user, under its name in the Spec: "memory 4 GiB ->
 // 8 GiB".
@@ -35,6 +48,8 @@ func ChangeText(c *homelabv1.Change) string {
 		return fmt.Sprintf("bring up %s with %s", strings.TrimSuffix(name, ".ip"), c.GetTo())
 	case name == k3s.TokenSetting:
 		return "the cluster's new token"
+	case name == PackagesSetting:
+		return "install " + strings.ReplaceAll(c.GetTo(), " ", ", ")
 	case name == "cloudInit":
 		return "another cloudInit"
 	case k3s.IsFile(name) && c.GetFrom() == "": // a file's values are digests, so they are not shown

@@ -196,11 +196,13 @@ func encodable(n *yaml.Node) *yaml.Node {
 }
 
 // Digest identifies the configuration in a guest's record. It is "" for an empty one.
-func (c *Config) Digest() string {
-	if c.text == "" {
+func (c *Config) Digest() string { return digest(c.root) }
+
+func digest(root *yaml.Node) string {
+	if len(root.Content) == 0 {
 		return ""
 	}
-	text, _ := encode(c.root) // not encodable: records hold digests of this text; newConfig has seen any error
+	text, _ := encode(root) // not encodable: records hold digests of this text; newConfig has seen any error
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:8])
 }

@@ -18,6 +18,7 @@ const (
 	Download Task = "download"
 	Install  Task = "install"
 	Remove   Task = "remove" // only the removals
+	Add      Task = "add"    // only the named packages
 )
 
 // Log is the file on the machine that has the output of its last job.
@@ -34,6 +35,12 @@ func StartScript(task Task, p *homelabv1.Packages, proxy k3s.Proxy) string {
 		args = append(args, "--no-remove")
 	}
 	return script([]string{"start"}, fmt.Sprint(task, " ", p.GetUpdates()), proxy.Export()+script([]string{"job"}, args...))
+}
+
+// AddScript starts a job that installs the named packages.
+func AddScript(names []string, proxy k3s.Proxy) string {
+	args := append([]string{string(Add)}, names...)
+	return script([]string{"start"}, fmt.Sprint(Add, " ", len(names)), proxy.Export()+script([]string{"job"}, args...))
 }
 
 // AwaitScript waits a few seconds for the machine's job, and prints its state. It forgets a job that has ended.

@@ -89,12 +89,14 @@ func (r *guestReader) fitCloudInit(e guestEntry) {
 	if first := r.fitted[data]; first != nil {
 		g.CloudInit = first.CloudInit
 		g.CloudInitDigest = first.CloudInitDigest
+		g.Packages = first.Packages
 		g.CloudInitNeedsNewerAgent = first.CloudInitNeedsNewerAgent
 	} else {
 		c, more := data.config.For(g.User)
 		if c != nil {
 			g.CloudInit = c.Text()
 			g.CloudInitDigest = c.Digest()
+			g.Packages = c.Packages()
 			g.CloudInitNeedsNewerAgent = len(more.Of(cloudinit.NewerAgent)) > 0
 		}
 		r.fitted[data] = g

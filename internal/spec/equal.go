@@ -12,6 +12,7 @@ func (g *Guest) Equal(o *Guest) bool {
 		g.Image == o.Image && g.Clone == o.Clone && g.CDROM == o.CDROM && g.User == o.User &&
 		slices.Equal(g.SSHKeys, o.SSHKeys) && slices.Equal(g.KeyFiles, o.KeyFiles) &&
 		g.CloudInit == o.CloudInit && g.CloudInitFile == o.CloudInitFile && g.CloudInitDigest == o.CloudInitDigest &&
+		slices.Equal(g.Packages.Names, o.Packages.Names) && g.Packages.Rest == o.Packages.Rest && g.Packages.Sources == o.Packages.Sources &&
 		g.CloudInitNeedsNewerAgent == o.CloudInitNeedsNewerAgent && slices.EqualFunc(g.NICs, o.NICs, NIC.equal) &&
 		g.CPUs == o.CPUs && g.Memory == o.Memory && g.Disk == o.Disk && maps.Equal(g.DiskOptions, o.DiskOptions) && g.DiskBackup == o.DiskBackup &&
 		slices.EqualFunc(g.DataDisks, o.DataDisks, DataDisk.equal) && g.Firmware == o.Firmware && g.Machine == o.Machine &&

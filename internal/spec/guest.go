@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/internal/cloudinit"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -32,6 +33,8 @@ type Guest struct {
 	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
 	// CloudInitDigest stands for CloudInit in the guest's record.
 	CloudInitDigest string `json:"-"`
+	// Packages is the part of CloudInit that a running guest can get.
+	Packages cloudinit.Packages `json:"-"`
 	// CloudInitNeedsNewerAgent is set if CloudInit has settings that the first agents refuse.
 	CloudInitNeedsNewerAgent bool `json:"-"`
 

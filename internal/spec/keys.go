@@ -94,7 +94,7 @@ var Keys = []Key{
 	{"guests.*.cdrom", text("key of `images`", "tools", nil), "ISO file in its drive", Recreate, ""},
 	{"guests.*.user", text("name", "debian", userPattern).withDefault("ubuntu"), "login user; an image by name brings its own", Recreate, ""},
 	{"guests.*.sshKeys", text("public key or file", "~/.ssh/id_ed25519.pub", nil).list(), "who may log in; your keys in `~/.ssh` or your SSH agent unless stated", Live, "keys that people added in the guest stay"},
-	{"guests.*.cloudInit", orKeys(text("file", "./nfs.yaml", nil)), "what is added to its user-data: cloud-init's own keys (`packages`, `write_files`...), or a file with them", Recreate, ""},
+	{"guests.*.cloudInit", orKeys(text("file", "./nfs.yaml", nil)), "what is added to its user-data: cloud-init's own keys (`packages`, `write_files`...), or a file with them", Recreate, "added packages are installed live"},
 	{"guests.*.networks", text("key of `networks`", "lan", nil).list(), "its interfaces, the first for the cluster: the network's name, or a mapping with the keys below. The only network unless stated", Live, "removed, or moved to another bridge; a restart for a new one; MACs stay"},
 	{"guests.*.networks[].network", text("key of `networks`", "lan", nil).required(), "the network", Live, ""},
 	{"guests.*.networks[].ip", text("address", "192.0.2.11/24", nicForm).withDefault("dhcp"), "its address; unless stated, one of the network's `range`, if it has one", Restart, "its k3s follows the address"},

@@ -22,6 +22,12 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	set := func(c *pveparse.Config) (args.Call, error) {
 		return args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 	}
+	if req.GetAtOnce() {
+		if err := s.revertPending(ctx, req); err != nil {
+			return err
+		}
+	}
+
 	var keys, waited []string // the keys that the call changed, and those that were pending before it
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
 		c, err := s.changeable()
@@ -79,6 +85,28 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		return s.setPool(ctx, hw.GetOptions()[args.Pool])
 	}
 	return nil
+}
+
+// revertPending discards the pending changes of the settings in which the running VM is already as the request wants it.
+func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest) error {
+	vmid := s.id.GetVmid()
+	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		c, err := s.changeable()
+		if err != nil {
+			return args.Call{}, true, err
+		}
+		forNext, nextErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
+		forRunning, runningErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.Main.Keys, c.Digest)
+		differing := forNext.Keys()
+		if slices.Contains(req.GetSettings(), "cpus") && c.CPUs() == req.GetHardware().GetCpus() {
+			differing = append(differing, "cores", "sockets", "vcpus") // each of them changes the number
+		}
+		keys := slices.DeleteFunc(waiting(c), func(key string) bool {
+			return !slices.Contains(differing, key) || slices.Contains(forRunning.Keys(), key)
+		})
+		return args.Revert(vmid, keys, c.Digest), len(keys) == 0 || runningErr != nil, nextErr
+	})
+	return err
 }
 
 // renewCloudInit takes a removed interface off the cloud-init drive. After a reboot from inside the guest,

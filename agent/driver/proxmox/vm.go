@@ -32,6 +32,9 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha pveparse.HAState,
 		GuestAgent: p.Agent, Addresses: p.Addresses, Onboot: c.OnBoot(), Tags: c.Tags(), Tasks: tasks, Readable: fact.Yes(""),
 		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware.Of(vmid, c), Pending: waiting(c),
 	}
+	if vm.GetPendingChanges() {
+		vm.RunningHardware = hardware.Of(vmid, &pveparse.Config{Main: c.Main})
+	}
 	if !p.Started.IsZero() {
 		vm.ProcessStarted = timestamppb.New(p.Started)
 	}

@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -28,6 +30,43 @@ func (dr Drift) Hardware() []*homelabv1.Change {
 }
 
 func (dr Drift) differences() []*homelabv1.Change {
+	all := dr.differencesTo(dr.g.VM.GetHardware())
+	reverted := dr.revertible()
+	for _, c := range all {
+		if reverted[settingGroup(c)] {
+			c.From = cmp.Or(c.GetFrom(), "none") + " (pending)"
+			c.Cost = homelabv1.ChangeCost_CHANGE_COST_LIVE
+		}
+	}
+	return all
+}
+
+// revertible returns the settings that differ from the Spec only by a change that is pending in Proxmox.
+func (dr Drift) revertible() map[string]bool {
+	running := dr.g.VM.GetRunningHardware()
+	if running == nil || !dr.g.NotStopped() {
+		return nil
+	}
+
+	groups := map[string]bool{}
+	for _, c := range dr.differencesTo(dr.g.VM.GetHardware()) {
+		possible := c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_LIVE || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
+		isWholeDisk := change.Key(c.GetSetting()) == "dataDisks" && c.GetSetting() == settingGroup(c)
+		groups[settingGroup(c)] = possible && !isWholeDisk
+	}
+	for _, c := range dr.differencesTo(running) {
+		delete(groups, settingGroup(c))
+	}
+	return groups
+}
+
+// settingGroup returns the name that change.OfSpec has for the Proxmox key of a change.
+func settingGroup(c *homelabv1.Change) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(c.GetSetting(), "options."), ".")
+	return name
+}
+
+func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
 	complete := dr.g.VM.GetHardware() != nil && !dr.g.VM.GetHalfBuilt() && fact.IsYes(dr.g.VM.GetReadable())
 	if !complete || dr.g.Stated == nil {
 		return nil
@@ -36,7 +75,7 @@ func (dr Drift) differences() []*homelabv1.Change {
 	if err != nil {
 		return nil // the host lacks a storage or bridge, which another note reports
 	}
-	all := change.Diff(change.KeepManual(want, dr.g.VM.GetHardware(), dr.g.Record.LastApplied()), dr.g.VM.GetHardware())
+	all := change.Diff(change.KeepManual(want, have, dr.g.Record.LastApplied()), have)
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		return change.Releases(c) && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
 	})
@@ -53,6 +92,12 @@ func (dr Drift) Inside() []*homelabv1.Change {
 		got = change.Unplugged(got, len(hw.GetNics()))
 	}
 	all := change.DiffGuestSettings(change.GuestSettings(dr.st.Spec, want), got)
+	if has := dr.g.Record.Packages; has != nil {
+		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return c.GetSetting() == "cloudInit" && has.IsPartOf(want.Packages) })
+		if missing := has.Missing(want.Packages); len(missing) > 0 {
+			all = append(all, &homelabv1.Change{Setting: action.PackagesSetting, To: strings.Join(missing, " "), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+		}
+	}
 	for i, nic := range want.NICs {
 		if mac := dr.g.Want.NICs[i].MAC; nic.MAC != "" && mac != nic.MAC { // cloud-init finds the interface by its MAC
 			all = append(all, &homelabv1.Change{Setting: fmt.Sprintf("net%d.mac", i), From: mac, To: nic.MAC, Cost: homelabv1.ChangeCost_CHANGE_COST_RECREATE})
@@ -79,11 +124,12 @@ func (dr Drift) Pending() (ofSpec, others string) {
 		return "", ""
 	}
 	var names, rest []string
+	reverted := dr.revertible()
 	for _, key := range dr.g.VM.GetPending() {
 		switch name := change.OfSpec(key, dr.g.Want); {
 		case name == "" || dr.g.Adopted():
 			rest = append(rest, key)
-		case !slices.Contains(names, name):
+		case !slices.Contains(names, name) && !reverted[name]:
 			names = append(names, name)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -157,5 +158,5 @@ func lines(text string) []string {
 
 // InGuest reports whether a setting is changed inside the guest. An address is changed in Proxmox too.
 func InGuest(setting string) bool {
-	return setting == SSHKeys || setting == DNS || setting == Search || IsAddress(setting)
+	return setting == SSHKeys || setting == DNS || setting == Search || setting == action.PackagesSetting || IsAddress(setting)
 }

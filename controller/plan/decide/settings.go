@@ -217,6 +217,10 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason 
 		}
 	case "pci", "usb", "hookscript":
 		assess.CheckDevices(p.State, g, &all)
+	case "cloudInit":
+		if !g.Host.Obs.GetInstallsPackages() {
+			all.Add(assess.OldAgent(g.Host.Name, "to install packages"))
+		}
 	case "pool":
 		assess.CheckPool(p.State, g, &all)
 	case "disk":

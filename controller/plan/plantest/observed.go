@@ -58,7 +58,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		RootUsedPercent: h.RootPercent, Bridges: h.Bridges, BridgesKnown: Yes(), Storages: h.Storages, StoragesKnown: Yes(),
 		VmsKnown: Yes(), ClusterVmidsKnown: Yes(), LeftoverVmids: slices.Clone(h.Leftovers), Intents: h.Intents,
 		Pools: []string{"nightly"}, PoolsKnown: Yes(),
-		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, KeepsDisks: true, MovesUnusedDisks: true,
+		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, InstallsPackages: true, KeepsDisks: true, MovesUnusedDisks: true,
 		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, BootId: h.bootID(),
 	}
 	if h.Lost {

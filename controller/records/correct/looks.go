@@ -1,6 +1,7 @@
 package correct
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/cloudinit"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -75,6 +77,26 @@ func (g *guest) correct(last *spec.Spec) {
 	if rec.Stale && observed {
 		g.catchUp(last, vm, look)
 	}
+	if rec.Packages == nil && rec.Inside != nil && rec.Generation > 0 {
+		rec.Packages = new(g.earlierPackages(last))
+		g.changed = true
+	}
+}
+
+// earlierPackages returns the packages for a record that lacks them. They are those of the last Spec, which may be nil, so
+// that only later additions are installed. A guest that is outdated stays so.
+func (g *guest) earlierPackages(last *spec.Spec) cloudinit.Packages {
+	created := g.rec.Inside["cloudInit"]
+	earlier := g.stated
+	if last != nil && created != earlier.CloudInitDigest {
+		earlier = cmp.Or(last.Guests[g.rec.Name], earlier)
+	}
+
+	packages := earlier.Packages
+	if created != earlier.CloudInitDigest {
+		packages.Rest = "unknown"
+	}
+	return packages
 }
 
 // complete adds what a record lacks because an older version wrote it, or because it was lost.

@@ -1,4 +1,4 @@
-# What the unit hl-update runs. $1 is download, install or remove. apt gets the other arguments.
+# What the unit hl-update runs. $1 is download, install, add or remove. apt gets the other arguments.
 job=$1
 shift
 # needrestart would restart the agent or k3s out of turn.
@@ -7,6 +7,11 @@ export HOME=/root DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTC
 work() {
 	if [ "$job" = remove ]; then
 		apt-get --assume-yes -o DPkg::Lock::Timeout=30 -o Dpkg::Use-Pty=0 purge "$@"
+	elif has apt-get && [ "$job" = add ]; then
+		apt-get --assume-yes --no-remove -o APT::Get::Upgrade=false -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 \
+			-o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold install "$@"
+	elif [ "$job" = add ]; then
+		dnf --assumeyes install "$@"
 	elif has apt-get && [ "$job" = download ]; then
 		apt_upgrade --assume-yes --download-only "$@"
 	elif has apt-get; then

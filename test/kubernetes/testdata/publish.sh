@@ -1,13 +1,17 @@
 # Puts a newer version of one package into the guests' repository. Like a kernel, that package asks for a reboot.
+# With an argument, it publishes a package of that name instead, which needs no reboot.
 mkdir -p /run/site/shared/repository
 cd /run/site/shared/repository || exit
 version=$(date +%s%N)
-file=needs-reboot_$version.deb
+name=${1:-needs-reboot}
+file=${name}_$version.deb
+rm -rf package
 mkdir -p package/DEBIAN package/etc
-echo "$version" >package/etc/needs-reboot
-printf 'Package: needs-reboot\nVersion: %s\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n' "$version" >package/DEBIAN/control
+echo "$version" >"package/etc/$name"
+printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n' "$name" "$version" >package/DEBIAN/control
 printf '#!/bin/sh\ntouch /run/reboot-required\n' >package/DEBIAN/postinst
 chmod 755 package/DEBIAN/postinst
+[ $# -eq 0 ] || rm package/DEBIAN/postinst
 dpkg-deb -Znone --build package "$file" >/dev/null
 cat package/DEBIAN/control - >Packages <<END
 Filename: ./$file

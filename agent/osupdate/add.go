@@ -1,0 +1,34 @@
+package osupdate
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/step"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/packages"
+)
+
+// AddPackages installs packages in a running guest. It removes none, and restarts nothing.
+func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error {
+	m := u.guest(want)
+	defer m.shell.close()
+	defer u.cache.occupy(m.key)()
+
+	if _, err := m.await(ctx, e); err != nil {
+		return err
+	}
+	lists, err := u.refresh(ctx, m)
+	if err != nil {
+		return err
+	}
+	if lists.Failure != "" {
+		return errors.New(lists.Failure)
+	}
+
+	err = m.startJob(ctx, packages.Add, strings.Join(names, " "), packages.AddScript(names, m.proxy), e)
+	u.cache.forget(m.key, time.Now())
+	return err
+}

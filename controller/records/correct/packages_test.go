@@ -1,0 +1,30 @@
+package correct
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func TestARecordOfAReleaseGetsOnlyPackagesThatAreAddedLater(t *testing.T) {
+	with := func(names ...string) *spec.Guest {
+		return &spec.Guest{CloudInitDigest: strings.Join(names, " "), Packages: cloudinit.Packages{Names: names}}
+	}
+	last := &spec.Spec{Guests: map[string]*spec.Guest{"nas": with("jq", "vim")}}
+	wanted := with("jq", "vim", "socat")
+
+	for created, outdated := range map[string]bool{"jq vim": false, "jq": true} {
+		g := guest{stated: wanted, rec: records.Guest{Name: "nas", Inside: map[string]string{"cloudInit": created}}}
+		has := g.earlierPackages(last)
+		if got := has.Missing(wanted.Packages); !slices.Equal(got, []string{"socat"}) {
+			t.Errorf("a guest created with %s gets %v, want only socat", created, got)
+		}
+		if got := !has.IsPartOf(wanted.Packages); got != outdated {
+			t.Errorf("a guest created with %s: outdated is %t, want %t", created, got, outdated)
+		}
+	}
+}
