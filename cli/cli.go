@@ -59,6 +59,7 @@ something was skipped, refused or failed, and something else was done or is heal
 		list, _, _ := root.Find(strings.Fields(path))
 		list.AddCommand(alsoAsLs(list, path))
 	}
+	addCompletion(env, root)
 	manual.Add(root, "1")
 	return root
 }

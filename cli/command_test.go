@@ -388,6 +388,12 @@ func TestCompletion(t *testing.T) {
 		clitest.Wants(t, r.Run("completion", shell), 0, "hlctl")
 	}
 	clitest.Wants(t, r.Run("__complete", "hosts", "-o", ""), 0, "json\n", "yaml\n")
+
+	scenes["fleet"](r.Fake)
+	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "good"}}}
+	for line, want := range map[string]string{"guests delete": "old", "hosts drain": "pve1", "k3s restore": "good", "k3s snapshot rm": "good", "apply --destroy": "old"} {
+		clitest.Wants(t, r.Run(slices.Concat([]string{"__complete"}, strings.Fields(line), []string{""})...), 0, want+"\n", ":4\n")
+	}
 }
 
 func TestTablesFitEightyColumns(t *testing.T) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,10 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 )
 
@@ -28,9 +31,9 @@ type execDoc struct {
 }
 
 func execCommand(env *command.Env) *cobra.Command {
-	var stdin, tty bool
+	var stdin, tty, all bool
 	cmd := &cobra.Command{
-		Use: "exec GUEST -- CMD [ARG...]", Short: "Run a command in a guest",
+		Use: "exec GUEST|POOL|--all -- CMD [ARG...]", Short: "Run a command in one or more guests",
 		Long: `exec runs a command in a guest as root: over SSH from the guest's host, or through the
 guest agent if SSH does not answer. The arguments arrive exactly as you typed them,
 without another shell. If another machine answers at the guest's address, nothing is
@@ -39,16 +42,26 @@ run.
 hlctl exits with the command's exit code, or with 255 if it could not run the command.
 Flags of hlctl come before GUEST. Everything after it belongs to the command.
 
-With -o json or yaml, it prints both outputs and the exit code at the end.`,
+With -o json or yaml, it prints both outputs and the exit code at the end.
+
+With a pool or --all, the command runs in one guest after the other, without input. Each
+line of output begins with the guest's name, and hlctl returns the highest exit code.`,
 		Example: `  hlctl exec k3s-1 -- k3s kubectl get nodes
   hlctl exec k3s-1 -- sh -c 'df -h / | tail -1'
   hlctl exec -i k3s-1 -- sh -s < script.sh
-  hlctl exec -t k3s-1 -- htop`,
-		Args: func(_ *cobra.Command, args []string) error {
+  hlctl exec -t k3s-1 -- htop
+  hlctl exec --all -- uptime`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return checkExecAll(cmd, args, stdin || tty)
+			}
 			_, err := guestArgv(args)
 			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return runInPool(cmd.Context(), env, "", args, errors.New("the Spec has no guests"))
+			}
 			argv, err := guestArgv(args)
 			if err != nil {
 				return err
@@ -62,11 +75,19 @@ With -o json or yaml, it prints both outputs and the exit code at the end.`,
 					return err
 				}
 			}
-			return runInGuest(cmd.Context(), env, req)
+			err = runInGuest(cmd.Context(), env, req)
+			if errors.Is(err, errdefs.ErrNotFound) && args[0] != "" {
+				if stdin {
+					return fmt.Errorf("%w\n  -i needs the name of one guest, and not of a pool", err)
+				}
+				return runInPool(cmd.Context(), env, args[0], argv, err)
+			}
+			return err
 		},
 	}
 	// The arguments after GUEST belong to the command.
 	cmd.Flags().SetInterspersed(false)
+	cmd.Flags().BoolVar(&all, "all", false, "run the command in all guests of the Spec")
 	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "send standard input to the command")
 	cmd.Flags().BoolVarP(&tty, "tty", "t", false, "give the command a terminal; uses your own SSH key, as hlctl ssh does")
 	return cmd
@@ -103,39 +124,44 @@ func runInGuest(ctx context.Context, env *command.Env, req *controllerv1.ExecReq
 		return err
 	}
 	defer c.Close()
-	stream, err := c.Exec(ctx, req)
-	if err != nil {
-		return err
-	}
+
 	stdout, stderr := env.Out, env.ErrOut
 	var kept [2]bytes.Buffer
 	if env.Format != "table" {
 		stdout, stderr = &kept[0], &kept[1]
 	}
-	for {
-		resp, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("the exit code did not arrive, so the command may still run; to check: hlctl exec %s -- ps -ef", req.GetGuest())
-		}
-		if err != nil {
-			return err
-		}
+	code, err := streamExec(ctx, c, req, stdout, stderr)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(env.Print(execDoc{code, kept[0].String(), kept[1].String()}, func() {}), exitWith(code))
+}
+
+func exitWith(code int32) error {
+	if code == 0 {
+		return nil
+	}
+	return &exit.Error{Code: int(code)}
+}
+
+// streamExec runs a command in a guest, copies its output, and returns its exit code.
+func streamExec(ctx context.Context, c *client.Controller, req *controllerv1.ExecRequest, stdout, stderr io.Writer) (int32, error) {
+	stream, err := c.Exec(ctx, req)
+	for err == nil {
+		var resp *controllerv1.ExecResponse
+		resp, err = stream.Recv()
 		switch part := resp.GetPart().(type) {
 		case *controllerv1.ExecResponse_Stdout:
 			_, err = stdout.Write(part.Stdout)
 		case *controllerv1.ExecResponse_Stderr:
 			_, err = stderr.Write(part.Stderr)
 		case *controllerv1.ExecResponse_Exit:
-			if err := env.Print(execDoc{part.Exit, kept[0].String(), kept[1].String()}, func() {}); err != nil {
-				return err
-			}
-			if part.Exit != 0 {
-				return &exit.Error{Code: int(part.Exit)}
-			}
-			return nil
-		}
-		if err != nil {
-			return err
+			return part.Exit, nil
 		}
 	}
+
+	if errors.Is(err, io.EOF) {
+		err = fmt.Errorf("the exit code did not arrive, so the command may still run; to check: hlctl exec %s -- ps -ef", req.GetGuest())
+	}
+	return exit.Exec, err
 }

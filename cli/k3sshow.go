@@ -64,9 +64,14 @@ func fsyncCell(seconds *float64) terminal.Cell {
 }
 
 func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
+	name := problem.NameAmongSeveral(resp)
+	if name != "" {
+		fmt.Fprintf(term.Out, "Spec %s\n\n", name)
+	}
+
 	c := resp.GetCluster()
 	if c == nil {
-		fmt.Fprintln(term.Out, "There is no k3s cluster yet.  hlctl apply -f homelab.yaml")
+		fmt.Fprintln(term.Out, "There is no k3s cluster yet.  "+remediation.Apply.To("", "-f", "homelab.yaml").ForSpec(name).Line())
 		return
 	}
 	version := c.GetVersion()

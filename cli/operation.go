@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/exit"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
@@ -60,7 +61,11 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 			if err := q.useSpecFile(cmd.Context(), env.Terminal, file); err != nil {
 				return err
 			}
-			return execute(cmd.Context(), env, q, o)
+			err := execute(cmd.Context(), env, q, o)
+			if kind == controllerv1.OperationKind_OPERATION_KIND_DELETE && env.Format == "table" && exit.Code(err) != exit.Failed {
+				_ = showRestOfPool(cmd.Context(), env, op.GetGuest()) // the deletion does not depend on this advice
+			}
+			return err
 		},
 	}
 	applyFlags(cmd, &o)
@@ -90,6 +95,8 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 			}
 			return nil
 		}
+	case controllerv1.OperationKind_OPERATION_KIND_RESTART:
+		cmd.Flags().BoolVar(&op.Force, "force", false, "power the VM off without a shutdown; for a hung guest")
 	case controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT:
 		cmd.Flags().StringVar(&op.Snapshot, "name", "", "its name; snapshots with a name are kept until you delete them")
 	case controllerv1.OperationKind_OPERATION_KIND_ADOPT:

@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/planwords"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -79,16 +82,39 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 	if q.prune {
 		next.Args = append(next.Args, "--prune")
 	}
-	if len(q.takeOver) > 0 {
-		next.Args = append(next.Args, "--take-over", strings.Join(q.takeOver, ","))
-	}
+	next.Args = slices.Concat(next.Args, listFlag("--take-over", q.takeOver), listFlag("--ignore-budgets", q.ignoreBudgets), listFlag("--destroy", q.destroy))
 	if env.Spec != "" || q.specName == "" {
 		next = next.ForSpec(cmp.Or(env.Spec, p.GetSpec()))
 	}
-	if err := env.Print(planJSON(p), func() { env.Verbose(verbose).ShowPlan(p, next.Line()) }); err != nil {
+
+	err = env.Print(planJSON(p), func() {
+		env.Verbose(verbose).ShowPlan(p, next.Line())
+		if flags := confirmations(p, q.destroy); len(flags) > 0 {
+			fmt.Fprintln(env.Out, "With --yes, apply also needs:", strings.Join(flags, " "))
+		}
+	})
+	if err != nil {
 		return err
 	}
 	return planExit(p, resp.GetGuests())
+}
+
+// confirmations returns the flags that a plan needs besides --yes. The destruction of the confirmed guests needs none.
+func confirmations(p *homelabv1.Plan, confirmed []string) []string {
+	names := slices.Concat(p.GetByName(), p.GetNext().GetPreview().GetByName())
+	flags := listFlag("--destroy", slices.DeleteFunc(names, func(name string) bool { return slices.Contains(confirmed, name) }))
+	if change := p.GetSpecChange(); change.GetReplaces() != "" && change.GetRenames() == "" {
+		flags = append(flags, "--new-spec", change.GetName())
+	}
+	return flags
+}
+
+// listFlag returns a flag with its values, or nothing if there are no values.
+func listFlag(flag string, values []string) []string {
+	if len(values) == 0 {
+		return nil
+	}
+	return []string{flag, strings.Join(values, ",")}
 }
 
 // hasWork reports whether a plan or one of its later parts does something.
@@ -98,6 +124,10 @@ func hasWork(p *homelabv1.Plan) bool {
 
 // planExit returns the exit code of hlctl plan and of --dry-run.
 func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
+	if err := planwords.CheckRename(p.GetSpecChange()); err != nil {
+		return err
+	}
+
 	c := show.CountNotes(p)
 	healthy := c.Unchanged > 0
 	for _, g := range guests {

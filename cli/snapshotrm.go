@@ -21,7 +21,7 @@ import (
 func snapshotRemoveCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	cmd := &cobra.Command{
-		Use: "rm NAME...", Short: "Delete etcd snapshots", Args: func(_ *cobra.Command, args []string) error {
+		Use: "rm SNAPSHOT...", Short: "Delete etcd snapshots", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return remediation.Errorf("name the snapshots to delete; %v", remediation.Snapshots.To("to see them"))
 			}

@@ -27,8 +27,9 @@ func specCommand(env *command.Env) *cobra.Command {
 such as SSH keys and manifests, so apply needs nothing else. -o json adds who applied
 it, and when.
 
---resolved prints a short Spec with all that was chosen for it: each guest with its host
-and address, the bridges, the storages and the versions. Applying that changes nothing.`,
+--resolved adds the values that were assigned automatically: hosts, VMIDs, IP and MAC
+addresses, bridges, storages and versions. You can commit the result as a lock file.
+Applying it changes no guest.`,
 		Example: "  hlctl spec > homelab.yaml\n  hlctl spec --resolved",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := env.Connect(cmd.Context())

@@ -38,7 +38,7 @@ func (sc statusScreen) show() {
 	several := len(resp.GetOtherSpecs()) > 0
 	if spec := resp.GetSpec(); several {
 		name = fmt.Sprintf("%s, %d Specs", name, len(problem.Specs(resp)))
-	} else if spec != "" && spec != name {
+	} else if spec != "" && (spec != name || resp.GetSpecState().GetOneOfSeveral()) {
 		name = strings.TrimPrefix(name+", Spec "+spec, ", ")
 	}
 	if name != "" {

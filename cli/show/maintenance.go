@@ -30,6 +30,9 @@ func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
 	shown := Joined(partsOf(p))
 	turns := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return downloads(s.GetAction()) })
 	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: turns})
+	if slices.ContainsFunc(partsOf(p), func(part *homelabv1.Plan) bool { return part.GetSpec() != p.GetSpec() }) {
+		whole.spec = ""
+	}
 	whole.Shown = shown
 	whole.Named = true
 	return &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}

@@ -145,10 +145,11 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		pr.showParts(p)
 		return
 	}
+	if p.GetSpec() != "" && p.GetSpecChange().GetReplaces() == "" {
+		fmt.Fprintf(pr.Out, "Spec %s\n\n", p.GetSpec())
+	}
 	if p.GetTitle() != "" {
 		fmt.Fprintf(pr.Out, "%s:\n\n", p.GetTitle())
-	} else if p.GetSpec() != "" && p.GetSpecChange().GetReplaces() == "" {
-		fmt.Fprintf(pr.Out, "Spec %s\n\n", p.GetSpec())
 	}
 	if change := SpecChange(p.GetSpecChange()); change != "" {
 		fmt.Fprintf(pr.Out, "%s\n\n", pr.Wrap(strings.ReplaceAll(change, "\n  ", "\n"), 2))

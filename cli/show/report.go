@@ -28,11 +28,11 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 		pr.showRunNotes(s)
 		if s.Named {
 			pr.ShowUnchanged(s)
-			fmt.Fprintf(pr.Out, "Nothing to do.  (%.1f s)\n", took.Seconds())
+			fmt.Fprintf(pr.Out, "%sNothing to do.  (%.1f s)\n", s.specLabel(), took.Seconds())
 			return
 		}
 		pr.showInfoNotes(s)
-		fmt.Fprintf(pr.Out, "%s, nothing to do.  (%.1f s)\n", allHealthy(int(sum.GetUnchanged())), took.Seconds())
+		fmt.Fprintf(pr.Out, "%s, nothing to do.  (%.1f s)\n", s.specLabel()+allHealthy(int(sum.GetUnchanged())), took.Seconds())
 		return
 	}
 	if len(s.steps) == 0 && !s.Named {
@@ -43,7 +43,7 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	if sum.GetContinues() && sum.GetFailed() > 0 {
 		return // the next repair follows, and its run has the totals
 	}
-	line := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took))
+	line := s.specLabel() + fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took))
 	verdict := verdict(s, sum)
 	switch {
 	case verdict == "":
@@ -59,6 +59,14 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	if sum.GetApiSilent() {
 		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  "+remediation.K3sStatus.See().ForSpec(s.spec).Line())
 	}
+}
+
+// specLabel begins the summary of a run, if the fleet has several Specs.
+func (s *RunState) specLabel() string {
+	if s.spec == "" {
+		return ""
+	}
+	return "Spec " + s.spec + ": "
 }
 
 // showRemarks prints what a summary says about applications. The last part of a goal does that for all.

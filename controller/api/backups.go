@@ -8,22 +8,34 @@ import (
 	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // GetSpec returns a stored Spec.
 func (s *Service) GetSpec(ctx context.Context, req *controllerv1.GetSpecRequest) (*controllerv1.GetSpecResponse, error) {
-	chosen, err := s.Fleet.ChooseSpec(ctx)
+	chosen, err := s.Fleet.ChooseSpec(ctx, req.GetGuest())
 	if err != nil || !chosen.Stored() {
 		return nil, cmp.Or(err, specs.ErrNone)
 	}
 	resp := &controllerv1.GetSpecResponse{File: chosen.File, Text: chosen.Text, By: chosen.By, At: status.Stamp(chosen.At)}
-	if !req.GetResolved() || len(chosen.Choices) == 0 {
+	if !req.GetResolved() {
 		return resp, nil
 	}
 	if chosen.Complete == nil {
 		return nil, errUnreadable
 	}
-	resp.Text, err = chosen.Complete.Text()
+
+	stored, err := s.Fleet.Stored(ctx, chosen.Complete)
+	if err != nil {
+		return nil, err
+	}
+	assigned := map[string]spec.Assigned{}
+	for name, rec := range stored.Guests {
+		if rec.Generation > 0 && !rec.Deleted { // a key in the entry of an adopted guest would make apply manage that setting
+			assigned[name] = spec.Assigned{VMID: rec.VMID, MACs: rec.MACs}
+		}
+	}
+	resp.Text, err = chosen.Complete.Resolved(chosen.Text, assigned)
 	return resp, err
 }
 

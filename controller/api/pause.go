@@ -54,16 +54,27 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 		s.Fleet.Log.Info("resumed", "by", id.String())
 		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + remediation.Without(paused, remediation.EndPause)}, nil
 	}
-	_, _, err = s.Fleet.Store.Guests.Write(ctx, nil, records.Resumed(name))
+	return s.retryGuests(ctx, name, id.String())
+}
+
+// retryGuests forgets the earlier failures of a guest, or of the guests of a pool.
+func (s *Service) retryGuests(ctx context.Context, name, by string) (*controllerv1.ResumeResponse, error) {
+	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	text := name + " is tried again: earlier failures no longer count"
-	s.Fleet.Tracker.MarkResumed(name)
-	if err := s.Fleet.Store.GuestEvents.Append(ctx, name, store.GuestEvent{At: s.Fleet.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
-		return nil, err
+
+	for _, guest := range set.ExpandPools(name) {
+		if _, _, err := s.Fleet.Store.Guests.Write(ctx, nil, records.Resumed(guest)); err != nil {
+			return nil, err
+		}
+		s.Fleet.Tracker.MarkResumed(guest)
+		event := store.GuestEvent{At: s.Fleet.Now(), Kind: fleet.KindDone, Text: "resumed by " + by, State: fleet.StateResumed}
+		if err := s.Fleet.Store.GuestEvents.Append(ctx, guest, event); err != nil {
+			return nil, err
+		}
 	}
-	return &controllerv1.ResumeResponse{Text: text}, nil
+	return &controllerv1.ResumeResponse{Text: name + " is tried again: earlier failures no longer count"}, nil
 }
 
 func (s *Service) dismissFailedGoals(ctx context.Context) (*controllerv1.ResumeResponse, error) {

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -74,7 +75,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	out := &assess.Operation{
 		Kind: kind, Guest: op.GetGuest(), Guests: once(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
 		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(), Despite: op.GetDespite(),
-		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL,
+		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, Force: op.GetForce() && kind == assess.OpRestart,
 	}
 	out.DataDisks = op.GetDataDisks() || out.All
 	if op.GetSnapshot() != "" {
@@ -99,6 +100,12 @@ type planFields interface {
 
 // parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
 func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Request, error) {
+	set, err := s.Fleet.Specs(ctx)
+	if err != nil {
+		return request.Request{}, err
+	}
+	expandPools(set, in.GetOperation())
+
 	if isMaintenance(in.GetOperation()) {
 		return s.translateMaintenance(ctx, in)
 	}
@@ -109,8 +116,8 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	req := request.Request{
 		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
 		Options: fleet.PlanOptions{
-			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets()),
-			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
+			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(set.ExpandPools(in.GetIgnoreBudgets()...)),
+			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: set.ExpandPools(in.GetTakeOver()...),
 		},
 	}
 	if len(req.Text) > 0 {
@@ -143,6 +150,21 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host)
 	}
 	return req, err
+}
+
+// expandPools replaces the pools in an operation that takes several guests.
+func expandPools(set *specs.Set, op *controllerv1.Operation) {
+	switch op.GetKind() {
+	case controllerv1.OperationKind_OPERATION_KIND_UPDATE:
+		op.Names = set.ExpandPools(op.GetNames()...)
+	case controllerv1.OperationKind_OPERATION_KIND_START, controllerv1.OperationKind_OPERATION_KIND_STOP, controllerv1.OperationKind_OPERATION_KIND_RESTART:
+		op.Guests = set.ExpandPools(op.GetGuests()...)
+		if guests := set.ExpandPools(op.GetGuest()); guests[0] != op.GetGuest() {
+			op.Guest = ""
+			op.Guests = guests
+		}
+	default:
+	}
 }
 
 // inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too

@@ -17,6 +17,11 @@ func (r *run) fillStop(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 	if hw := req.GetWant().GetHardware(); hw != nil {
 		hw.Startup = vm.GetHardware().GetStartup() // somebody may have set it in Proxmox
 	}
+	if op := r.state.Request.Op; op != nil && op.Force {
+		req.Force = true
+		return
+	}
+
 	wasMute := isMute(r.VM(s), r.state.Hosts[s.GetHost()].Looks[s.GetGuest()])
 	if !wasMute || !isMute(vm, host.Looks[s.GetGuest()]) {
 		return

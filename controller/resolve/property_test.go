@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // life is a fleet with a short Spec that is edited.
@@ -88,10 +88,6 @@ func (l *life) check(t *rapid.T) {
 		}
 	}
 	l.fixed = now
-	text, err := l.last.Text()
-	if err != nil || plan.SpecDigest(l.parse(string(text))) != plan.SpecDigest(l.last) {
-		t.Fatalf("the resolved text is another Spec (%v):\n%s", err, text)
-	}
 }
 
 // The model also fails the test if a lower count loses the quorum or a data disk.
@@ -132,6 +128,48 @@ func TestWithThreeHostsThatFitNoneHasAMajorityOfTheServers(t *testing.T) {
 		}
 		if len(f.last.Guests) != total+3 || 2*slices.Max(slices.Collect(maps.Values(on))) > total {
 			t.Fatalf("%s", places(f.last))
+		}
+	})
+}
+
+// guests describes each guest with all that was assigned to it.
+func (f *fleet) guests() map[string]string {
+	all := map[string]string{}
+	for name, g := range f.last.Guests {
+		rec := f.Memory[name]
+		all[name] = fmt.Sprint(placeOf(g), rec.VMID, rec.MACs, g.DataDisks, g.CPUs, g.Memory, g.Disk, g.Image, g.SSHKeys, f.last.K3s.Version)
+	}
+	return all
+}
+
+func TestTheResolvedSpecGivesAnEmptyFleetTheSameGuests(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		l := &life{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
+		for range 3 {
+			l.apply(l.text())
+			l.edit(t)
+		}
+		l.allOn()
+		l.apply(l.text())
+
+		assigned := map[string]spec.Assigned{}
+		for name, rec := range l.Memory {
+			assigned[name] = spec.Assigned{VMID: rec.VMID, MACs: rec.MACs}
+		}
+		text, err := l.last.Resolved([]byte(l.text()), assigned)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		empty := newFleet(t, len(l.Hosts))
+		empty.version = "v1.37.2+k3s1"
+		empty.keys = nil
+		for name, h := range l.Hosts {
+			empty.Hosts[name].MemoryBytes = h.MemoryBytes
+		}
+		empty.apply(string(text))
+		if got, want := empty.guests(), l.guests(); !maps.Equal(got, want) {
+			t.Fatalf("the empty fleet got %v, want %v, from:\n%s", got, want, text)
 		}
 	})
 }

@@ -39,8 +39,8 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 	if r := f.apply(sevenLines); !r.Settled() || len(f.Plan().GetSteps()) > 0 || len(f.Members) != 6 {
 		t.Errorf("a second apply chooses %v, with %d members", r.New, len(f.Members))
 	}
-	text, err := f.last.Text()
-	if again := f.parse(string(text)); err != nil || again.Open != nil || plan.SpecDigest(again) != plan.SpecDigest(f.last) {
+	text, err := f.last.Resolved([]byte(sevenLines), nil)
+	if again, _ := f.resolve(string(text)); err != nil || plan.SpecDigest(again) != plan.SpecDigest(f.last) {
 		t.Errorf("the resolved text is another Spec (%v):\n%s", err, text)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/planwords"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -45,7 +46,7 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{Key: "heal", Text: "it has waited since the recovery, and works again"})
 	}
 	sameDigest := last == sp || plan.SpecDigest(last) == plan.SpecDigest(sp)
-	keys := changedKeys(own.Written, written)
+	keys := withKeptValues(changedKeys(own.Written, written), written, sp)
 	if len(change.GetSettings())+len(keys) == 0 && sameDigest {
 		return nil
 	}
@@ -66,8 +67,7 @@ func RefuseUnconfirmed(change *homelabv1.SpecChange, newSpec string, renameConfi
 	case change.GetReplaces() == "", renames && renameConfirmed:
 		return nil
 	case renames:
-		return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, but has the guests of Spec %s\n"+
-			"  for guests of its own, give them other names\n  to rename %[2]s to %[1]s instead, add this line: was: %[2]s", change.GetName(), change.GetRenames())
+		return planwords.CheckRename(change)
 	case newSpec == change.GetName():
 		return nil
 	}

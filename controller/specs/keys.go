@@ -1,6 +1,7 @@
 package specs
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -29,6 +30,34 @@ func changedKeys(last, next *spec.Spec) []spec.Change {
 	})
 }
 
+// defaultLines has the line that gives a guest the default of a key.
+var defaultLines = map[string]string{
+	"cpus":   fmt.Sprint("cpus: ", spec.DefaultCPUs),
+	"memory": "memory: " + spec.FormatSize(spec.DefaultMemory),
+	"disk":   "disk: " + spec.FormatSize(spec.DefaultDisk),
+	"image":  "image: " + spec.DefaultImage,
+}
+
+// withKeptValues explains the removed keys whose values stay in effect.
+func withKeptValues(keys []spec.Change, written, complete *spec.Spec) []spec.Change {
+	for i, c := range keys {
+		if !c.Removed || !complete.HasChosen(written, c) {
+			continue
+		}
+		advice := "to change it, set the key again"
+		if line := defaultLines[guestKey(c)]; line != "" {
+			advice = "for the default, write " + line
+		}
+		keys[i].Effect = ". The current value stays in effect; " + advice
+	}
+	return keys
+}
+
+// guestKey returns the path of a change inside a guest's entry or defaults. Other paths stay as they are.
+func guestKey(c spec.Change) string {
+	return strings.TrimPrefix(strings.TrimPrefix(c.Path, "guests.*."), "defaults.")
+}
+
 // keyLines returns a line for each changed key that told does not explain yet. Items with the same change share a line.
 func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.SettingChange {
 	var order []spec.Change
@@ -37,7 +66,7 @@ func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.Setti
 		if isTold(c, told) {
 			continue
 		}
-		line := spec.Change{Path: c.Path, How: c.How}
+		line := spec.Change{Path: c.Path, How: c.How, Effect: c.Effect}
 		if items[line] == nil {
 			order = append(order, line)
 		}
@@ -48,9 +77,9 @@ func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.Setti
 		names := human.Abbreviate(slices.Compact(items[line]), mostNames)
 		switch key := strings.TrimPrefix(line.Path, "guests.*."); {
 		case names == "":
-			s.add(key, false, "%s", line.How)
+			s.add(key, false, "%s%s", line.How, line.Effect)
 		case strings.Contains(line.Path, "*"):
-			s.add(key, false, "%s for %s", line.How, names)
+			s.add(key, false, "%s for %s%s", line.How, names, line.Effect)
 		default:
 			s.add(key, false, "%s %s", line.How, names)
 		}
@@ -59,7 +88,7 @@ func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.Setti
 }
 
 func isTold(c spec.Change, told *homelabv1.SpecChange) bool {
-	key := strings.TrimPrefix(strings.TrimPrefix(c.Path, "guests.*."), "defaults.")
+	key := guestKey(c)
 	switch c.Path {
 	case "name", "was":
 		return told.GetRenames() != ""

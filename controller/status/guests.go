@@ -29,7 +29,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.Look = withoutSecrets(g.Look)
 		s.Parked = g.ParkedText()
 		s.PartlySilent = assess.PartlySilent(st, g).Text
-		s.Outdated = st.Outdated(g).Any()
+		s.Outdated = st.Outdated(g).Any() && c.Signal != assess.SignalCloudInit // that problem has its own command
 		s.Voter = g.HoldsCluster()
 		s.OwnCordon = st.OwnCordon(g)
 		s.LeftWithData = st.LeftWithData(g)
@@ -52,7 +52,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 	return list
 }
 
-// withUnplaced adds the guests of a short Spec that its complete Spec leaves out.
+// withUnplaced adds the guests of a short Spec that its complete Spec leaves out, and names the pool of each guest.
 func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec) []*controllerv1.GuestStatus {
 	if written == nil || written.Open == nil {
 		return list
@@ -63,6 +63,9 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 				Name: name, Role: assess.ProtoRole(g), Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: assess.Absence,
 			})
 		}
+	}
+	for _, g := range list {
+		g.Pool = written.PoolOf(g.GetName())
 	}
 	slices.SortFunc(list, func(a, b *controllerv1.GuestStatus) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return list

@@ -9,6 +9,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 )
 
@@ -154,6 +155,15 @@ func SpecChange(c *homelabv1.SpecChange) (lines []string) {
 		lines = append(lines, human.Enumerate(missing)+" are not in this Spec: still running, but no longer managed")
 	}
 	return lines
+}
+
+// CheckRename returns an error if a Spec has the guests of another one, and does not declare a rename.
+func CheckRename(c *homelabv1.SpecChange) error {
+	if c.GetRenames() == "" || c.GetReplaces() == "" {
+		return nil
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: this Spec is named %s, but has the guests of Spec %s\n"+
+		"  for guests of its own, give them other names\n  to rename %[2]s to %[1]s instead, add this line: was: %[2]s", c.GetName(), c.GetRenames())
 }
 
 // RestoresCluster reports whether a plan gives a server the data of an etcd snapshot. Kubernetes is down until then, so its

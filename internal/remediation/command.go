@@ -97,9 +97,9 @@ var ofOneSpec = []Command{
 	ShowSpec, "kubeconfig", Import,
 }
 
-// aboutOneSpec reports whether the command is one of ofOneSpec, or a subcommand or variant of one.
+// aboutOneSpec reports whether the command is one of ofOneSpec, a subcommand or variant of one, or is for all guests.
 func (w Way) aboutOneSpec() bool {
-	return slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
+	return slices.Contains(w.Args, "--all") || slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
 }
 
 // Names returns the arguments before the first flag: the guests, the host or the snapshot that a command is about.

@@ -51,7 +51,7 @@ func TestTheMembersOfACountAreAsIfEachWereWrittenOut(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	text, err := copied.Text()
+	text, err := copied.Resolved([]byte(alikeGuests), nil)
 	written, faults := Parse("homelab.yaml", text)
 	if err != nil || len(faults) > 0 {
 		t.Fatal(err, faults)

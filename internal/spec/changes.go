@@ -18,6 +18,10 @@ type Change struct {
 	Item string
 	// How is safe for viewers. It has the values only if their form cannot hold a secret or a command.
 	How string
+	// Removed is true if the later version lacks the key.
+	Removed bool
+	// Effect is for the caller, who may know what follows from the change.
+	Effect string
 }
 
 // Changes returns all keys that differ between two Specs as they were written. An item that is added or removed is one change.
@@ -30,6 +34,26 @@ func Changes(last, next *Spec) []Change {
 	}
 	d.compare("", "", last.root, next.root)
 	return d.changes
+}
+
+// HasChosen reports whether a complete Spec has an automatically assigned value for a key that was removed from the written one.
+func (s *Spec) HasChosen(written *Spec, c Change) bool {
+	if key, ok := strings.CutPrefix(c.Path, "defaults."); ok {
+		return slices.ContainsFunc(s.GuestNames(), func(name string) bool { return s.places[name].has(key) })
+	}
+	if key, ok := strings.CutPrefix(c.Path, "guests.*."); ok {
+		return key == "vmid" || s.places[c.Item].has(key)
+	}
+	path := strings.Replace(c.Path, "*", c.Item, 1)
+	return below(s.root, path) != nil && below(written.root, path) == nil
+}
+
+// has reports whether a key of the guest was chosen.
+func (c GuestChoice) has(key string) bool {
+	return map[string]bool{
+		"host": c.Host != "", "image": c.Image != "", "user": c.User != "", "sshKeys": len(c.SSHKeys) > 0, "cpus": c.CPUs > 0, "memory": c.Memory != "",
+		"disk": c.Disk != "", "networks": len(c.Networks) > 0, "networks[].ip": len(c.IPs) > 0, "dataDisks[].slot": len(c.Slots) > 0,
+	}[key]
 }
 
 func countNode(counts map[string]int, name string) *yaml.Node {
@@ -99,7 +123,7 @@ func (d *differ) add(path, item string, was, is *yaml.Node) {
 	case is == nil:
 		how = "removed"
 	}
-	d.changes = append(d.changes, Change{path, item, how})
+	d.changes = append(d.changes, Change{Path: path, Item: item, How: how, Removed: is == nil})
 }
 
 // publicForms are the texts that the parser checks so strictly that they hold no secret.

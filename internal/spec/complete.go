@@ -1,11 +1,9 @@
 package spec
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -134,7 +132,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 }
 
 func (s *Spec) counts() map[string]int {
-	if s.Open == nil {
+	if s == nil || s.Open == nil {
 		return nil
 	}
 	return s.Open.Counts
@@ -216,7 +214,7 @@ func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
 }
 
 // placeGuests gives each guest its chosen host and addresses. No two members of a count share those, so they get their
-// nodes only for Text.
+// nodes only for Resolved.
 func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 	for _, e := range guests {
 		g := e.guest
@@ -251,30 +249,6 @@ func completeItems(list *yaml.Node, key string, values []string) *yaml.Node {
 		setText(out.Content[i], key, values[i])
 	}
 	return out
-}
-
-// Text returns the Spec as YAML, without comments and aliases.
-func (s *Spec) Text() ([]byte, error) {
-	root := mappingAt(s.root)
-	all := slices.DeleteFunc(entries(s.root), func(e entry) bool { return strings.HasPrefix(e.key.Value, "x-") })
-	place := func(e entry) int { return slices.IndexFunc(Keys, func(k Key) bool { return k.Path == e.key.Value }) }
-	slices.SortStableFunc(all, func(a, b entry) int { return place(a) - place(b) })
-	for _, e := range all {
-		root.Content = append(root.Content, bare(e.key), bare(e.value))
-	}
-	if _, guests := child(root, "guests"); guests != nil && s.places != nil {
-		for i := 0; i < len(guests.Content); i += 2 {
-			guests.Content[i+1] = s.places[guests.Content[i].Value].withPlace(guests.Content[i+1])
-		}
-	}
-	var text bytes.Buffer
-	enc := yaml.NewEncoder(&text)
-	enc.SetIndent(2)
-	if err := enc.Encode(root); err != nil {
-		return nil, err
-	}
-	err := enc.Close()
-	return text.Bytes(), err
 }
 
 // bare returns a copy of a node without comments, anchors and merge keys.

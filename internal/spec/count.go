@@ -27,6 +27,41 @@ func Numbered(name string) (entry string, number int, ok bool) {
 
 func numbered(entry string, number int) string { return entry + "-" + strconv.Itoa(number) }
 
+// Pool returns the guests of the entry with that name, if it has a count. s may be nil.
+func (s *Spec) Pool(name string) (guests []string) {
+	for i := range s.counts()[name] {
+		guests = append(guests, numbered(name, i+1))
+	}
+	return guests
+}
+
+// PoolOf returns the name of the pool that a guest belongs to, or "".
+func (s *Spec) PoolOf(guest string) string {
+	if pool, number, ok := Numbered(guest); ok && number <= s.counts()[pool] {
+		return pool
+	}
+	return ""
+}
+
+// EntriesWithout returns the entries that can replace a guest's pool, so that only that guest leaves the Spec. It returns nil
+// if a lower count does that. The value of cloudInit is left out, because it may hold secrets.
+func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
+	pool := s.Pool(s.PoolOf(guest))
+	if len(pool) == 0 || pool[len(pool)-1] == guest {
+		return nil, nil
+	}
+
+	guests := mappingAt(s.root)
+	for _, name := range slices.DeleteFunc(pool, func(name string) bool { return name == guest }) {
+		entry := s.Written("guests", name)
+		if below(entry, "cloudInit") != nil {
+			setText(entry, "cloudInit", "COPY IT FROM THE POOL")
+		}
+		set(guests, name, entry)
+	}
+	return encode(with(mappingAt(guests), "guests", guests))
+}
+
 // countExpander replaces the entries of the guests section that have a count with their members.
 type countExpander struct {
 	*reader

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"net/netip"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -96,7 +97,7 @@ func (r *guestReader) narrowHosts(m *mapping, e *guestEntry) {
 	switch n := m.by["hosts"].value; {
 	case n.Kind == yaml.SequenceNode && len(n.Content) == 0:
 		r.fault(n, m.at("hosts"), "is empty, so the guest could run nowhere")
-	case m.by["host"].key != nil:
+	case m.by["host"].key != nil && !slices.Contains(names, m.by["host"].value.Value):
 		r.fault(m.by["hosts"].key, m.at("hosts"), "the guest has a host already: keep host or hosts")
 	}
 	for i, name := range names {

@@ -59,6 +59,8 @@ const (
 type Operation struct {
 	Kind  OperationKind `json:"kind,omitempty"`
 	Guest string        `json:"guest,omitempty"` // empty if Guests is set, or if the operation is about the whole fleet
+	// Force makes a restart power the VMs off without a shutdown.
+	Force bool `json:"force,omitempty"`
 	// Guests names several guests.
 	Guests []string `json:"guests,omitempty"`
 	// Host is the host to drain, to fetch images to, or to adopt a VM on. For the last two, empty means

@@ -20,7 +20,7 @@ func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 	}
 	p.confirm(g.Name)
 	if g.Stated != nil {
-		p.note(g, blocker.Warning(fmt.Sprintf("it is still in the Spec that was applied last; unless you remove %s from your file, or from its count, the next apply creates it again", g.Name)))
+		p.note(g, blocker.Warning(fmt.Sprintf("it is still in the Spec that was applied last; unless you remove %s from your file, the next apply creates it again", g.Name)))
 	}
 	if g.VM == nil {
 		return forgetGuest(p, g)

@@ -17,6 +17,13 @@ func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if v.Blocks() {
 		return v
 	}
+
+	if p.Desired.Operation.Force {
+		p.note(g, blocker.Warning("--force powers the VM off without a shutdown, so data that the guest has not written yet is lost"))
+	} else if g.Condition.Signal == assess.SignalSilent && !g.Condition.Due {
+		p.note(g, blocker.Info("the guest does not answer, so its shutdown may take minutes; to skip the shutdown, add --force"))
+	}
+
 	if clusterDown := p.InCluster(g) && p.Quorum.TooFewRun; back == nil && !g.IsDown() && !clusterDown {
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
 		return blocker.Reason{}

@@ -1,0 +1,104 @@
+package spec
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Assigned holds the values that a guest got when its VM was created.
+type Assigned struct {
+	VMID int32
+	MACs []string
+}
+
+// Resolved returns the text from which a complete Spec was made, with all automatically assigned values written in. Aliases
+// are expanded. The members of a pool get entries beside that of the pool.
+func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, error) {
+	var document yaml.Node
+	if err := yaml.Unmarshal(written, &document); err != nil {
+		return nil, err
+	}
+	(&resolver{size: map[*yaml.Node]int{}}).resolve(&document)
+
+	complete := without(s.root)
+	guests := inner(complete, "guests")
+	for i := 0; i < len(guests.Content); i += 2 {
+		name := guests.Content[i].Value
+		guests.Content[i+1] = s.resolvedGuest(name, guests.Content[i+1], assigned[name])
+	}
+
+	document.Content[0] = filled(document.Content[0], complete)
+	return encode(&document)
+}
+
+func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.Node {
+	// A copy of cloudInit would be merged with that of the pool, and so get another digest.
+	entry = without(s.places[name].withPlace(entry), "cloudInit")
+	if a.VMID != 0 && s.Guests[name].VMID == 0 {
+		setText(entry, "vmid", strconv.Itoa(int(a.VMID)))
+	}
+	if nics := cmp.Or(below(entry, "networks"), below(s.root, "defaults.networks")); nics != nil && len(a.MACs) > 0 {
+		macs := slices.Clone(a.MACs)
+		for i, nic := range s.Guests[name].NICs[:min(len(macs), len(s.Guests[name].NICs))] {
+			macs[i] = cmp.Or(nic.MAC, macs[i])
+		}
+		set(entry, "networks", completeItems(nics, "mac", macs))
+	}
+	return entry
+}
+
+// filled returns a written node with the values of a complete one, which may be nil. The keys of a mapping keep their order
+// and their comments.
+func filled(written, complete *yaml.Node) *yaml.Node {
+	unchanged := complete == nil || sameNode(written, complete)
+	isBlock := written.Kind == yaml.MappingNode && written.Style&yaml.FlowStyle == 0 && len(written.Content) > 0
+	switch {
+	case unchanged && written.Kind == yaml.SequenceNode && written.Style&yaml.FlowStyle == 0:
+		list := bare(written)
+		for i, item := range written.Content {
+			list.Content[i] = filled(item, nil)
+			list.Content[i].HeadComment = commentsOf(item)
+		}
+		return list
+	case unchanged && !isBlock:
+		return bare(written)
+	case !unchanged && written.Kind != yaml.MappingNode:
+		return bare(complete)
+	}
+
+	out := mappingAt(written)
+	rest := valuesOf(complete)
+	for _, e := range entries(written) {
+		key := bare(e.key)
+		value := filled(e.value, rest[key.Value])
+		key.HeadComment = strings.TrimSpace(commentsOf(e.key) + "\n" + commentsOf(e.value))
+		key.FootComment = e.key.FootComment
+		out.Content = append(out.Content, key, value)
+		delete(rest, key.Value)
+	}
+	for _, e := range entries(cmp.Or(complete, written)) {
+		if rest[e.key.Value] != nil {
+			out.Content = append(out.Content, bare(e.key), bare(e.value))
+		}
+	}
+	return out
+}
+
+// commentsOf returns the comments above and beside a node. All go above it, because a line may become a block.
+func commentsOf(n *yaml.Node) string { return strings.TrimSpace(n.HeadComment + "\n" + n.LineComment) }
+
+func encode(n *yaml.Node) ([]byte, error) {
+	var text bytes.Buffer
+	enc := yaml.NewEncoder(&text)
+	enc.SetIndent(2)
+	if err := enc.Encode(n); err != nil {
+		return nil, err
+	}
+	err := enc.Close()
+	return text.Bytes(), err
+}
