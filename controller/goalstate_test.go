@@ -140,7 +140,7 @@ func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 	c.mustHaveProblem(t, "goal-interrupted", true)
 }
 
-func (c *running) saysHealWaits(t *testing.T) bool {
-	all := problem.Of(must(c.client.Status(t.Context(), &controllerv1.StatusRequest{})), c.Now())
+func (r *running) saysHealWaits(t *testing.T) bool {
+	all := problem.Of(must(r.client.Status(t.Context(), &controllerv1.StatusRequest{})), r.Now())
 	return slices.ContainsFunc(all, func(p problem.Problem) bool { return strings.Contains(p.Detail, "heal waits") })
 }
