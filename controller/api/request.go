@@ -117,7 +117,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
 		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(set.ExpandPools(in.GetIgnoreBudgets()...)),
-			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: set.ExpandPools(in.GetTakeOver()...),
+			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
 		},
 	}
 	if len(req.Text) > 0 {
@@ -125,6 +125,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		req.Written = req.Spec
 	} else {
 		req.Spec, err = s.storedSpec(ctx, in, op)
+	}
+	if err == nil && !slices.Contains(in.GetTakeOver(), req.Spec.Name) { // that name means all guests, even if a pool has it too
+		req.Options.TakeOver = set.ExpandPools(in.GetTakeOver()...)
 	}
 	if err == nil && req.Spec.Open != nil {
 		err = s.Chooser.Complete(ctx, &req, in.GetSshKeys())
