@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"go.yaml.in/yaml/v3"
 )
 
 // lists are commands that print JSON, each with a text that shows that its answer is not empty.
@@ -44,10 +46,27 @@ func (l *releasedLab) answers(all ...lists) printed {
 	got := printed{}
 	for _, commands := range all {
 		for command, text := range commands {
-			got[command] = l.decoded(l.mustSay(l.old(strings.Fields(command+" -o json")...), 0, text))
+			got[command] = l.answer(command, l.mustSay(l.old(strings.Fields(command+" -o json")...), 0, text))
 		}
 	}
 	return got
+}
+
+// answer decodes what a command has printed. It also decodes the text of a resolved Spec, which may gain keys but must lose none.
+func (l *releasedLab) answer(command string, r result) any {
+	l.t.Helper()
+	values := l.decoded(r)
+	if command != "spec --resolved" {
+		return values
+	}
+
+	fields := values.([]any)[0].(doc)
+	var keys doc
+	if err := yaml.Unmarshal([]byte(fields["text"].(string)), &keys); err != nil {
+		l.t.Fatalf("the resolved Spec is not YAML: %v\n%s", err, r)
+	}
+	fields["text"] = keys
+	return values
 }
 
 // decoded reads the JSON of a command as a list, because some print one value on each line.
@@ -75,7 +94,7 @@ func (l *releasedLab) mustStillAnswer(earlier printed) {
 		for which, hlctl := range map[string]func(...string) result{"old": l.old, "current": l.hlctl} {
 			// A new agent reads the pending packages in the background.
 			l.eventually(90*time.Second, "the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
-				lost := losses("", earlier[command], l.decoded(hlctl(args...)), changing[command])
+				lost := losses("", earlier[command], l.answer(command, hlctl(args...)), changing[command])
 				return len(lost) == 0, strings.Join(lost, "\n")
 			})
 		}
