@@ -202,7 +202,7 @@ func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 		"a successor crashes":                     {shop: shop{here: 2, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
 		"a successor never gets Ready":            {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
 		"a successor has no room":                 {shop: shop{here: 2, successor: wt.Unschedulable}, says: "no other Node has room"},
-		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "still takes pods", fails: errdefs.ErrRefused},
+		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "is still schedulable", fails: errdefs.ErrRefused},
 		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, successor: wt.Unschedulable}},
 		"successors tolerate the cordon":          {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
 		"a budget opens":                          {shop: shop{here: 1, there: 1, needs: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},

@@ -33,7 +33,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 			return finding{}, err
 		}
 		if !c.Cordoned(away) {
-			return finding{}, errdefs.Errorf(errdefs.ErrRefused, "a Node that goes down still takes pods")
+			return finding{}, errdefs.Errorf(errdefs.ErrRefused, "a Node that goes down is still schedulable")
 		}
 		if first == nil {
 			if c.HasStaleTaints() && len(c.Evictable(away)) > 0 && time.Since(began) < workload.LongWait {
