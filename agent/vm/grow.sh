@@ -8,7 +8,7 @@ findmnt -rnvo SOURCE,TARGET,FSTYPE | while read -r source target type; do
 		echo "the root file system is on $source, and homelab does not extend LVM or encrypted volumes; for LVM, run growpart, pvresize and lvextend -r -l +100%FREE $source in the guest" >&2
 		exit 1
 		;;
-	*:/boot*) continue ;;
+	*:/boot:* | *:/boot/*) continue ;;
 	esac
 	case $source in "$disk") ;; "$disk"[0-9]*)
 		growpart "$disk" "${source#"$disk"}" >/dev/null || [ $? -eq 1 ] || exit 1 ;;
