@@ -77,4 +77,12 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 			t.Errorf("the plan has %d steps of %s, want %d; its notes: %v", got, a, count, p.GetNotes())
 		}
 	}
+
+	for name, rec := range want.Guests {
+		rec.Stale = true
+		want.Guests[name] = rec
+	}
+	if steps := stepsOfAction(plan.Make(want, seen, w.Now), homelabv1.Action_ACTION_DESTROY); len(steps) > 0 {
+		t.Errorf("with old records, the plan destroys %d guests, want the safety limit to hold", len(steps))
+	}
 }

@@ -90,7 +90,7 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	unhealthy := t.Unhealthy
 	if named {
 		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool {
-			neitherHasWorked := !g.WasHealthy() && p.Desired.Destroy[name] && !p.Guest(name).WasHealthy()
+			neitherHasWorked := hasNeverWorked(g) && p.Desired.Destroy[name] && hasNeverWorked(p.Guest(name))
 			return name == g.Name || neitherHasWorked
 		})
 	}
@@ -103,6 +103,9 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	}
 	return blocker.Reason{}
 }
+
+// hasNeverWorked reports whether the record proves that a guest's VM was never healthy. A lost or old record proves nothing.
+func hasNeverWorked(g *assess.Guest) bool { return g.SettingsKnown() && !g.WasHealthy() }
 
 // pastSafetyLimit says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
 // hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
