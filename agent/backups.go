@@ -136,7 +136,7 @@ func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream grpc.ServerStr
 	return rpc.SendChunks(file, func(data []byte) error { return stream.Send(&agentv1.GetBackupResponse{Data: data}) })
 }
 
-// GetSnapshot streams an etcd snapshot with its token, for a backup. It refuses one that could not be restored.
+// GetSnapshot streams an etcd snapshot with its tokens, for a backup. It refuses one that could not be restored.
 func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.ServerStreamingServer[agentv1.GetSnapshotResponse]) error {
 	if err := checkFields(req); err != nil {
 		return err
@@ -145,7 +145,7 @@ func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.Serve
 		return err
 	}
 
-	file, token, err := s.cluster.Snapshots.Open(req.GetSha256())
+	file, tokens, err := s.cluster.Snapshots.Open(req.GetSha256())
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.Serve
 	}
 	defer file.Close()
 
-	if err := stream.Send(&agentv1.GetSnapshotResponse{Token: []byte(token.Reveal())}); err != nil {
+	if err := stream.Send(&agentv1.GetSnapshotResponse{Token: tokens.Server.Bytes(), AgentToken: tokens.Agent.Bytes()}); err != nil {
 		return err
 	}
 	return rpc.SendChunks(file, func(data []byte) error { return stream.Send(&agentv1.GetSnapshotResponse{Data: data}) })
@@ -172,7 +172,7 @@ func (s *Service) PutSnapshot(stream grpc.ClientStreamingServer[agentv1.PutSnaps
 	if err := s.cluster.CheckRoom(); err != nil {
 		return err
 	}
-	if err := s.cluster.Snapshots.Add(head.GetSnapshot(), rpc.ReadChunks(stream.Recv, nil), k3s.NewSecret(string(head.GetToken()))); err != nil {
+	if err := s.cluster.Snapshots.Add(head.GetSnapshot(), rpc.ReadChunks(stream.Recv, nil), k3s.TokensIn(head)); err != nil {
 		return err
 	}
 	return stream.SendAndClose(&agentv1.PutSnapshotResponse{})

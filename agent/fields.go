@@ -60,6 +60,8 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Loss.snapshots":         line,
 	"homelab.v1.Snapshot.volumes":       line,
 	"homelab.v1.Loss.claims":            line,
+	"homelab.v1.K3sWant.applied_keys":   line,
+	"homelab.v1.K3sWant.applied_labels": line,
 	"homelab.v1.Change.from":            line,
 	"homelab.v1.Change.to":              line,
 

@@ -58,7 +58,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 	case script == k3s.EtcdFilesScript:
 		c.pki.Files(cmd.Stdout)
 		return 0
-	case script == k3s.ReadFileScript(k3s.ServerToken):
+	case script == k3s.ReadFileScript(k3s.ServerToken), script == k3s.AgentTokenScript:
 		_, _ = io.WriteString(cmd.Stdout, c.token+"\n")
 		return 0
 	case script == k3s.VersionScript:

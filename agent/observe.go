@@ -76,6 +76,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 
 // announceFeatures tells the controller what this agent can do, and older agents cannot.
 func announceFeatures(o *homelabv1.Observation) {
+	o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION}
 	o.TakesLargeManifests = true
 	o.TakesCloudInit = true
 	o.KeepsDisks = true

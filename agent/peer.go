@@ -33,8 +33,8 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 	if err := checkFields(req); err != nil {
 		return err
 	}
-	if snapshot, token, err := s.cluster.Snapshots.Open(req.GetSha256()); err != nil || snapshot != nil {
-		return errors.Join(err, sendSnapshot(snapshot, token, stream))
+	if snapshot, tokens, err := s.cluster.Snapshots.Open(req.GetSha256()); err != nil || snapshot != nil {
+		return errors.Join(err, sendSnapshot(snapshot, tokens, stream))
 	}
 
 	ctx, leave := s.running.unlessEnding(stream.Context())
@@ -78,14 +78,14 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 	}
 }
 
-// sendSnapshot sends an etcd snapshot with the token that a restore needs.
-func sendSnapshot(file *os.File, token k3s.Secret, stream grpc.ServerStreamingServer[agentv1.PullResponse]) error {
+// sendSnapshot sends an etcd snapshot with the tokens that a restore needs.
+func sendSnapshot(file *os.File, tokens k3s.Tokens, stream grpc.ServerStreamingServer[agentv1.PullResponse]) error {
 	if file == nil {
 		return nil
 	}
 	defer file.Close()
 
-	head := &agentv1.PullHead{Whole: true, Token: []byte(token.Reveal())}
+	head := &agentv1.PullHead{Whole: true, Token: tokens.Server.Bytes(), AgentToken: tokens.Agent.Bytes()}
 	if err := stream.Send(&agentv1.PullResponse{Part: &agentv1.PullResponse_Head{Head: head}}); err != nil {
 		return err
 	}
@@ -120,13 +120,13 @@ func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1
 	return image.PeerDownload{ReadCloser: p, Bytes: head.GetBytes(), Whole: head.GetWhole()}, nil
 }
 
-// PullSnapshot asks another agent for an etcd snapshot and its token.
-func (a *agents) PullSnapshot(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Secret, error) {
+// PullSnapshot asks another agent for an etcd snapshot and its tokens.
+func (a *agents) PullSnapshot(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error) {
 	p, head, err := a.pull(ctx, peer, req)
 	if err != nil {
-		return nil, k3s.Secret{}, err
+		return nil, k3s.Tokens{}, err
 	}
-	return p, k3s.NewSecret(string(head.GetToken())), nil
+	return p, k3s.TokensIn(head), nil
 }
 
 func (a *agents) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (*pulled, *agentv1.PullHead, error) {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -209,7 +210,7 @@ func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsReq
 		return nil, err
 	}
 	resp := &agentv1.ListSnapshotsResponse{Snapshots: list, ByCluster: true}
-	if err := s.cluster.Snapshots.Verify(req.GetVerify()); err != nil {
+	if err := cmp.Or(s.cluster.Snapshots.Verify(req.GetVerify()), s.cluster.Snapshots.VerifyCached(req.GetVerifyCached())); err != nil {
 		resp.Unusable = err.Error()
 	}
 	return resp, nil

@@ -86,7 +86,7 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 		if got := st.Mode().Perm(); got != 0o600 {
 			t.Errorf("%s: mode = %#o, want %#o", path, got, 0o600)
 		}
-		if data, err := os.ReadFile(path); err == nil && strings.Contains(string(data), "hunter2") && filepath.Ext(path) != ".token" {
+		if data, err := os.ReadFile(path); err == nil && strings.Contains(string(data), "hunter2") && !strings.HasSuffix(path, "token") {
 			t.Errorf("the token is in %s", path)
 		}
 		return nil

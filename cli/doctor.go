@@ -39,9 +39,9 @@ func doctorCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Run all checks, and suggest a fix for each problem", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
-cluster, the certificates, the versions and Proxmox's firewall. It lists the same
-problems as status, each with a fix, and also the checks that passed. It changes
-nothing.
+cluster, the certificates, the versions and Proxmox's firewall. It also plans a restore
+of the newest etcd snapshot, as if Kubernetes were down. It lists the same problems as
+status, each with a fix, and also the checks that passed. It changes nothing.
 
 Exit codes: 0 no problems, 3 a warning or worse, 1 no controller responds. An intended
 state, such as a drained host or a pause, is only a note. So is a single host that
@@ -99,7 +99,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 		return nil, nil, err
 	}
 	resp.Version = c.Program.GetVersion() // an older controller leaves it out
-	problems := slices.Concat(problem.Of(resp, env.Now()), problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp))
+	problems := slices.Concat(problem.Of(resp, env.Now()), problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfRestores(resp))
 
 	var docs []checkDoc
 	check := func(name problem.Check, well string) {
@@ -123,6 +123,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	check(problem.CheckCluster, clustersText(resp))
 	check(problem.CheckCertificates, "all are valid, and renewed in time")
 	check(problem.CheckBackups, backupsText(resp.GetBackups()))
+	check(problem.CheckRestore, restoresText(resp))
 	check(problem.CheckFirewall, "no required port was found blocked")
 	check(problem.CheckChanges, "")
 	return docs, problems, nil
@@ -134,6 +135,17 @@ func clustersText(resp *controllerv1.StatusResponse) string {
 	for _, s := range problem.Specs(resp) {
 		if c := s.GetCluster(); c != nil {
 			texts = append(texts, human.Join(": ", problem.NameAmongSeveral(s), serversText(c)))
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+// restoresText names the snapshots whose restore the planner would accept. It is empty if there is none.
+func restoresText(resp *controllerv1.StatusResponse) string {
+	var texts []string
+	for _, s := range problem.Specs(resp) {
+		if r := s.GetCluster().GetRehearsal(); r.GetSnapshot() != "" && len(r.GetObstacles()) == 0 {
+			texts = append(texts, human.Join(": ", problem.NameAmongSeveral(s), "snapshot "+r.GetSnapshot()+" can be restored"))
 		}
 	}
 	return strings.Join(texts, "; ")

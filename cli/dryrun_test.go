@@ -76,7 +76,7 @@ func TestADryRunHasTheExitCodesOfPlan(t *testing.T) {
 		},
 		{line: "update", plan: &homelabv1.Plan{Notes: []*homelabv1.Note{refused}}, code: 1, says: "no quorum"},
 		{line: "k3s restore before", plan: &homelabv1.Plan{Notes: []*homelabv1.Note{refused, healthy}}, code: 3, says: "no quorum"},
-		{line: "k3s restore before --confirm homelab", plan: forgetting(), code: 2, says: "Phase 2 will then reinstall k3s"},
+		{line: "k3s restore before --confirm homelab", plan: forgetting(), code: 2, says: "Phase 2 will then restore snapshot before"},
 		{line: "apply --new-cluster --confirm homelab", plan: forgetting(), code: 2, says: "Nothing was changed."},
 	} {
 		r.Planned = c.plan

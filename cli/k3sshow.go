@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,11 +115,19 @@ func serversText(c *controllerv1.ClusterStatus) string {
 	if k3s.UsesSQLite(c) {
 		return "1 server (SQLite)"
 	}
-	if c.GetVoters() == 0 {
+
+	outside := len(c.GetUnmanagedServers())
+	if c.GetVoters() == 0 && outside == 0 {
 		return "servers unknown"
 	}
 
-	text := terminal.Plural(int(c.GetVoters()), "server", "servers")
+	text := terminal.Plural(int(cmp.Or(c.GetVoters(), c.GetVoterCount().GetAll())), "server", "servers")
+	if outside > 0 {
+		text += fmt.Sprintf(", %d outside the Spec", outside)
+	}
+	if c.GetVoters() == 0 {
+		return text
+	}
 	if c.GetHealthyVoters() != c.GetVoters() {
 		text += fmt.Sprintf(", %d healthy", c.GetHealthyVoters())
 	}

@@ -263,8 +263,9 @@ longer exists.`,
 		}),
 		one(controllerv1.OperationKind_OPERATION_KIND_REJOIN, operationText{
 			"rejoin GUEST", "Remove a guest from the cluster and join it again",
-			`rejoin removes a guest from the cluster as remove does, reinstalls k3s, and joins the
-guest again. To replace the VM too: hlctl guests recreate GUEST
+			`rejoin removes a guest from the cluster, and the cluster's state from the guest. Then it
+joins the guest again. The guest keeps its k3s settings and your own files. To replace
+the VM too: hlctl guests recreate GUEST
 
 If the servers have split into two clusters, rejoin abandons the cluster of GUEST. All
 its servers move their data aside, and join the other cluster.`,

@@ -331,7 +331,7 @@ func TestEffectOfAGuestsSteps(t *testing.T) {
 		{"drain halt leave clean", "leave", "left the cluster"},
 		{"leave", "leave", "left the cluster"},
 		{"drain halt leave clean join", "rejoin", "rejoined"},
-		{"clean join", "join", "k3s removed and joined"},
+		{"clean join", "join", "k3s state removed and joined"},
 		{"join verify", "join", "joined"},
 		{"stop start boot", "restart", "restarted"},
 		{"stop start boot join", "restart", "restarted and joined"},

@@ -30,9 +30,9 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	both.consequence = "discard the old cluster"
 	both.secondPart = "start a new, empty cluster"
 	if o.snapshot != "" {
-		firstPart = "stop the cluster, and remove k3s from its nodes"
+		firstPart = "stop the cluster, and remove its state from the nodes"
 		both.consequence = "restore snapshot " + o.snapshot
-		both.secondPart = "reinstall k3s, and restore snapshot " + o.snapshot
+		both.secondPart = "restore snapshot " + o.snapshot + ", and join the nodes"
 	}
 
 	e, err := newExecution(ctx, env, &q, both)

@@ -13,6 +13,7 @@ import (
 func k3sRestoreCommand(env *command.Env) *cobra.Command {
 	var file string
 	var confirmed repeated
+	var despite []string
 	var o applyOptions
 	cmd := &cobra.Command{
 		Use: "restore SNAPSHOT", Short: "Restore the cluster from an etcd snapshot", Args: func(_ *cobra.Command, args []string) error {
@@ -23,13 +24,13 @@ func k3sRestoreCommand(env *command.Env) *cobra.Command {
 		},
 		Long: `Changes in Kubernetes after the snapshot are lost, and emptyDir volumes are emptied.
 Files in volumes are not changed. restore works even if all servers are lost, but all
-enabled hosts must be reachable.
+enabled hosts must be reachable, and servers outside the Spec must be stopped.
 
-  1. It checks a copy of the snapshot, its token, and the running nodes.
+  1. It checks a copy of the snapshot, its tokens, and the running nodes.
   2. If the cluster still responds, it takes a new snapshot.
-  3. It removes k3s from the nodes, and leaves their data on their disks.
+  3. It removes the cluster's state from the nodes. They keep their settings and files.
   4. As apply --no-restart does, it creates missing guests, starts the first server from
-     the snapshot, and joins the others.
+     the snapshot, and joins the others. Other pending changes come last.
 
 To confirm, type the name of the Spec, or add --yes --confirm NAME. If the snapshot is
 from the cluster of another Spec, confirm that name too: --confirm OTHER.
@@ -49,7 +50,7 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 				o.confirm = confirmed[0]
 				o.destroy = append(o.destroy, confirmed[1:]...)
 			}
-			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: args[0]}
+			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: args[0], Despite: despite}
 			return replaceCluster(cmd.Context(), env, op, q, o)
 		},
 	}
@@ -58,6 +59,7 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 	applyFlags(cmd, &o)
 	newSpecFlag(cmd, &o.newSpec)
 	cmd.Flags().Var(&confirmed, "confirm", "the name of the Spec, to confirm the restore")
+	cmd.Flags().StringSliceVar(&despite, "despite", nil, "treat this `SERVER` outside the Spec as stopped")
 	cmd.Flags().Lookup("destroy").Usage = "confirm by name that an unhealthy guest is recreated"
 	return cmd
 }

@@ -172,7 +172,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.inBackground}
 	c.watcher = watch.New(c.Fleet, c.reconciler, g, version, watch.Hooks{
 		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.Observed, Published: c.mqtt.Refresh,
-		Checked: c.checked,
+		Checked: c.checked, InBackups: c.backups.Snapshots,
 	})
 
 	*c.api = api.Service{

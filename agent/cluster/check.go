@@ -42,11 +42,13 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 
 	release := s.newReleaseCopier(in, req)
 	need += release.missingBytes(ctx) + k3s.UpgradeSpace
+	hasVersion := false
 	if req.GetReinstalls() {
 		p, err := in.probe(ctx)
 		if err != nil {
 			return nil, err
 		}
+		hasVersion = req.GetStep().GetKeepsInstallation() && p.Version.Value == want.GetVersion()
 		if _, _, err := nodeSettings(want, ownAddresses(in.want, want.GetVip(), p), ""); err != nil {
 			faults = append(faults, err)
 		}
@@ -64,7 +66,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			in.guestName(), human.Size(room.Free), room.At, human.Size(need), remediation.InGuest(in.guestName(), "to remove unused container images", "sudo k3s crictl rmi --prune")))
 	}
 
-	release.supplied = release.binary().sha256 != ""
+	release.supplied = hasVersion || release.binary().sha256 != ""
 	if len(faults) == 0 && !req.GetReinstalls() {
 		if err := release.supply(ctx, release.stageFile); err != nil {
 			return nil, err

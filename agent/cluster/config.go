@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -87,6 +89,12 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if c.User, c.NodeIPs, err = nodeSettings(j.k3s, ownAddresses(j.want, j.k3s.GetVip(), p), serverConfig); err != nil {
 		return nil, err
 	}
+	if j.installer.kept {
+		if err := j.addOwnSettings(ctx, &c, p); err != nil {
+			return nil, err
+		}
+	}
+
 	// tls_sans has all names, including those from k3s.config, so every server gets the same list.
 	if names := j.k3s.GetTlsSans(); len(names) > 0 {
 		c.User["tls-san"] = names
@@ -97,4 +105,42 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 	}
 	return text, nil
+}
+
+// addOwnSettings adds the settings that the node had before its state was removed.
+func (j *joining) addOwnSettings(ctx context.Context, c *k3s.Config, p k3s.Probe) error {
+	text, err := readOutput(ctx, j.sh, k3s.ReadIfExistsScript(k3s.ConfigPath), k3s.ConfigPath)
+	if err != nil {
+		return err
+	}
+	c.Own = k3s.OwnSettings(string(text), j.k3s)
+	if wasServer := p.ServerUninstall.Value && !p.AgentUninstall.Value; wasServer {
+		known := k3s.OfRole(j.role, c.Own.Config())
+		maps.DeleteFunc(c.Own, func(key string, _ []string) bool { return known[key] == nil })
+	}
+
+	// The node may use another interface than its first. A cluster-cidr of the Spec decides how many addresses it has.
+	used, _ := currentAddresses(c.Own["node-ip"], ownAddresses(j.want, j.k3s.GetVip(), p), p)
+	specHasRange := c.User["cluster-cidr"] != nil || slices.Contains(j.k3s.GetAppliedKeys(), "cluster-cidr")
+	switch {
+	case len(used) == 0 && k3s.ParseValues(string(text))["flannel-iface"] != nil:
+		c.NodeIPs = nil // k3s takes the address of that interface
+	case len(used) == len(c.NodeIPs), len(used) > 0 && !specHasRange:
+		c.NodeIPs = used
+	}
+	return nil
+}
+
+// findOwnRegistries returns the path of registries.yaml if the node's file stays, although the Spec has a text for it.
+func (j *joining) findOwnRegistries(ctx context.Context) ([]string, error) {
+	for _, f := range j.k3s.GetFiles() {
+		if !j.installer.kept || f.GetPath() != k3s.RegistriesPath || f.GetText() == "" {
+			continue
+		}
+		own, err := readOutput(ctx, j.sh, k3s.ReadIfExistsScript(f.GetPath()), f.GetPath())
+		if err != nil || k3s.KeepsRegistries(string(own), f.GetText()) {
+			return []string{f.GetPath()}, err
+		}
+	}
+	return nil, nil
 }

@@ -19,14 +19,16 @@ import (
 // Credentials reads the join token or the kubeconfig from a k3s server, which is either a guest or
 // a server of an external cluster. It also reads the Node password of any guest.
 func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
-	var file string
+	var script, what string
 	switch req.GetKind() {
 	case agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN:
-		file = k3s.ServerToken
+		script, what = k3s.ReadFileScript(k3s.ServerToken), k3s.ServerToken
 	case agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG:
-		file = k3s.Kubeconfig
+		script, what = k3s.ReadFileScript(k3s.Kubeconfig), k3s.Kubeconfig
 	case agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD:
-		file = k3s.NodePass
+		script, what = k3s.NodePasswordScript, k3s.NodePass
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN:
+		script, what = k3s.SavedAgentTokenScript, "the agent token in "+k3s.OldServerDir
 	default:
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials of kind %s", req.GetKind())
 	}
@@ -37,20 +39,13 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 	}
 	defer sh.Close()
 
-	script := k3s.ReadFileScript(file)
-	if file == k3s.NodePass {
-		script = k3s.NodePasswordScript
-	}
-	res, err := sh.Run(ctx, script, nil)
+	secret, err := readOutput(ctx, sh, script, what)
 	if err != nil {
 		return nil, err
 	}
-	if res.Exit != 0 {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("read "+file))
-	}
 
-	answer := &agentv1.CredentialsResponse{Secret: res.Stdout, At: timestamppb.New(s.Now())}
-	if file == k3s.ServerToken {
+	answer := &agentv1.CredentialsResponse{Secret: secret, At: timestamppb.New(s.Now())}
+	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN {
 		if answer.AgentToken, err = readAgentToken(ctx, sh); err != nil {
 			return nil, err
 		}
@@ -83,14 +78,7 @@ func describeExternal(ctx context.Context, sh *guest.Shell, req *agentv1.Credent
 }
 
 func readAgentToken(ctx context.Context, sh *guest.Shell) ([]byte, error) {
-	res, err := sh.Run(ctx, k3s.AgentTokenScript, nil)
-	if err != nil {
-		return nil, err
-	}
-	if err := res.Check("read the agent token"); err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
-	}
-	return res.Stdout, nil
+	return readOutput(ctx, sh, k3s.AgentTokenScript, "the agent token")
 }
 
 // openServer opens a shell on the requested server: one of our guests, or user@address in an

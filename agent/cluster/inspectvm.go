@@ -69,6 +69,9 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 	}
 
 	look := k3sLook(p, nil, i.Now())
+	if unit := p.ServerUnit; unit.Known && (!unitExists(unit.Value) || unit.Value == "failed") {
+		look.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
+	}
 	look.Nodes = nodesView(p.Nodes)
 	if p.Nodes.Known {
 		look.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMLimit) // a Spec without an endpoint is valid too

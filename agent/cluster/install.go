@@ -27,6 +27,8 @@ type installer struct {
 	until   time.Time // deadline from the Spec's timeouts.join
 	// installed is true if the guest has the wanted version already.
 	installed bool
+	// kept is true if the guest has kept its installation when the cluster's state was removed.
+	kept bool
 	// newMember is true if the guest has never been a full member, so that a server may soon wait for its promotion.
 	newMember bool
 }
@@ -111,9 +113,12 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 	if i.installed {
 		skip = k3s.SkipAll
 	}
+	if i.kept && start == k3s.StartByScript {
+		start = k3s.StartBySystemctl
+	}
 	script := k3s.InstallScript(k3s.Install{
 		Role: i.role, Version: version, Timeout: limit, Skip: skip,
-		Releases: i.k3s.GetReleases(), Start: start, Proxy: i.want.GetProxy(),
+		Releases: i.k3s.GetReleases(), Start: start, Proxy: i.want.GetProxy(), KeepsUnit: i.kept,
 	})
 
 	var in k3s.Installed

@@ -142,6 +142,13 @@ func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if err := j.hostReady(); err != nil {
 		return err
 	}
+	kept, err := readOutput(ctx, j.sh, k3s.KeptInstallationScript, "the state of the installation")
+	if err != nil {
+		return err
+	}
+	j.installer.kept = len(kept) > 0
+	j.installer.installed = j.installer.kept && p.Version.Value == j.k3s.GetVersion()
+
 	if j.older != "" {
 		if err := j.clean(ctx, j.older); err != nil {
 			return err
@@ -154,7 +161,10 @@ func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if err := j.awaitMember(ctx, j.installer.timeForChecks()); err != nil {
 		return j.giveUp(ctx, err)
 	}
-	return nil
+	if !j.installer.kept {
+		return nil
+	}
+	return j.run(ctx, "config", k3s.MarkRejoinedScript)
 }
 
 func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*joining, error) {

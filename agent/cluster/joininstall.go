@@ -24,7 +24,7 @@ const worthTrying = 30 * time.Second
 
 // install writes k3s's files and runs the install script. It first retries with the data that an
 // earlier attempt left. If that fails, and the guest was a learner (since removed from etcd) or
-// logs that the cluster removed it, install cleans the guest with k3s's own script and joins once
+// logs that the cluster removed it, install cleans the guest and joins once
 // more. It never cleans a guest that was a full member or that starts the cluster, because its data
 // may be the cluster's only copy.
 func (j *joining) install(ctx context.Context, p k3s.Probe) error {
@@ -96,7 +96,11 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	if err != nil {
 		return err
 	}
-	if err := j.installer.extraFiles(ctx, losses.Files); err != nil {
+	registries, err := j.findOwnRegistries(ctx)
+	if err != nil {
+		return err
+	}
+	if err := j.installer.extraFiles(ctx, append(losses.Files, registries...)); err != nil {
 		return err
 	}
 	guest.AddStartHooks(ctx, j.sh, j.role, j.e)
@@ -188,18 +192,13 @@ func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 		return err
 	}
 
-	return j.e.Call(step.CallGuest, []string{"clean", role.Unit()}, func() (int, error) {
-		res, err := j.sh.Run(ctx, k3s.CleanScript(role), nil)
-		if err != nil {
-			return 0, err
-		}
-		if c := k3s.ParseStopped(res.Stdout, true); !c.Cleaned {
-			return res.Exit, notRemoved(j.guestName(), c)
-		}
-		j.marker.began = false
-		j.marker.learner = false
-		return 0, nil
-	})
+	script := k3s.CleanScript
+	if j.installer.kept {
+		script = k3s.RemoveStateScript
+	}
+	j.marker.began = false
+	j.marker.learner = false
+	return runRemoval(ctx, j.session, role, script)
 }
 
 // RemoveLearner removes the etcd learner that another guest's failed join left behind. It works

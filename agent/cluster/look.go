@@ -384,6 +384,7 @@ func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K
 		EtcdLogLost:  p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log),
 		Installation: p.Installation.Description(),
 		Datastore:    p.Datastore,
+		UserFiles:    p.UserFiles,
 	}
 	if !p.Version.Known {
 		k.Looked = fact.Unknown(p.Version.Reason)

@@ -111,6 +111,13 @@ func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 		done += ", and the guest's clock was corrected"
 	}
 
+	if k3s.Classify(p.Needs.Log, k3s.FailureContext{}).Kind == k3s.FailurePasswords {
+		if err := change(ctx, sh, e, k3s.DropPasswordsScript, "move cred/passwd away", "token"); err != nil {
+			return nil, err
+		}
+		e.Warn("k3s rejected its file cred/passwd, which was moved away; if this server's agent-token differs from the cluster's, k3s fails again at its next start")
+	}
+
 	guest.AddStartHooks(ctx, sh, "", e)
 	if err := change(ctx, sh, e, k3s.RestartScript, "restart", "restart"); err != nil {
 		return nil, err

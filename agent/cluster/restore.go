@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -30,25 +32,32 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	if err != nil {
 		return nil, err
 	}
-	snap, t, err := s.Snapshots.forRestore(ctx, req)
+	snap, tokens, err := s.Snapshots.forRestore(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	j.token = t.Password
+
+	server, _ := k3s.ParseToken(tokens.Server) // forRestore has checked it
+	j.token = server.Password
+	j.agentToken = cmp.Or(tokens.Agent, j.agentToken)
 	j.from = &restoration{id: req.GetRestoration(), snap: snap, keepsPasswords: req.GetKeepsPasswords()}
+	if forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken); separate {
+		// A reset without this token, as by an earlier release, leaves a k3s that does not start. It must be repeated.
+		j.from.id += k3s.TokenID(forAgents.Password)
+	}
 	return j.enter(ctx)
 }
 
-// forRestore returns this host's copy of the snapshot to restore, and the token that decrypts it.
+// forRestore returns this host's copy of the snapshot to restore, and its tokens.
 // It copies the snapshot from another host if necessary.
-func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Token, error) {
+func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Tokens, error) {
 	// Prune nothing: the next attempt may need a different snapshot.
 	snap, err := k.get(ctx, req.GetSnapshot(), req.GetImagePeers(), math.MaxInt32)
 	if err != nil {
-		return nil, k3s.Token{}, err
+		return nil, k3s.Tokens{}, err
 	}
-	token, err := k.usable(snap)
-	return snap, token, err
+	tokens, err := k.usable(snap)
+	return snap, tokens, err
 }
 
 // restored reports whether k3s has completed the reset of this restore.
@@ -83,6 +92,13 @@ func (j *joining) restoreData(ctx context.Context) error {
 		return err
 	}
 
+	found, err := j.readInstallation(ctx)
+	if found == nil {
+		return cmp.Or(err, errdefs.Errorf(errdefs.ErrUnavailable, "the unit of k3s cannot be read"))
+	}
+
 	j.progress("restoring etcd to " + j.from.snap.GetAt().AsTime().Local().Format(time.DateTime))
-	return j.run(ctx, "restore", k3s.RestoreScript(j.from.id))
+	return j.e.Call(step.CallGuest, []string{"restore", j.role.Unit()}, func() (int, error) {
+		return j.feed(ctx, "restore "+j.role.Unit(), k3s.RestoreScript(j.from.id), strings.NewReader(found.ExportedEnv().Reveal()))
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
@@ -58,7 +59,20 @@ func probeFor(want *homelabv1.GuestWant, script string) string {
 }
 
 func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
-	res, err := s.sh.Run(ctx, probeFor(s.want, k3s.ProbeScript), nil)
+	return s.runProbe(ctx, probeFor(s.want, k3s.ProbeScript))
+}
+
+// readInstallation reads the unit and the settings of k3s, whoever has installed it. It returns nil if k3s has no unit.
+func (s *session) readInstallation(ctx context.Context) (*k3s.Installation, error) {
+	p, err := s.runProbe(ctx, k3s.InAdopted+k3s.K3sScript)
+	if err == nil && p.Installation == nil && !p.Version.Known {
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "k3s cannot be checked: %s", p.Version.Reason)
+	}
+	return p.Installation, err
+}
+
+func (s *session) runProbe(ctx context.Context, script string) (k3s.Probe, error) {
+	res, err := s.sh.Run(ctx, script, nil)
 	if err != nil {
 		return k3s.Probe{}, err
 	}
@@ -84,11 +98,16 @@ func (s *session) room(ctx context.Context, url string) (k3s.DiskSpace, error) {
 
 // readFile reads a file in the guest.
 func (s *session) readFile(ctx context.Context, file string) ([]byte, error) {
-	res, err := s.sh.Run(ctx, k3s.ReadFileScript(file), nil)
+	return readOutput(ctx, s.sh, k3s.ReadFileScript(file), file)
+}
+
+// readOutput returns the output of a script that must succeed. what names that output in an error.
+func readOutput(ctx context.Context, sh *guest.Shell, script, what string) ([]byte, error) {
+	res, err := sh.Run(ctx, script, nil)
 	if err != nil {
 		return nil, err
 	}
-	if err := res.Check("read " + file); err != nil {
+	if err := res.Check("read " + what); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
 	return res.Stdout, nil
@@ -100,17 +119,22 @@ func (s *session) write(ctx context.Context, verb, file string, mode uint32, con
 		if s.sh.Conn() == nil {
 			return s.writePieces(ctx, file, mode, content)
 		}
-		return s.feed(ctx, file, k3s.WriteFileScript(file, mode), content)
+		return s.feed(ctx, "write "+file, k3s.WriteFileScript(file, mode), content)
 	})
 }
 
-// feed runs a script that writes its standard input into a file.
-func (s *session) feed(ctx context.Context, file, script string, content io.Reader) (exit int, err error) {
+// writeSecret writes a file that only root can read.
+func (s *session) writeSecret(ctx context.Context, verb, file string, content k3s.Secret) error {
+	return s.write(ctx, verb, file, 0o600, strings.NewReader(content.Reveal()))
+}
+
+// feed runs a script that reads content from its standard input. what describes its work in an error.
+func (s *session) feed(ctx context.Context, what, script string, content io.Reader) (exit int, err error) {
 	res, err := s.sh.Run(ctx, script, content)
 	if err != nil {
 		return 0, err
 	}
-	if err := res.Check("write " + file); err != nil {
+	if err := res.Check(what); err != nil {
 		return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
 	return 0, nil
@@ -129,16 +153,16 @@ func (s *session) writePieces(ctx context.Context, file string, mode uint32, con
 		case err != nil && !last:
 			return 0, err
 		case first && last:
-			return s.feed(ctx, file, k3s.WriteFileScript(file, mode), bytes.NewReader(piece[:n]))
+			return s.feed(ctx, "write "+file, k3s.WriteFileScript(file, mode), bytes.NewReader(piece[:n]))
 		}
 
 		if n > 0 {
-			if exit, err := s.feed(ctx, file, k3s.WritePieceScript(file, first), bytes.NewReader(piece[:n])); err != nil {
+			if exit, err := s.feed(ctx, "write "+file, k3s.WritePieceScript(file, first), bytes.NewReader(piece[:n])); err != nil {
 				return exit, err
 			}
 		}
 		if last {
-			return s.feed(ctx, file, k3s.PlaceFileScript(file, mode), nil)
+			return s.feed(ctx, "write "+file, k3s.PlaceFileScript(file, mode), nil)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// snapshot saves an etcd snapshot and the server token in this host's state folder. It changes
+// snapshot saves an etcd snapshot and the cluster's tokens in this host's state folder. It changes
 // nothing in the cluster.
 func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	through := req.GetThrough()
@@ -51,6 +51,12 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 
+	forAgents, err := readAgentToken(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	tokens := k3s.Tokens{Server: token, Agent: k3s.NewSecret(strings.TrimSpace(string(forAgents)))}
+
 	snap := &homelabv1.Snapshot{
 		Host: s.Snapshots.Host, Guest: through.GetIdentity().GetGuest(), At: timestamppb.New(s.Now()),
 		Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
@@ -76,7 +82,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not take a snapshot: %w", err)
 		}
 		defer from.Close()
-		return 0, s.Snapshots.store(snap, from, token, int(req.GetKeepSnapshots()))
+		return 0, s.Snapshots.store(snap, from, tokens, int(req.GetKeepSnapshots()))
 	})
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name, content string) error {
 		at = at.Add(time.Minute)
-		return k.store(&homelabv1.Snapshot{Name: name, At: timestamppb.New(at)}, strings.NewReader(content), k3s.NewSecret("hunter2"), 0)
+		return k.store(&homelabv1.Snapshot{Name: name, At: timestamppb.New(at)}, strings.NewReader(content), k3s.Tokens{Server: k3s.NewSecret("hunter2")}, 0)
 	}
 
 	for name, content := range map[string]string{
@@ -68,12 +68,12 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	if got := list[keptSnapshots-1].GetName(); got != "sd" {
 		t.Errorf("list[keptSnapshots-1] name = %q, want sd", got)
 	}
-	if files, _ := os.ReadDir(k.Dir); len(files) != 3*keptSnapshots {
-		t.Errorf("files = %v, want %d of them", files, 3*keptSnapshots)
+	if files, _ := os.ReadDir(k.Dir); len(files) != 4*keptSnapshots {
+		t.Errorf("files = %v, want %d of them", files, 4*keptSnapshots)
 	}
 
 	// What a kill left is no snapshot, and is cleared away with the next one.
-	for _, name := range []string{".tmp-1", "half.db", "half.token"} {
+	for _, name := range []string{".tmp-1", "half.db", "half.token", "half.agent-token"} {
 		if err := os.WriteFile(filepath.Join(k.Dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	if err := keep("z", whole("z")); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{".tmp-1", "half.db", "half.token"} {
+	for _, name := range []string{".tmp-1", "half.db", "half.token", "half.agent-token"} {
 		if _, err := os.Stat(filepath.Join(k.Dir, name)); !os.IsNotExist(err) {
 			t.Errorf("%s is still there", name)
 		}
@@ -100,17 +100,18 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 }
 
 func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
-	token := k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:hunter2")
+	ca := "K10" + strings.Repeat("ab", 32)
+	tokens := k3s.Tokens{Server: k3s.NewSecret(ca + "::server:hunter2"), Agent: k3s.NewSecret(ca + "::node:hunter3")}
 	from := &Snapshots{Dir: t.TempDir(), Host: "pve1"}
 	to := &Snapshots{Dir: t.TempDir(), Host: "pve2"}
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
 	data := rotatedTo(t, "hunter2")
-	if err := from.store(snap, strings.NewReader(data), token, 0); err != nil {
+	if err := from.store(snap, strings.NewReader(data), tokens, 0); err != nil {
 		t.Fatal(err)
 	}
 
 	pulls := 0
-	to.Pull = func(_ context.Context, _ *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Secret, error) {
+	to.Pull = func(_ context.Context, _ *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error) {
 		f, token, err := from.Open(req.GetSha256())
 		pulls++
 		if pulls == 1 { // cut off, and nobody says so
@@ -136,11 +137,11 @@ func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := to.token(to.find("a"))
+	got, err := to.readTokens(to.find("a"))
 	if err != nil {
 		t.Fatalf("token: %v", err)
 	}
-	if have, want := got.Reveal(), token.Reveal(); have != want {
+	if have, want := got.Server.Reveal()+got.Agent.Reveal(), tokens.Server.Reveal()+tokens.Agent.Reveal(); have != want {
 		t.Errorf("token = %v, want %v", have, want)
 	}
 	if pulls != 2 {
@@ -159,7 +160,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name string, named bool) {
 		at = at.Add(time.Minute)
-		if err := k.store(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(whole(name)), k3s.NewSecret("x"), 1); err != nil {
+		if err := k.store(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(whole(name)), k3s.Tokens{Server: k3s.NewSecret("x")}, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -190,7 +191,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 	}
 
 	at = at.Add(-time.Hour)
-	err = k.store(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(whole("o")), k3s.NewSecret("x"), 1)
+	err = k.store(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(whole("o")), k3s.Tokens{Server: k3s.NewSecret("x")}, 1)
 	if err == nil {
 		t.Error("store beside a damaged snapshot: got no error, want one")
 	}
@@ -207,7 +208,7 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 	keep := func(name, cluster, ca string, most int) {
 		at = at.Add(time.Minute)
 		snap := &homelabv1.Snapshot{Name: name, Cluster: cluster, At: timestamppb.New(at)}
-		if err := k.store(snap, strings.NewReader(whole(name)), k3s.NewSecret("K10"+ca+"::server:x"), most); err != nil {
+		if err := k.store(snap, strings.NewReader(whole(name)), k3s.Tokens{Server: k3s.NewSecret("K10" + ca + "::server:x")}, most); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -25,8 +25,8 @@ func (k *Snapshots) Heal(log *slog.Logger) error {
 		about := filepath.Join(k.Dir, file)
 		db := filepath.Join(k.Dir, name+".db")
 		if snap := k.find(name); snap != nil {
-			secret, _ := k.token(snap) // an unreadable token is empty
-			if caOf(secret) == "" {
+			tokens, _ := k.readTokens(snap) // an unreadable token is empty
+			if caOf(tokens.Server) == "" {
 				log.Warn("damaged file", "file", k.tokenPath(snap), "then", useless)
 			}
 			continue

@@ -30,19 +30,21 @@ import (
 // keptSnapshots is how many snapshots of a cluster a host keeps if the request sets no number.
 const keptSnapshots = 10
 
-// Snapshots stores etcd snapshots in a folder. Each snapshot has three files: NAME.db, NAME.token
-// with the server token that a restore needs, and NAME.json with its description. NAME.json is
-// written last, and a snapshot without it does not count.
+// Snapshots stores etcd snapshots in a folder. Each snapshot has the files NAME.db, NAME.token and NAME.agent-token
+// with the tokens that a restore needs, and NAME.json with its description. NAME.json is written last, and a snapshot
+// without it does not count. An earlier release wrote no NAME.agent-token.
 type Snapshots struct {
 	Dir, Host string
-	// Pull fetches a snapshot and its token from another host.
-	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Secret, error)
+	// Pull fetches a snapshot and its tokens from another host.
+	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error)
 	mu   sync.Mutex
+	// verified has the last verification of each cluster's newest snapshot, by cluster.
+	verified map[string]verification
 }
 
 // store stores a snapshot, reads it back, and fills in snap's path, size and digest. It discards a
 // file that is incomplete or has the wrong digest. Then it prunes older snapshots of its cluster.
-func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret, most int) error {
+func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.Tokens, most int) error {
 	if name := snap.GetName(); !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) || strings.HasPrefix(name, ".") {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid name for a snapshot", name)
 	}
@@ -75,13 +77,16 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, token k3s.Se
 	snap.Path = filepath.Join(k.Dir, snap.GetName()+".db")
 	snap.Bytes = bytes
 	snap.Sha256 = sum
-	snap.Cluster = cmp.Or(snap.GetCluster(), caOf(token))
+	snap.Cluster = cmp.Or(snap.GetCluster(), caOf(tokens.Server))
 	about, err := protojson.MarshalOptions{Indent: "  "}.Marshal(snap)
 	if err != nil {
 		return err
 	}
 
-	if err := durable.Write(k.tokenPath(snap), []byte(token.Reveal()+"\n")); err != nil {
+	if err := durable.Write(k.tokenPath(snap), []byte(tokens.Server.Reveal()+"\n")); err != nil {
+		return err
+	}
+	if err := durable.Write(k.agentTokenPath(snap), []byte(tokens.Agent.Reveal()+"\n")); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp.Name(), snap.GetPath()); err != nil {
@@ -162,45 +167,53 @@ func (k *Snapshots) checkNameFree(want *homelabv1.Snapshot) error {
 }
 
 // Add stores a snapshot that comes from a backup. It prunes nothing.
-func (k *Snapshots) Add(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret) error {
+func (k *Snapshots) Add(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.Tokens) error {
 	if err := k.checkNameFree(snap); err != nil {
 		return err
 	}
 	snap.Host = k.Host
-	return k.store(snap, from, token, math.MaxInt32)
+	return k.store(snap, from, tokens, math.MaxInt32)
 }
 
 func (k *Snapshots) copyFrom(ctx context.Context, peer *agentv1.ImagePeer, snap *homelabv1.Snapshot, most int) error {
-	from, token, err := k.Pull(ctx, peer, &agentv1.PullRequest{Sha256: snap.GetSha256()})
+	from, tokens, err := k.Pull(ctx, peer, &agentv1.PullRequest{Sha256: snap.GetSha256()})
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	if caOf(token) == "" {
+	if caOf(tokens.Server) == "" {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the snapshot has no server token, so it cannot be restored")
 	}
-	return k.store(snap, from, token, most)
+	return k.store(snap, from, tokens, most)
 }
 
-// Open returns the file and token of the snapshot with the given SHA-256, to send to another host.
+// Open returns the file and tokens of the snapshot with the given SHA-256, to send to another host.
 // The file is nil if this host does not have the snapshot.
-func (k *Snapshots) Open(sha256 string) (*os.File, k3s.Secret, error) {
+func (k *Snapshots) Open(sha256 string) (*os.File, k3s.Tokens, error) {
 	snap := k.find(sha256)
 	if snap == nil || sha256 == "" {
-		return nil, k3s.Secret{}, nil
+		return nil, k3s.Tokens{}, nil
 	}
-	token, err := k.token(snap)
+	tokens, err := k.readTokens(snap)
 	if err != nil {
-		return nil, token, err
+		return nil, tokens, err
 	}
 	f, err := os.Open(snap.GetPath())
-	return f, token, err
+	return f, tokens, err
 }
 
-// token returns the server token that a restore of the snapshot needs.
-func (k *Snapshots) token(snap *homelabv1.Snapshot) (k3s.Secret, error) {
-	text, err := os.ReadFile(k.tokenPath(snap))
-	return k3s.NewSecret(strings.TrimSpace(string(text))), err
+// readTokens returns the tokens that a restore of the snapshot needs.
+func (k *Snapshots) readTokens(snap *homelabv1.Snapshot) (k3s.Tokens, error) {
+	server, err := os.ReadFile(k.tokenPath(snap))
+	agent, agentErr := os.ReadFile(k.agentTokenPath(snap))
+	if !os.IsNotExist(agentErr) {
+		err = cmp.Or(err, agentErr)
+	}
+	return k3s.Tokens{Server: k3s.NewSecret(strings.TrimSpace(string(server))), Agent: k3s.NewSecret(strings.TrimSpace(string(agent)))}, err
+}
+
+func (k *Snapshots) agentTokenPath(snap *homelabv1.Snapshot) string {
+	return filepath.Join(k.Dir, snap.GetName()+".agent-token")
 }
 
 func (k *Snapshots) tokenPath(snap *homelabv1.Snapshot) string {
@@ -241,8 +254,8 @@ func (k *Snapshots) List() ([]*homelabv1.Snapshot, error) {
 		one.Host = k.Host
 		one.Path = filepath.Join(k.Dir, name+".db")
 		if one.GetCluster() == "" {
-			token, _ := k.token(one) // an unreadable token is empty
-			one.Cluster = caOf(token)
+			tokens, _ := k.readTokens(one) // an unreadable token is empty
+			one.Cluster = caOf(tokens.Server)
 		}
 		out = append(out, one)
 	}
@@ -294,7 +307,7 @@ func (k *Snapshots) Delete(name, sha256 string) error {
 
 // remove deletes the description first, so that a partly deleted snapshot is not listed.
 func (k *Snapshots) remove(snap *homelabv1.Snapshot) error {
-	for _, ext := range []string{".json", ".db", ".token"} {
+	for _, ext := range []string{".json", ".db", ".token", ".agent-token"} {
 		if err := durable.Remove(filepath.Join(k.Dir, snap.GetName()+ext)); err != nil {
 			return err
 		}
@@ -309,7 +322,7 @@ func (k *Snapshots) tidy() {
 	for _, e := range entries {
 		ext := filepath.Ext(e.Name())
 		half := strings.HasPrefix(e.Name(), ".tmp-")
-		if ext == ".db" || ext == ".token" {
+		if ext == ".db" || ext == ".token" || ext == ".agent-token" {
 			_, err := os.Stat(filepath.Join(k.Dir, strings.TrimSuffix(e.Name(), ext)+".json"))
 			half = os.IsNotExist(err)
 		}

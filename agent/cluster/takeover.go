@@ -110,7 +110,7 @@ func (s *Steps) beginTakeover(ctx context.Context, req *agentv1.RunRequest, unit
 	t.progress("saving the unit " + in.Unit + " and its settings")
 	staged := in.StagedFiles(req.GetK3S().GetFiles())
 	for _, file := range slices.Sorted(maps.Keys(staged)) {
-		if err := t.write(ctx, "config", file, 0o600, strings.NewReader(staged[file].Reveal())); err != nil {
+		if err := t.writeSecret(ctx, "config", file, staged[file]); err != nil {
 			return nil, err
 		}
 	}
@@ -175,8 +175,8 @@ func (t *takeover) revert(ctx context.Context, cause error) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, and the node is healthy with its old unit", cause)
 }
 
-// addUninstaller takes over a k3s that is stopped, so that k3s's own uninstall script can remove it.
-func (s *Steps) addUninstaller(ctx context.Context, req *agentv1.RunRequest, in *session, found *k3s.Installation) error {
+// takeOverStopped moves a k3s that is stopped to homelab's layout, and leaves it stopped.
+func (s *Steps) takeOverStopped(ctx context.Context, req *agentv1.RunRequest, in *session, found *k3s.Installation) error {
 	t, err := s.beginTakeover(ctx, req, &k3sUnit{session: in, role: found.Role}, found)
 	if err != nil {
 		return err

@@ -77,7 +77,13 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	if err != nil {
 		return false, err
 	}
+
 	u.progress("writing the cluster's new token")
+	if u.role == k3s.Server && !active(p, u.role) {
+		if err := u.run(ctx, "token", k3s.DropPasswordsScript); err != nil {
+			return false, err
+		}
+	}
 	return true, u.writeToken(ctx, token)
 }
 
@@ -89,13 +95,14 @@ func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 	return u.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
 }
 
-// acceptAgentToken gives a joining server the agent token of its cluster, if there is one. It would reject the agents otherwise.
+// acceptAgentToken gives a server the agent token of its cluster, if there is one. Otherwise the server would reject the
+// agents, and fail at its second start.
 func (j *joining) acceptAgentToken(ctx context.Context) error {
 	forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken)
 	if !separate || j.role != k3s.Server {
 		return nil
 	}
-	return j.write(ctx, "token", k3s.AgentTokenConfigPath, 0o600, strings.NewReader(k3s.AgentTokenConfig(forAgents).Reveal()))
+	return j.writeSecret(ctx, "token", k3s.AgentTokenConfigPath, k3s.AgentTokenConfig(forAgents))
 }
 
 // startWithToken updates the token and restarts k3s on a member that cannot start with the token

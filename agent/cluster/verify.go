@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -26,33 +28,67 @@ func (k *Snapshots) Verify(name string) error {
 	return nil
 }
 
-// usable verifies a snapshot's file, and returns the token that decrypts it.
-func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Token, error) {
+// verification is a result of Verify. files has the names, sizes and times of the files at that moment.
+type verification struct {
+	files string
+	err   error
+}
+
+// VerifyCached is Verify, but it reads a snapshot again only if one of its files has changed.
+func (k *Snapshots) VerifyCached(name string) error {
+	snap := k.find(name)
+	if snap == nil {
+		return nil
+	}
+
+	var files strings.Builder
+	for _, file := range []string{snap.GetPath(), k.tokenPath(snap), k.agentTokenPath(snap)} {
+		if st, err := os.Stat(file); err == nil {
+			fmt.Fprintln(&files, file, st.Size(), st.ModTime())
+		}
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.verified == nil {
+		k.verified = map[string]verification{}
+	}
+	if k.verified[snap.GetCluster()].files != files.String() {
+		k.verified[snap.GetCluster()] = verification{files: files.String(), err: k.Verify(name)}
+	}
+	return k.verified[snap.GetCluster()].err
+}
+
+// usable verifies a snapshot's file, and returns its tokens.
+func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Tokens, error) {
 	_, sum, err := readBack(snap.GetPath())
 	if err == nil && sum != snap.GetSha256() {
 		err = fmt.Errorf("the SHA-256 is %s and should be %s", sum, snap.GetSha256())
 	}
 	if err != nil {
-		return k3s.Token{}, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v", snap.GetPath(), err)
+		return k3s.Tokens{}, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v", snap.GetPath(), err)
 	}
 
-	secret, err := k.token(snap)
-	var token k3s.Token
+	tokens, err := k.readTokens(snap)
 	if err == nil {
-		token, err = k3s.ParseToken(secret)
+		_, err = k3s.ParseToken(tokens.Server)
 	}
 	if err != nil {
-		return token, errdefs.Errorf(errdefs.ErrRefused, "the snapshot's token cannot be read: %v", err)
+		return tokens, errdefs.Errorf(errdefs.ErrRefused, "the snapshot's token cannot be read: %v", err)
+	}
+
+	if !tokens.Agent.IsZero() && caOf(tokens.Agent) == "" {
+		return tokens, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged; if you delete that file, a restore uses the servers' present agent token", k.agentTokenPath(snap))
 	}
 
 	ids, err := tokenIDsIn(snap.GetPath())
 	switch {
 	case err != nil:
-		return token, errdefs.Errorf(errdefs.ErrRefused, "%s contains no etcd data: %v", snap.GetPath(), err)
-	case len(ids) > 0 && !slices.Contains(ids, k3s.TokenID(secret)):
-		return token, errdefs.Errorf(errdefs.ErrRefused, "the token in %s cannot decrypt the snapshot; if you ran k3s token rotate, write the new token into that file", k.tokenPath(snap))
+		return tokens, errdefs.Errorf(errdefs.ErrRefused, "%s contains no etcd data: %v", snap.GetPath(), err)
+	case len(ids) > 0 && !slices.Contains(ids, k3s.TokenID(tokens.Server)):
+		return tokens, errdefs.Errorf(errdefs.ErrRefused, "the token in %s cannot decrypt the snapshot; if you ran k3s token rotate, write the new token into that file", k.tokenPath(snap))
 	}
-	return token, nil
+	return tokens, nil
 }
 
 // tokenIDsIn returns the ids of the tokens that encrypt the cluster's keys in a snapshot.

@@ -59,7 +59,7 @@ func TestASnapshotIsVerifiedWithItsChecksumAndItsToken(t *testing.T) {
 		"damaged": {"new", "\xff" + data[1:], "is damaged"},
 	} {
 		snap := &homelabv1.Snapshot{Name: name, At: timestamppb.Now()}
-		if err := k.store(snap, strings.NewReader(data), k3s.NewSecret("K10"+strings.Repeat("ab", 32)+"::server:"+tc.password), 0); err != nil {
+		if err := k.store(snap, strings.NewReader(data), k3s.Tokens{Server: k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:" + tc.password)}, 0); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(snap.GetPath(), []byte(tc.data), 0o600); err != nil {

@@ -82,7 +82,8 @@ func (pr Printer) showBlock(b block) {
 
 	before := pr.changeLines(first)
 	after := ""
-	if stepOf(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp() { // they follow the boot
+	followBoot := stepOf(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp()
+	if followBoot || first.changesLast {
 		before, after = "", before
 	}
 

@@ -16,6 +16,9 @@ import (
 // takeChanges collects the changed settings, which get lines of their own, and drops their steps. It keeps a step
 // that names no settings, or that restarts something.
 func (g *group) takeChanges() {
+	first := slices.IndexFunc(g.steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CHANGE })
+	g.changesLast = first > 0 && len(g.steps[first].GetDespite()) > 0
+
 	g.steps = slices.DeleteFunc(g.steps, func(s *homelabv1.Step) bool {
 		g.changes = append(g.changes, s.GetChanges()...)
 		return action.OnlySets(s)

@@ -29,6 +29,7 @@ func (pr Printer) Verbose(on bool) Printer { return Printer{Terminal: pr.Termina
 type group struct {
 	guest, host string
 	changes     []*homelabv1.Change // the new settings, whose steps takeChanges has removed
+	changesLast bool                // the changes follow the guest's recovery
 	steps       []*homelabv1.Step
 	effect      *words.Effect // nil if no step is left
 	notes       []*homelabv1.Note

@@ -114,10 +114,14 @@ func phrase(s *homelabv1.Step, retained bool) string {
 	case homelabv1.Action_ACTION_LEAVE:
 		return "leave the cluster"
 	case homelabv1.Action_ACTION_CLEAN:
-		if s.GetKeepsData() {
-			return "move the k3s data to " + k3s.OldServerDir + ", remove the old k3s installation (pod volumes stay)"
+		text := "remove the old k3s installation (pod volumes stay)"
+		if s.GetKeepsInstallation() {
+			text = "remove the cluster's state (settings and pod volumes stay)"
 		}
-		return "remove the old k3s installation (pod volumes stay)"
+		if s.GetKeepsData() {
+			return "move the k3s data to " + k3s.OldServerDir + ", " + text
+		}
+		return text
 	case homelabv1.Action_ACTION_DETACH:
 		text := fmt.Sprintf("move %s to placeholder VM %d", human.Enumerate(s.GetSlots()), s.GetHolderVmid())
 		switch {

@@ -149,7 +149,11 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	case op.Kind == assess.OpAdopt:
 		req.Options.Inspection.K3s = s.inspectForAdoption(ctx, req.Spec, op)
 	case op.Kind == assess.OpRestore:
-		err = s.findSnapshot(ctx, req.Spec, op)
+		if err := s.findSnapshot(ctx, req.Spec, op); err != nil {
+			return req, err
+		}
+		req.Options.Inspection.K3s, err = s.inspectUnmanaged(ctx, req.Spec, op)
+		return req, err
 	case op.Kind == assess.OpSnapshot && op.Snapshot != nil:
 		err = s.checkSnapshotName(ctx, req.Spec, op.Snapshot.GetName())
 	}

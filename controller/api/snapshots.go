@@ -16,6 +16,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/snapshot"
@@ -137,6 +138,34 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
 	}
 	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; %v", name, more, remediation.Snapshots.See())
+}
+
+// inspectUnmanaged reads the k3s of the servers outside the Spec that run in VMs, and checks the names of --despite. A viewer
+// cannot make an agent run anything in such a VM.
+func (s *Service) inspectUnmanaged(ctx context.Context, sp *spec.Spec, op *assess.Operation) (map[string]*homelabv1.K3SLook, error) {
+	w, err := s.Fleet.Look(ctx, sp, false, false) // findSnapshot has just observed the hosts
+	if err != nil {
+		return nil, err
+	}
+	st := s.Fleet.Assess(sp, w)
+	voters := st.UnmanagedVoters()
+
+	for _, name := range op.Despite {
+		known := slices.ContainsFunc(voters, func(v assess.UnmanagedVoter) bool { return v.Name == name })
+		if !known && len(voters) > 0 {
+			return nil, errdefs.Errorf(errdefs.ErrNotFound, "--despite: %s is not a server outside the Spec; %v",
+				cutName(name), remediation.Restore.To("to see those servers", op.Snapshot.GetName(), "--dry-run"))
+		}
+	}
+
+	caller, _ := rpc.PeerIdentity(ctx)
+	found := map[string]*homelabv1.K3SLook{}
+	for _, v := range voters {
+		if v.VM.GetPower() == homelabv1.Power_POWER_RUNNING && caller.Role != pki.RoleViewer {
+			found[v.Name] = s.Fleet.InspectK3s(ctx, v.Host, []int32{v.VM.GetVmid()})[v.VM.GetVmid()]
+		}
+	}
+	return found, nil
 }
 
 // compareClusters completes a restore with whose cluster its snapshot is of. A cluster that goes back to its own snapshot

@@ -30,7 +30,7 @@ type snapshotCopy struct {
 	*homelabv1.Snapshot
 	origin  string // the name of the host, or of the backup
 	carried bool   // it is in a backup
-	open    func(context.Context) (io.ReadCloser, k3s.Secret, error)
+	open    func(context.Context) (io.ReadCloser, k3s.Tokens, error)
 }
 
 func (c snapshotCopy) inBackup() bool { return c.carried }
@@ -78,7 +78,7 @@ func (b *Backups) snapshotCopies(ctx context.Context) []snapshotCopy {
 			for _, snap := range resp.GetSnapshots() {
 				snap.Host = ""
 				snap.Path = ""
-				open := func(ctx context.Context) (io.ReadCloser, k3s.Secret, error) { return h.getSnapshot(ctx, snap) }
+				open := func(ctx context.Context) (io.ReadCloser, k3s.Tokens, error) { return h.getSnapshot(ctx, snap) }
 				found = append(found, snapshotCopy{Snapshot: snap, origin: h.name, open: open})
 			}
 		})
@@ -88,13 +88,13 @@ func (b *Backups) snapshotCopies(ctx context.Context) []snapshotCopy {
 	return append(b.carried(ctx), b.withoutDeleted(ctx, found)...)
 }
 
-func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.ReadCloser, k3s.Secret, error) {
+func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.ReadCloser, k3s.Tokens, error) {
 	stream, err := h.client.GetSnapshot(ctx, &agentv1.GetSnapshotRequest{Sha256: snap.GetSha256()})
 	if err != nil {
-		return nil, k3s.Secret{}, err
+		return nil, k3s.Tokens{}, err
 	}
 	head, err := stream.Recv()
-	return rpc.ReadChunks(stream.Recv, nil), k3s.NewSecret(string(head.GetToken())), err
+	return rpc.ReadChunks(stream.Recv, nil), k3s.TokensIn(head), err
 }
 
 // carried returns the snapshots in the controller's own backups, from the newest backup on.
@@ -112,15 +112,15 @@ func (b *Backups) carried(ctx context.Context) (all []snapshotCopy) {
 		}
 
 		for i, snap := range c.Snapshots() {
-			if token, err := k3s.ParseToken(snap.Token); err == nil && snap.GetCluster() == "" {
+			if token, err := k3s.ParseToken(snap.Tokens.Server); err == nil && snap.GetCluster() == "" {
 				snap.Cluster = token.CAHash // as an agent tells it
 			}
 
-			open := func(ctx context.Context) (io.ReadCloser, k3s.Secret, error) {
+			open := func(ctx context.Context) (io.ReadCloser, k3s.Tokens, error) {
 				r, w := io.Pipe()
 				onlyThis := append(make([]io.Writer, i), w)
 				go func() { w.CloseWithError(b.readOwn(ctx, file.Name, onlyThis...)) }() // closing r ends it
-				return r, snap.Token, nil
+				return r, snap.Tokens, nil
 			}
 			all = append(all, snapshotCopy{Snapshot: snap.Snapshot, origin: file.Name, carried: true, open: open})
 		}
@@ -166,7 +166,7 @@ func (b *Backups) Unpack(ctx context.Context, snap *homelabv1.Snapshot, hosts []
 func (h host) putSnapshot(ctx context.Context, from snapshotCopy) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout(from.GetBytes()))
 	defer cancel()
-	data, token, err := from.open(ctx)
+	data, tokens, err := from.open(ctx)
 	if err != nil {
 		return err
 	}
@@ -175,6 +175,6 @@ func (h host) putSnapshot(ctx context.Context, from snapshotCopy) error {
 	if err != nil {
 		return err
 	}
-	head := &agentv1.PutSnapshotRequest{Snapshot: from.Snapshot, Token: []byte(token.Reveal())}
+	head := &agentv1.PutSnapshotRequest{Snapshot: from.Snapshot, Token: tokens.Server.Bytes(), AgentToken: tokens.Agent.Bytes()}
 	return rpc.Upload(stream, head, data, func(data []byte) *agentv1.PutSnapshotRequest { return &agentv1.PutSnapshotRequest{Data: data} })
 }

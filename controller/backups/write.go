@@ -220,13 +220,13 @@ func (b *Backups) writeFile(ctx context.Context, name string, c backup.Contents,
 		}
 	}()
 	for i, one := range from {
-		data, token, err := one.open(ctx)
+		data, tokens, err := one.open(ctx)
 		if err != nil {
 			return &backup.SnapshotError{Index: i, Err: err}
 		}
 		readers = append(readers, data)
 		closers = append(closers, data)
-		c.AddSnapshot(backup.Snapshot{Snapshot: one.Snapshot, Token: token})
+		c.AddSnapshot(backup.Snapshot{Snapshot: one.Snapshot, Tokens: tokens})
 	}
 
 	if err := b.own.Create(name, func(w io.Writer) error { return backup.Write(w, b.cfg.Key, c, readers...) }); err != nil {

@@ -3,10 +3,13 @@ package dispatch
 import (
 	"context"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // founder prepares the step with which the first server starts a cluster.
@@ -49,5 +52,40 @@ func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agent
 	req.Restoration = from.GetId()
 	req.Snapshot = snapshotRef(from.GetSnapshot())
 	req.ImagePeers = f.run.peers(from.GetHosts())
+
+	token, err := f.findSavedAgentToken(ctx)
+	if err != nil {
+		return err
+	}
+	req.AgentToken = token.Bytes()
 	return f.fillInit(ctx, s, req)
+}
+
+// findSavedAgentToken returns the agent token that the servers had before the restore, or the zero Secret. A snapshot of an
+// earlier release does not record it. All servers have the same token, so one answer is enough.
+func (f *founder) findSavedAgentToken(ctx context.Context) (k3s.Secret, error) {
+	r := f.run
+	var failure error
+	answered := false
+	for _, g := range r.assess(r.state).Servers {
+		if g.Situation != assess.Booted || !g.KeepsInstallation() || f.progress.created.get(g.Name) {
+			continue
+		}
+
+		server := fleet.Server{Record: f.guests.get(g.Name), AgentAddress: r.fleet.AddressOf(g.Host.Name)}
+		token, err := r.fleet.Credentials(ctx, r.sp, server, agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN)
+		switch {
+		case err != nil:
+			failure = UnknownError("the saved agent token of " + g.Name + " cannot be read: " + err.Error())
+		case token.IsZero():
+			answered = true
+		default:
+			return token, nil
+		}
+	}
+
+	if answered {
+		return k3s.Secret{}, nil
+	}
+	return k3s.Secret{}, failure
 }

@@ -118,6 +118,9 @@ func k3sWant(sp *spec.Spec, guests map[string]records.Guest, guest string, clust
 	if err != nil {
 		return nil, err
 	}
+	want.AppliedKeys = slices.Sorted(maps.Keys(guests[guest].K3s))
+	want.AppliedLabels = guests[guest].OwnLabels()
+
 	for _, name := range slices.Sorted(maps.Keys(guests)) {
 		if rec := guests[name]; rec.Lifecycle().Membership == records.Member && rec.Role == spec.RoleServer && sp.K3s.Existing == nil {
 			want.Servers = append(want.Servers, rec.Addresses...)

@@ -46,7 +46,7 @@ func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind 
 }
 
 // Tokens are what a server wants from joining servers and agents. Agent is zero from an older hl-agent.
-type Tokens struct{ Server, Agent k3s.Secret }
+type Tokens k3s.Tokens
 
 // TokensOf returns the tokens in an agent's answer.
 func TokensOf(resp *agentv1.CredentialsResponse) Tokens {
@@ -55,8 +55,8 @@ func TokensOf(resp *agentv1.CredentialsResponse) Tokens {
 
 // AddTo puts the tokens into a request.
 func (t Tokens) AddTo(req *agentv1.RunRequest) {
-	req.Token = []byte(t.Server.Reveal())
-	req.AgentToken = []byte(t.Agent.Reveal())
+	req.Token = t.Server.Bytes()
+	req.AgentToken = t.Agent.Bytes()
 }
 
 // Tokens reads the join tokens from a server.

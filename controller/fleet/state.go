@@ -27,7 +27,8 @@ type Stored struct {
 	Others    []assess.OtherSpec
 	Guests    map[string]records.Guest // of all Specs
 	Images    map[string]records.Image
-	Cluster   *homelabv1.ClusterRecord      // nil if there is no cluster
+	Cluster   *homelabv1.ClusterRecord // nil if there is no cluster
+	unmanaged []records.UnmanagedNode
 	Paused    string                        // why all changes are paused; empty when they are not
 	Drained   map[string]records.Drain      // by host
 	Removed   map[string]bool               // the hosts that a person removed for good
@@ -85,6 +86,9 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 	if s.Cluster, err = f.Store.Cluster.Get(ctx, s.SpecID()); err != nil {
+		return Stored{}, err
+	}
+	if s.unmanaged, err = f.Store.Cluster.UnmanagedNodes(ctx, s.SpecID()); err != nil {
 		return Stored{}, err
 	}
 
@@ -253,7 +257,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 	}
 
 	return assess.Desired{
-		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
+		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
 		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),

@@ -130,7 +130,8 @@ func sameSignals(a, b assess.History) bool {
 }
 
 // TrackGuests adds the observations in w to the guests' histories. With keep, it stores the histories, and updates
-// the guests' records and event logs. Without keep, it changes only w, which suits a Spec that is not applied.
+// the guests' records and event logs, and the record of unmanaged nodes.
+// Without keep, it changes only w, which suits a Spec that is not applied.
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have
@@ -156,7 +157,15 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 		})
 	}
 
-	states := f.Assess(sp, *w).Guests
+	st := f.Assess(sp, *w)
+	if !slices.Equal(st.Unmanaged, w.unmanaged) {
+		w.unmanaged = st.Unmanaged
+		if err := f.Store.Cluster.PutUnmanagedNodes(ctx, w.SpecID(), st.Unmanaged); err != nil {
+			f.Log.Warn("unmanaged nodes not stored", "error", err)
+		}
+	}
+
+	states := st.Guests
 	f.Tracker.mu.Lock()
 	f.Tracker.unhealthy[w.SpecID()] = slices.ContainsFunc(states, func(g *assess.Guest) bool { return g.Condition.Health == assess.Unhealthy })
 	f.Tracker.mu.Unlock()

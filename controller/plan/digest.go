@@ -45,6 +45,9 @@ func confirmedFields(s *homelabv1.Step) []string {
 			fields = append(fields, asSet(set))
 		}
 	}
+	if s.GetKeepsInstallation() && s.GetAction() == homelabv1.Action_ACTION_CLEAN {
+		fields = append(fields, "keeps the installation")
+	}
 	if build := s.GetTemplateDisk().GetBuild(); build != "" {
 		fields = append(fields, build)
 	}

@@ -188,7 +188,7 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 	}
 
 	switch kind {
-	case problem.ClusterDown, problem.ClusterSilent:
+	case problem.ClusterDown, problem.ClusterSilent, problem.ClusterUnknown:
 		return a.forOutage()
 	case problem.ClusterLost:
 		return a.search(nil, remediation.RestoreSome("to restore the cluster"), remediation.NewCluster.To("to start a new, empty cluster"))

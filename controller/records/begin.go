@@ -1,6 +1,7 @@
 package records
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -42,6 +44,8 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 		writes = r.intent(s, rec)
 	}
 
+	stated := r.sp.Guests[guest]
+	joinsAsNew := recorded && rec.Lifecycle().Membership != Member && stated != nil && stated.IsMember()
 	switch a := s.GetAction(); {
 	case a == homelabv1.Action_ACTION_CREATE:
 		return append(writes, Write{Guest: guest, Change: r.creation(s, b)}), nil
@@ -53,6 +57,8 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	case a == homelabv1.Action_ACTION_UPDATE && !action.LiveOnly(s.GetChanges()):
 		// The next run finishes an interrupted update, even if the files no longer differ.
 		return append(writes, Update(guest, func(rec *Guest) { rec.Updating = true })), nil
+	case action.Of(a).Joins && joinsAsNew:
+		return append(writes, Update(guest, func(rec *Guest) { rec.addAppliedK3sKeys(r.sp, stated) })), nil
 	case action.VariantOf(s) == action.RestoreSystemDisk:
 		undo, err := r.undo(s)
 		return append(writes, undo), err
@@ -115,6 +121,14 @@ func (r *Run) settings(s *homelabv1.Step, b StepInput) Change {
 		}
 		return nil
 	}
+}
+
+// addAppliedK3sKeys notes the settings that a join is about to write. If one of them fails the join and leaves the Spec, the
+// next join must not take it for the node's own.
+func (r *Guest) addAppliedK3sKeys(sp *spec.Spec, g *spec.Guest) {
+	applied := k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
+	maps.Copy(applied, r.K3s)
+	r.K3s = applied
 }
 
 // needsHardware reports whether a change can be made only if the VM's present settings are known.

@@ -43,13 +43,15 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 		s.VipHolder = cluster.VIPHolder
 	}
 
+	s.UnmanagedServers = unmanagedServers(st)
+	all := st.Quorum.Running(nil)
+	all.Voters += len(s.GetUnmanagedServers())
 	if sp.K3s.Existing == nil {
-		t := st.Quorum.Running(nil)
-		s.VoterGuests = int32(t.Voters)
-		s.VoterGuestsNeeded = int32(t.Needed())
+		s.VoterGuests = int32(len(st.Quorum.Voters))
+		s.VoterGuestsNeeded = int32(all.Needed())
 	}
 	off, failed, unseen := st.Quorum.Count()
-	s.VoterCount = &controllerv1.VoterCount{All: int32(len(st.Quorum.Voters)), Off: int32(off), Failed: int32(failed), Unseen: int32(unseen)}
+	s.VoterCount = &controllerv1.VoterCount{All: int32(all.Voters), Off: int32(off), Failed: int32(failed), Unseen: int32(unseen)}
 
 	s.Findings = findings(st)
 	s.NewerPatch = newerPatch

@@ -53,6 +53,7 @@ type Snapshots struct {
 	Hosts   []string
 	Failed  string
 	Overdue bool
+	Newest  NewestSnapshot
 }
 
 // SetAside is a Spec that an earlier release has set aside, with its guests that have VMs.
@@ -108,6 +109,9 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 		g.Maintenance = f.maintenance(st, records.GuestMachine(g.GetName()))
 	}
 	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)
+	if c := resp.GetCluster(); c != nil {
+		c.Rehearsal = rehearse(s)
+	}
 	return resp
 }
 

@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -44,8 +46,28 @@ func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests 
 		}
 	}
 
+	if err := t.db.commitLocked(ctx, lock, "forget the unmanaged nodes", deleteOp(t.db.key(id.key(unmanagedKind)))); err != nil {
+		return err
+	}
 	if next != nil {
 		return t.Put(ctx, lock, id, next)
 	}
 	return t.db.commitLocked(ctx, lock, "forget the cluster", deleteOp(t.db.key(id.key("cluster"))))
+}
+
+const unmanagedKind = "unmanaged-nodes"
+
+// UnmanagedNodes returns the nodes of the cluster that are no guests.
+func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.UnmanagedNode, error) {
+	nodes, _, err := getJSON[[]records.UnmanagedNode](ctx, t.db, id.key(unmanagedKind))
+	return nodes, err
+}
+
+// PutUnmanagedNodes replaces those nodes. They come from an observation, so it needs no lock.
+func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
+	data, err := json.Marshal(nodes)
+	if err != nil {
+		return fmt.Errorf("store: unmanaged nodes: %w", err)
+	}
+	return t.db.putLocked(ctx, nil, id.key(unmanagedKind), data)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/status"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -25,6 +26,9 @@ type view struct {
 	spec  *specs.Spec
 	state fleet.State
 	moved records.Workloads
+
+	snapshots store.SnapshotStatus
+	newest    status.NewestSnapshot
 }
 
 // Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With looks, it also
@@ -98,6 +102,9 @@ func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool
 			if err != nil {
 				return err
 			}
+			if err := w.addSnapshots(ctx, &views[i], looks); err != nil {
+				return err
+			}
 			return w.addWorkloads(ctx, &views[i], looks)
 		})
 	}
@@ -144,15 +151,11 @@ func (w *Watcher) describe(ctx context.Context, set *specs.Set, views []view, be
 
 func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs activity) (status.Spec, error) {
 	sp := v.spec.Complete
-	last, err := w.fleet.Store.Snapshots.Get(ctx, v.spec.ID)
-	if err != nil {
-		return status.Spec{}, err
-	}
-	last = last.Of(v.state.Cluster)
+	last := v.snapshots
 
 	s := status.Spec{
 		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Observed(sp, v.state), Written: v.spec.Written,
-		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last)},
+		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last), Newest: v.newest},
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.Heals(), File: path.Base(v.spec.File),

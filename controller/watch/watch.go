@@ -15,17 +15,20 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/reconcile"
 	"github.com/homeiac/homelab/controller/specs"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Hooks are what a Watcher needs from the controller around it. All must be set.
+// Hooks are what a Watcher needs from the controller around it. All but InBackups must be set.
 type Hooks struct {
 	// AddFacts adds to a status what the controller knows of itself: certificates, backups and other controllers.
 	AddFacts func(context.Context, *controllerv1.StatusResponse) error
 	// NewerPatch returns a release of k3s that is newer than that of the Nodes, or "". It must not wait.
 	NewerPatch func(*spec.Spec, []*homelabv1.Node) string
+	// InBackups returns the etcd snapshots in the controller's backups, except the given ones.
+	InBackups func(context.Context, []*homelabv1.Snapshot) []*homelabv1.Snapshot
 	// Observed is called after each observation in the background, and Checked after one that looked into the guests.
 	Observed func()
 	Checked  func(context.Context, *controllerv1.StatusResponse)
@@ -46,11 +49,17 @@ type Watcher struct {
 
 	firstSeen firstSeen
 	latest    atomic.Pointer[controllerv1.StatusResponse]
+
+	mu     sync.Mutex
+	newest map[store.SpecID]knownSnapshot
 }
 
 // New returns the Watcher of a fleet. version is the controller's.
 func New(f *fleet.Fleet, r *reconcile.Reconciler, g fleet.Gossip, version string, hooks Hooks) *Watcher {
-	return &Watcher{ObserveEvery: 10 * time.Second, CheckEvery: 30 * time.Second, fleet: f, reconciler: r, gossip: g, version: version, hooks: hooks}
+	return &Watcher{
+		ObserveEvery: 10 * time.Second, CheckEvery: 30 * time.Second, fleet: f, reconciler: r, gossip: g, version: version, hooks: hooks,
+		newest: map[store.SpecID]knownSnapshot{},
+	}
 }
 
 // Run watches until ctx ends.

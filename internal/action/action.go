@@ -215,8 +215,8 @@ var table = []struct {
 		Check: MayLeave, Disruptive: true, Limit: 5*time.Minute + WebhookLimit,
 	}},
 	{homelabv1.Action_ACTION_CLEAN, Info{
-		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", PlanName: "remove k3s", Done: "k3s removed", Sum: "k3s to remove from %s",
-		Limit: 10*time.Minute + EndPodsLimit,
+		Mark: "!", Sentence: "remove the k3s state from %s", Phase: "cleaning", PlanName: "clean k3s", Done: "k3s state removed",
+		Sum: "k3s state to remove from %s", Limit: 10*time.Minute + EndPodsLimit,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to a placeholder VM", OldDiskSentence: "retain the system disk of %s",

@@ -49,7 +49,8 @@ func sample(t *testing.T) (c Contents, data, file []byte) {
 		Version: Version, Fleet: "home", Controller: "c1", Written: noon, Roots: []byte("roots"), Revocations: []byte("crl"), IssuingCAs: []byte("cas"),
 		GossipKeys: [][]byte{{1, 2}}, Agents: map[string]string{"pve1": "192.0.2.1:8400"}, Spec: Spec{"homelab.yaml", []byte("name: home")},
 		Records:  map[string][]byte{"epoch": []byte("3"), "binary": {0xff, 0}},
-		Snapshot: &homelabv1.Snapshot{Name: "s", Bytes: int64(len(data)), Sha256: fmt.Sprintf("%x", sha256.Sum256(data))}, Token: k3s.NewSecret("K10token"),
+		Snapshot: &homelabv1.Snapshot{Name: "s", Bytes: int64(len(data)), Sha256: fmt.Sprintf("%x", sha256.Sum256(data))},
+		Tokens:   k3s.Tokens{Server: k3s.NewSecret("K10token"), Agent: k3s.NewSecret("K10token of agents")},
 	}
 	var out bytes.Buffer
 	must(t, Write(&out, keyOf(t, 1), c, bytes.NewReader(data)))
@@ -74,7 +75,7 @@ func TestABackupReturnsWhatWasWritten(t *testing.T) {
 	}
 
 	want.Snapshot = nil
-	want.Token = k3s.Secret{}
+	want.Tokens = k3s.Tokens{}
 	var plain bytes.Buffer
 	must(t, Write(&plain, keyOf(t, 1), want, nil))
 	got, err = Read(&plain, keyOf(t, 1), nil)
@@ -87,7 +88,7 @@ func TestABackupReturnsWhatWasWritten(t *testing.T) {
 func TestBackupContainsASnapshotOfEachCluster(t *testing.T) {
 	want, first, _ := sample(t)
 	want.SpecNames = []string{"home", "trial"}
-	want.AddSnapshot(Snapshot{&homelabv1.Snapshot{Name: "t", Spec: "trial", Bytes: 5, Sha256: fmt.Sprintf("%x", sha256.Sum256([]byte("trial")))}, k3s.NewSecret("K10other")})
+	want.AddSnapshot(Snapshot{&homelabv1.Snapshot{Name: "t", Spec: "trial", Bytes: 5, Sha256: fmt.Sprintf("%x", sha256.Sum256([]byte("trial")))}, k3s.Tokens{Server: k3s.NewSecret("K10other")}})
 	var file, second bytes.Buffer
 	must(t, Write(&file, keyOf(t, 1), want, bytes.NewReader(first), strings.NewReader("trial")))
 	got, err := Read(&file, keyOf(t, 1), nil, &second)
@@ -97,7 +98,7 @@ func TestBackupContainsASnapshotOfEachCluster(t *testing.T) {
 	if len(all) != 2 {
 		t.Fatalf("snapshots = %v, want 2", all)
 	}
-	if diff := cmp.Diff([]string{"trial", "K10other", "trial"}, []string{all[1].GetSpec(), all[1].Token.Reveal(), second.String()}); diff != "" {
+	if diff := cmp.Diff([]string{"trial", "K10other", "trial"}, []string{all[1].GetSpec(), all[1].Tokens.Server.Reveal(), second.String()}); diff != "" {
 		t.Errorf("Spec, token and data of the second snapshot (-want +got):\n%s", diff)
 	}
 	if got.Version != 1 {
@@ -119,6 +120,7 @@ func TestABackupOfVersion1StillOpens(t *testing.T) {
 	must(t, err)
 
 	want, _, _ := sample(t)
+	want.Tokens.Agent = k3s.Secret{} // not recorded
 	want.Version, want.Snapshot.Bytes, want.Snapshot.Sha256 = 1, 4, fmt.Sprintf("%x", sha256.Sum256([]byte("etcd")))
 	if diff := cmp.Diff(want, got, sameContents); diff != "" {
 		t.Errorf("contents (-want +got):\n%s", diff)

@@ -67,17 +67,17 @@ type Contents struct {
 	Settings *Settings `json:"settings,omitempty"`
 	// Records are the keys and values of the controller's store.
 	Records map[string][]byte `json:"-"`
-	// Snapshot describes the first etcd snapshot, and is nil if the backup has none. Token is its server token.
+	// Snapshot describes the first etcd snapshot, and is nil if the backup has none. Tokens belong to it.
 	Snapshot *homelabv1.Snapshot `json:"-"`
-	Token    k3s.Secret          `json:"-"`
+	Tokens   k3s.Tokens          `json:"-"`
 	// More are the snapshots of further clusters.
 	More []Snapshot `json:"-"`
 }
 
-// Snapshot describes an etcd snapshot, and has its server token.
+// Snapshot describes an etcd snapshot, and has its tokens.
 type Snapshot struct {
 	*homelabv1.Snapshot
-	Token k3s.Secret
+	Tokens k3s.Tokens
 }
 
 // Snapshots returns all etcd snapshots, in the order of the file.
@@ -85,14 +85,14 @@ func (c *Contents) Snapshots() []Snapshot {
 	if c.Snapshot == nil {
 		return nil
 	}
-	return append([]Snapshot{{c.Snapshot, c.Token}}, c.More...)
+	return append([]Snapshot{{c.Snapshot, c.Tokens}}, c.More...)
 }
 
 // AddSnapshot appends an etcd snapshot.
 func (c *Contents) AddSnapshot(s Snapshot) {
 	if c.Snapshot == nil {
 		c.Snapshot = s.Snapshot
-		c.Token = s.Token
+		c.Tokens = s.Tokens
 		return
 	}
 	c.More = append(c.More, s)
@@ -122,8 +122,9 @@ type head struct {
 }
 
 type snapshotHead struct {
-	SnapshotJSON json.RawMessage `json:"snapshot,omitempty"`
-	TokenText    string          `json:"token,omitempty"`
+	SnapshotJSON   json.RawMessage `json:"snapshot,omitempty"`
+	TokenText      string          `json:"token,omitempty"`
+	AgentTokenText string          `json:"agentToken,omitempty"`
 }
 
 // Write writes a backup. snapshots supply the data of c.Snapshots. Write returns a SnapshotError if one does not have
@@ -137,7 +138,7 @@ func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error 
 	c.Version = Version
 	h := head{Contents: c}
 	for i, snap := range c.Snapshots() {
-		one := snapshotHead{TokenText: snap.Token.Reveal()}
+		one := snapshotHead{TokenText: snap.Tokens.Server.Reveal(), AgentTokenText: snap.Tokens.Agent.Reveal()}
 		if one.SnapshotJSON, err = protojson.Marshal(snap.Snapshot); err != nil {
 			return err
 		}
@@ -274,7 +275,7 @@ func open(r io.Reader, key mark.Key) (*opened, error) {
 
 	for _, one := range append([]snapshotHead{h.snapshotHead}, h.MoreJSON...) {
 		if err == nil && one.SnapshotJSON != nil {
-			snap := Snapshot{new(homelabv1.Snapshot), k3s.NewSecret(one.TokenText)}
+			snap := Snapshot{new(homelabv1.Snapshot), k3s.Tokens{Server: k3s.NewSecret(one.TokenText), Agent: k3s.NewSecret(one.AgentTokenText)}}
 			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(one.SnapshotJSON, snap.Snapshot)
 			h.AddSnapshot(snap)
 		}

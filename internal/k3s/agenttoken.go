@@ -1,6 +1,11 @@
 package k3s
 
-import "strconv"
+import (
+	_ "embed"
+	"strconv"
+
+	"github.com/homeiac/homelab/internal/sys/sh"
+)
 
 // A k3s agent always logs in as the user node. A server with the setting agent-token accepts only that password for it, and
 // any other server only that of the server token.
@@ -11,6 +16,36 @@ const agentTokenPath = "/var/lib/rancher/k3s/server/agent-token"
 
 // AgentTokenScript prints the token that a server wants from agents, or nothing if its k3s is too old for that file.
 const AgentTokenScript = "[ ! -e " + agentTokenPath + " ] || cat " + agentTokenPath
+
+// SavedAgentTokenScript is AgentTokenScript for the newest complete data in OldServerDir and its numbered predecessors. It
+// prints nothing if that cluster had no agent token.
+var SavedAgentTokenScript = sh.WithArgs(savedAgentTokenSh, OldServerDir)
+
+//go:embed scripts/saved-agent-token.sh
+var savedAgentTokenSh string
+
+// Tokens are what a cluster wants from joining servers and agents. If it has no agent token, Agent is a server token. Agent is
+// zero if it is unknown, as from an older host agent.
+type Tokens struct{ Server, Agent Secret }
+
+// TokenMessage is a message of the protocol that has both tokens.
+type TokenMessage interface {
+	GetToken() []byte
+	GetAgentToken() []byte
+}
+
+// TokensIn returns the tokens in a message.
+func TokensIn(m TokenMessage) Tokens {
+	return Tokens{Server: NewSecret(string(m.GetToken())), Agent: NewSecret(string(m.GetAgentToken()))}
+}
+
+// DropPasswordsScript moves a server's file cred/passwd away. k3s does not start if that file differs from its copy in the
+// datastore and is newer, and it writes a missing file again. The script stops k3s first, because each attempt to start
+// can write an old token into the file.
+var DropPasswordsScript = scriptEnv + FindUnits + dropPasswordsSh
+
+//go:embed scripts/drop-passwords.sh
+var dropPasswordsSh string
 
 // AgentTokenConfigPath gives a server the agent token of its cluster. It sorts first, so that a file of the user wins.
 const AgentTokenConfigPath = ConfigPath + ".d/00-homelab-agent-token.yaml"

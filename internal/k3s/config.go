@@ -27,6 +27,8 @@ type Config struct {
 	// User is the Spec's k3s.config, with string, bool or []string values. It is merged verbatim,
 	// but an agent gets only the keys that k3s agent supports.
 	User map[string]any
+	// Own are the settings that the node keeps, unless the fields above replace them; see OwnSettings.
+	Own Values
 }
 
 // ConfigYAML returns the config.yaml of a member. It contains the path of the token file, and never
@@ -44,7 +46,9 @@ func ConfigYAML(c Config) ([]byte, error) {
 		return nil, fmt.Errorf("the node name is missing")
 	}
 
-	out := map[string]any{"node-name": c.NodeName, "token-file": TokenPath}
+	out := c.Own.Config()
+	out["node-name"] = c.NodeName
+	out["token-file"] = TokenPath
 	for key := range c.User {
 		if reason, owned := OwnedKey(key); owned {
 			return nil, fmt.Errorf("k3s.config.%s %s", key, reason)
@@ -61,6 +65,7 @@ func ConfigYAML(c Config) ([]byte, error) {
 			labels = append(labels, key+"="+value)
 		}
 	}
+	labels = append(labels, Except(c.Own[NodeLabel], labels)...)
 	if len(labels) > 0 {
 		slices.Sort(labels)
 		out["node-label"] = labels
@@ -146,7 +151,7 @@ func OfRole(r Role, user map[string]any) map[string]any {
 // TLSSAN returns the names for the certificate of every server, sorted: all servers, the endpoint,
 // and the names in the Spec's k3s.config.
 func (c Config) TLSSAN() []string {
-	var names []string
+	names := slices.Clone(c.Own["tls-san"])
 	for _, a := range c.Servers {
 		if a.IsValid() {
 			names = append(names, a.String())

@@ -15,6 +15,7 @@ type FailureKind string
 const (
 	FailureCA            FailureKind = "ca"             // the token belongs to another cluster
 	FailureToken         FailureKind = "token"          // the token was refused
+	FailurePasswords     FailureKind = "passwords"      // the server's file cred/passwd differs from the datastore
 	FailureNodePassword  FailureKind = "node-password"  // the cluster has another password for that Node name
 	FailureDuplicateName FailureKind = "duplicate-name" // an etcd member of that name exists
 	FailureLearners      FailureKind = "learners"       // another server is joining
@@ -35,7 +36,7 @@ const (
 // Permanent reports whether a retry would fail too, because the Spec, the image or the cluster must
 // change first.
 func (k FailureKind) Permanent() bool {
-	return slices.Contains([]FailureKind{FailureCA, FailureToken, FailureConfig, FailureSystem, FailureSetup}, k)
+	return slices.Contains([]FailureKind{FailureCA, FailureToken, FailurePasswords, FailureConfig, FailureSystem, FailureSetup}, k)
 }
 
 // FailureContext holds the names to insert into a Failure's text. Server may be empty.
@@ -95,6 +96,10 @@ var rules = []rule{
 		texts: []string{"encrypted with different token"}, kind: FailureToken,
 		reason: "the node has an old token: " + TokenPath + " needs the token from " + ServerToken + " on the server where k3s token rotate ran",
 		next:   nextStatus,
+	},
+	{
+		texts: []string{"cred/passwd newer than datastore"}, kind: FailurePasswords,
+		reason: "the server once started with a token or an agent token that differs from the cluster's", next: nextLogs,
 	},
 	{
 		texts: []string{"token ca hash does not match the cluster ca certificate hash"}, kind: FailureCA,

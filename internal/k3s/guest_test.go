@@ -177,9 +177,9 @@ func TestAFileIsWrittenInOneStepAndNeverReadableInBetween(t *testing.T) {
 
 func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
 	g := &guest{commands: map[string]reply{
-		"date +%s":                      {"1797559680\n", 0},
-		"sh /var/lib/hl/k3s-install.sh": {"[INFO]  Using v1.35.0+k3s1 as release\n", 0},
-		"systemctl is-active k3s":       {"active\n", 0},
+		"date +%s":                            {"1797559680\n", 0},
+		"sh -c sh /var/lib/hl/k3s-install.sh": {"[INFO]  Using v1.35.0+k3s1 as release\n", 0},
+		"systemctl is-active k3s":             {"active\n", 0},
 		"journalctl -u k3s --since @1797559680 -n 200 --no-pager -o cat": {"Node ready\n", 0},
 	}}
 	got := ParseInstall(g.run(t, InstallScript(Install{Role: Server, Version: version(t, "v1.35.0+k3s1"), Timeout: 9 * time.Minute})))

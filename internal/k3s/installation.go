@@ -35,13 +35,15 @@ type Installation struct {
 
 	unit      unitFile
 	files     map[string]string // by path
+	userFiles []string
+	flags     Values // those on the command line
 	settings  Values
 	env       map[string]string // without the variables that are settings
 	obstacles []string
 }
 
 // readInstallation returns nil if homelab has installed k3s, or if the guest has no unit that runs k3s.
-func readInstallation(sections map[string]Section) (in *Installation, unknown string) {
+func readInstallation(sections map[string]Section, userFiles []string) (in *Installation, unknown string) {
 	heading, _ := read(sections, "installation", 0)
 	words := strings.Fields(heading)
 	if len(words) < 2 {
@@ -53,19 +55,19 @@ func readInstallation(sections map[string]Section) (in *Installation, unknown st
 		return nil, "the unit and the configuration files of k3s could not be read" // the reason could quote a secret
 	}
 
-	in = &Installation{Role: Role(words[0]), Unit: words[1], unit: parseUnit(unit), files: map[string]string{}}
+	in = &Installation{Role: Role(words[0]), Unit: words[1], unit: parseUnit(unit), files: map[string]string{}, userFiles: userFiles}
 	for line := range strings.SplitSeq(files, "\n") {
 		file, text, _ := strings.Cut(line, ":")
 		in.files[file] += text + "\n"
 	}
 	in.env = in.unit.environment(in.Unit, in.files)
-	flags := in.readCommand()
-	in.readSettings(flags)
+	in.flags = in.readCommand()
+	in.readSettings(in.flags)
 
 	if units := slices.Compact(slices.Sorted(slices.Values(words[1:]))); len(units) > 1 {
 		in.refuse("k3s has several units that run or are enabled (%s)", strings.Join(units, ", "))
 	}
-	switch standardUnit := in.Unit == in.Role.Unit() && len(flags)+len(in.obstacles) == 0; {
+	switch standardUnit := in.Unit == in.Role.Unit() && len(in.flags)+len(in.obstacles) == 0; {
 	case in.files[movingPath] != "":
 		in.Layout = homelabv1.K3SLayout_K3S_LAYOUT_MOVING
 	case standardUnit && in.files[managedPath] != "" && strings.HasPrefix(in.files[ConfigPath], header):
@@ -130,8 +132,7 @@ func (in *Installation) readSettings(flags Values) {
 
 	in.settings = Values{}
 	for _, file := range slices.Sorted(maps.Keys(in.files)) {
-		isYAML := path.Ext(file) == ".yaml" || path.Ext(file) == ".yml"
-		if file == config || (isYAML && path.Dir(file) == config+".d") {
+		if file == config || isDropIn(config, file) {
 			if err := in.settings.addFile(in.files[file]); err != nil {
 				in.refuse("%s %v", file, err)
 			}
@@ -160,6 +161,16 @@ func (in *Installation) readSettings(flags Values) {
 			in.refuse("%s is %s, which homelab does not support", key, value)
 		}
 	}
+}
+
+// isDropIn reports whether k3s reads a file in addition to its configuration file.
+func isDropIn(config, file string) bool {
+	return path.Dir(file) == config+".d" && (path.Ext(file) == ".yaml" || path.Ext(file) == ".yml")
+}
+
+// hasLogin reports whether the text of a registries.yaml has credentials.
+func hasLogin(registries string) bool {
+	return strings.Contains(registries, "auth:") || redact.Settings(registries) != registries
 }
 
 // namedFile matches the path of a configuration file, a certificate or a key in a setting.
@@ -195,7 +206,7 @@ func (in *Installation) Description() *homelabv1.K3SInstallation {
 	d.Secrets = slices.Sorted(slices.Values(secrets))
 
 	registries := sortedYAML(in.files[RegistriesPath])
-	d.RegistryCredentials = strings.Contains(registries, "auth:") || redact.Settings(registries) != registries
+	d.RegistryCredentials = hasLogin(registries)
 	if !d.GetRegistryCredentials() {
 		d.RegistriesYaml = registries
 	}
@@ -212,8 +223,8 @@ func (in *Installation) neededFiles(settings string) (all []string) {
 			all = append(all, file)
 		}
 	}
-	for file := range in.files {
-		if path.Ext(file) == ".tmpl" {
+	for _, file := range in.userFiles {
+		if strings.HasPrefix(file, dataDir) { // the settings say which other files matter
 			all = append(all, file)
 		}
 	}

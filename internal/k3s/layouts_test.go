@@ -21,7 +21,7 @@ func installed(t *testing.T, roleAndUnits, unit string, files map[string]string)
 
 	in, unknown := readInstallation(map[string]Section{
 		"installation": {Text: roleAndUnits}, "installation-unit": {Text: unit}, "installation-files": {Text: dump},
-	})
+	}, nil)
 	if in == nil {
 		t.Fatalf("want an installation, got none: %s", unknown)
 	}

@@ -3,6 +3,7 @@ package k3s
 import (
 	_ "embed"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -91,7 +92,7 @@ const OldServerDir = "/var/lib/rancher/hl-old-server"
 // KeepServerScript moves a server's data to OldServerDir, before CleanScript would remove it. An
 // existing OldServerDir is renamed with a number: after a restore of the wrong snapshot, it is the
 // only copy of the original cluster.
-var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir)
+var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir, path.Clean(serverDir))
 
 //go:embed scripts/keep-server.sh
 var keepServerSh string

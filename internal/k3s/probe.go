@@ -25,7 +25,7 @@ var (
 	k3sChecks = FindUnits + installationChecks + `section unit-server 5 systemctl is-active "$server_unit"
 section unit-agent 5 systemctl is-active "$agent_unit"
 ` + lookForFiles + `section version 10 k3s --version
-` + tokenSection + configSection
+` + tokenSection + configSection + userFileChecks
 	nodesCheck = sh.WithArgs(nodesSh, strings.Fields(NodesAndVolumes)...)
 	noK3sCheck = `if [ ! -e ` + BinaryPath + ` ] && [ ! -e /etc/rancher ] && [ ! -e /var/lib/rancher ]; then
 	printf '@@hl begin no-k3s\n@@hl end no-k3s 0\n'
@@ -103,6 +103,8 @@ type Probe struct {
 	Config Reading[string]
 	// Installation is nil unless another tool has installed k3s. If it cannot be read, Version is unknown.
 	Installation *Installation
+	// UserFiles are the files in k3s's folders that neither k3s nor homelab wrote.
+	UserFiles []string
 	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token.
 	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
@@ -139,7 +141,8 @@ func ParseProbe(out []byte) (Probe, error) {
 
 	found := readFiles(sections)
 	p.Version = readVersion(sections, found[BinaryPath])
-	installation, unread := readInstallation(sections)
+	p.UserFiles = readUserFiles(sections)
+	installation, unread := readInstallation(sections, p.UserFiles)
 	p.Installation = installation
 	if unread != "" {
 		p.Version = unknown[string](unread)

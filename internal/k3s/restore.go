@@ -23,9 +23,9 @@ func RestoreCheckScript(id string) string {
 // k3s needs the token of the snapshot's cluster, and reads it only from the environment. Only a reset
 // that exits with 0 counts. k3s writes its reset-flag before it has finished, and refuses another
 // reset while that is there, so the script removes it. It disables etcd-s3, or k3s would look for
-// the file in the bucket.
+// the file in the bucket. The script reads Installation.ExportedEnv from standard input, because it runs outside the unit.
 func RestoreScript(id string) string {
-	return scriptEnv + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
+	return `eval "$(cat)"` + "\n" + scriptEnv + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
 }
 
 //go:embed scripts/restore.sh

@@ -46,6 +46,11 @@ func ReadFileScript(file string) string {
 	return "export LC_ALL=C\ncat " + quote(file) + "\n"
 }
 
+// ReadIfExistsScript prints a file, or nothing if there is no such file.
+func ReadIfExistsScript(file string) string {
+	return "[ ! -e " + quote(file) + " ] || cat " + quote(file)
+}
+
 // Install holds the arguments for one run of the install script. The configuration, the token and
 // the script must already be in the guest (see WriteFileScript).
 type Install struct {
@@ -56,6 +61,8 @@ type Install struct {
 	Releases string // where the script downloads k3s; "" for its own address
 	Start    Start  // StartByScript if empty
 	Proxy    Proxy  // for the download of k3s
+	// KeepsUnit preserves the unit and its environment file, which the script overwrites. It excludes StartByScript.
+	KeepsUnit bool
 }
 
 // Start is how k3s is started, or restarted, once it is installed.
@@ -95,8 +102,12 @@ const (
 // change and leave the unit stopped.
 func InstallScript(in Install) string {
 	seconds := strconv.Itoa(max(1, int(in.Timeout/time.Second)))
+	install := "sh " + ScriptPath
+	if in.KeepsUnit {
+		install = keptUnit(in.Role) + "set_unit_aside && " + install + " && put_unit_back"
+	}
 	return prologue + in.Proxy.Export() + sh.WithArgs(installSh,
-		in.Version.String(), string(in.Role), in.Role.Unit(), seconds, string(in.Skip), string(cmp.Or(in.Start, StartByScript)), in.Releases)
+		in.Version.String(), string(in.Role), in.Role.Unit(), seconds, string(in.Skip), string(cmp.Or(in.Start, StartByScript)), in.Releases, install)
 }
 
 //go:embed scripts/install.sh
@@ -158,19 +169,23 @@ func stopUnit(r Role) string { return FindUnits + "set -- " + r.unitVariable() +
 //go:embed scripts/stop.sh
 var stopSh string
 
-// CleanScript runs StopScript, and then k3s's own uninstall script. Only that script removes
-// everything that would break a later join (network, mounts, old CA files). CleanScript also
+// CleanScript runs StopScript, and then k3s's own uninstall script. CleanScript also
 // removes Cilium's interfaces and rules, the shutdown hook with its files, and the rollback copies of an
 // interrupted update. It does not remove the Node or the etcd member.
 //
 // The pods' volumes, the container images, their archives and the Node password stay where they are. Nothing is removed while
 // something is mounted below a folder that goes. Pods that still run are killed.
 func CleanScript(r Role) string {
-	return prologue + stopUnit(r) + sh.WithArgs(uninstallSh, r.Uninstall(), RuntimeUnit) + lookForFiles + "exit 0\n"
+	return prologue + stopUnit(r) + killPods + sh.WithArgs(uninstallSh, r.Uninstall()) + lookForFiles + "exit 0\n"
 }
 
 //go:embed scripts/uninstall.sh
 var uninstallSh string
+
+var killPods = sh.WithArgs(killPodsSh, RuntimeUnit)
+
+//go:embed scripts/kill-pods.sh
+var killPodsSh string
 
 // Stopped is the output of StopScript and CleanScript.
 type Stopped struct {
@@ -238,7 +253,7 @@ func readMounted(sections map[string]Section) (folders []string, reason string) 
 		}
 		folders = append(folders, folder)
 	}
-	return folders, "the uninstall script would delete files on volumes that are still mounted below the k3s folders"
+	return folders, "that would delete files on volumes that are still mounted below the k3s folders"
 }
 
 // DeleteNodeScript deletes a Node through a server, and succeeds if the Node is already gone. It

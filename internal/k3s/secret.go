@@ -29,6 +29,9 @@ func (s Secret) Reveal() string {
 	return *s.value
 }
 
+// Bytes is Reveal for a field of the protocol.
+func (s Secret) Bytes() []byte { return []byte(s.Reveal()) }
+
 // IsZero reports whether the secret is empty.
 func (s Secret) IsZero() bool { return s.value == nil }
 

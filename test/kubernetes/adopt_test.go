@@ -32,10 +32,11 @@ func TestNoRequestFailsInATakeover(t *testing.T) {
 		}},
 		{"recreate", func(c *cluster) {
 			c.rollWithoutFailure("guests recreate control-3 --yes --destroy control-3", "machineID", []string{"server-3"})
-
-			// A server that homelab creates has the addresses of all servers in its certificate.
-			added := []string{"tls-san 10.77.0.101", "tls-san 10.77.0.102", "tls-san 10.77.0.103"}
-			settings["server-3"] = slices.Compact(slices.Sorted(slices.Values(append(added, settings["server-3"]...))))
+			addServerNames(settings, "server-3")
+		}},
+		{"restore", func(c *cluster) {
+			c.restoreStoppedCluster()
+			addServerNames(settings, "server-1", "server-2")
 		}},
 	}
 
@@ -50,6 +51,61 @@ func TestNoRequestFailsInATakeover(t *testing.T) {
 			return
 		}
 	}
+}
+
+func TestRestoreNeedsNoTakeover(t *testing.T) {
+	(&cluster{t}).emptySite()
+	c := useForeignCluster(t)
+	c.deploy(application{Nodes: []string{"server-3", "worker-1"}})
+	identity := c.identity()
+	settings := c.nodeSettings()
+
+	c.adoptWithoutRestart()
+	c.restoreStoppedCluster()
+
+	addServerNames(settings, "server-1", "server-2", "server-3")
+	c.mustBeUnchanged("the cluster's identity", identity, c.identity())
+	c.mustBeUnchanged("the settings", settings, c.nodeSettings())
+}
+
+// addServerNames adds what a server gets when homelab joins it: the addresses of all servers in its certificate.
+func addServerNames(settings map[string][]string, servers ...string) {
+	added := []string{"tls-san 10.77.0.101", "tls-san 10.77.0.102", "tls-san 10.77.0.103"}
+	for _, server := range servers {
+		settings[server] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(added, settings[server]))))
+	}
+}
+
+// restoreStoppedCluster stops all servers, restores the cluster, and checks that all of it works again with the user's files.
+func (c *cluster) restoreStoppedCluster() {
+	servers := foreignVMs[:3]
+	files := c.ownFiles()
+	restore := c.snapshot()
+	if doctor := c.try("hlctl", "doctor").String(); !strings.Contains(doctor, "can be restored") {
+		c.t.Errorf("want a successful rehearsal:\n%s", doctor)
+	}
+
+	for _, vm := range servers {
+		c.mustInGuest(vm.name, "systemctl stop k3s")
+	}
+	c.hlctl(0, restore)
+
+	// A server with the wrong agent token fails only at its second start.
+	for _, vm := range slices.Concat(servers, servers) {
+		c.mustInGuest(vm.name, "systemctl restart k3s")
+	}
+	for _, url := range []string{serviceURL, "http://10.77.0.101:8090/", "http://10.77.0.104:8090/"} {
+		c.awaitAnswer(url)
+	}
+	c.mustBeUnchanged("the user's files", files, c.ownFiles())
+	c.mustInGuest("worker-1", "grep -z ^NO_PROXY=.*10.0.0.0/8 /proc/$(pgrep -x k3s-agent)/environ")
+	c.mustBeAtRest()
+}
+
+// ownFiles returns the checksums of the static pods, the registry logins and the agent token.
+func (c *cluster) ownFiles() []string {
+	const sum = "sha256sum /var/lib/rancher/k3s/agent/pod-manifests/static.yaml /etc/rancher/k3s/registries.yaml"
+	return []string{c.mustInGuest("server-1", sum+" /var/lib/rancher/k3s/server/agent-token"), c.mustInGuest("worker-1", sum)}
 }
 
 func (c *cluster) adoptWithoutRestart() {

@@ -10,8 +10,9 @@ import (
 
 const (
 	// foreignMark is a file in a site whose cluster was built without homelab.
-	foreignMark  = "foreign"
-	foreignToken = "token-of-another-tool"
+	foreignMark       = "foreign"
+	foreignToken      = "token-of-another-tool"
+	foreignAgentToken = "agent-" + foreignToken
 )
 
 // foreignVM is a VM that homelab did not create. Its address ends in its VMID.
@@ -64,7 +65,7 @@ func (c *cluster) buildForeign() {
 			}
 			return nil
 		})
-		c.must(vm.ssh("sh -eu /run/site/shared/scripts/foreign-k3s.sh " + foreignToken)...)
+		c.must(vm.ssh("sh -eu /run/site/shared/scripts/foreign-k3s.sh " + foreignToken + " " + foreignAgentToken)...)
 	}
 
 	c.script("client.sh", foreignToken)

@@ -29,6 +29,8 @@ type Desired struct {
 	// Cluster is nil if no cluster is recorded. An empty CaHash means that its cluster-init has begun
 	// and may not have ended.
 	Cluster *homelabv1.ClusterRecord
+	// Unmanaged is the last State.Unmanaged.
+	Unmanaged []records.UnmanagedNode
 	// GivenUpFor is the snapshot for whose restore the removal of the cluster has begun, or empty.
 	GivenUpFor string
 	// LastVMIDs are the VMIDs last seen on each host, including containers. They stand in for hosts

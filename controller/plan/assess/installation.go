@@ -47,16 +47,6 @@ func (st *State) settingsOf(g *Guest) (text string, complete bool) {
 	return cmp.Or(effective, file), effective != ""
 }
 
-// UnmanagedServers returns the Nodes of the servers that belong to no guest.
-func (st *State) UnmanagedServers() (all []*homelabv1.Node) {
-	for _, n := range st.Cluster.Servers() {
-		if st.GuestOfNode(n.GetName()) == nil && st.DroppedWithNode(n.GetName()) == "" {
-			all = append(all, n)
-		}
-	}
-	return all
-}
-
 // Reinstallation says how much of a guest is replaced when its k3s is installed again.
 type Reinstallation int
 
@@ -65,6 +55,20 @@ const (
 	SameDisk Reinstallation = iota // a rejoin or a restore
 	NewDisk                        // a recreation
 )
+
+// KeepsInstallation reports whether a restore or a rejoin removes only the cluster's state from the guest. An older host
+// agent uninstalls k3s.
+func (g *Guest) KeepsInstallation() bool {
+	inSpec := g.Stated != nil && g.Stated.K3s != nil
+	return inSpec && g.Host != nil && slices.Contains(g.Host.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION)
+}
+
+// LostFiles returns the user's files in k3s's folders that a new system disk would not have.
+func (g *Guest) LostFiles() []string {
+	return slices.DeleteFunc(slices.Clone(g.Look.GetK3S().GetUserFiles()), func(file string) bool {
+		return g.Stated != nil && strings.Contains(g.Stated.CloudInit, file)
+	})
+}
 
 // CheckReproducible refuses to install a node's k3s again from the Spec, if that would lose a setting that another tool gave it.
 // A recreation that has begun has passed this check.
@@ -75,8 +79,27 @@ func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason 
 		return blocker.Reason{}
 	}
 
+	switch obstacles := in.GetObstacles(); {
+	case how == NewDisk:
+		return st.checkLostSettings(g, how)
+	case len(obstacles) > 0 && !g.InTakeover():
+		return blocker.Refused("the k3s in " + g.Name + " cannot be taken over: " + strings.Join(obstacles, "; ")).With(
+			remediation.Manual("change the k3s installation in that guest accordingly"))
+	case g.KeepsInstallation(), g.Host == nil, g.Host.Obs == nil:
+		return blocker.Reason{}
+	}
+
+	lost := st.checkLostSettings(g, how)
+	if !lost.Blocks() {
+		return lost
+	}
+	return OldAgent(g.Host.Name, "to keep the k3s settings of "+g.Name).And(lost)
+}
+
+// checkLostSettings names the settings and files that a guest would lose with its installation.
+func (st *State) checkLostSettings(g *Guest, how Reinstallation) blocker.Reason {
 	text, _ := st.settingsOf(g)
-	settings := k3s.ParseValues(cmp.Or(in.GetSettingsYaml(), text))
+	settings := k3s.ParseValues(cmp.Or(g.Installation().GetSettingsYaml(), text))
 	lines := slices.Concat(st.missingConfig(g, settings), st.missingOfNode(g, settings), st.missingFiles(g))
 	inexpressible := st.inexpressible(g, settings, how)
 
@@ -86,9 +109,11 @@ func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason 
 			st.Edit("k3s", "add these keys to the Spec").Then(remediation.Apply))
 	}
 	if len(inexpressible) > 0 {
-		f.Refuse("the Spec cannot reproduce the k3s in %s:\n  %s", g.Name, strings.Join(inexpressible, "\n  ")).Offer(
-			remediation.Manual("remove these settings from k3s's files in the guest, and add them again afterwards"),
-			remediation.Delete.To("or, to delete the guest and lose these settings", g.Name).Then(remediation.Apply))
+		refusal := f.Refuse("the Spec cannot reproduce the k3s in %s:\n  %s", g.Name, strings.Join(inexpressible, "\n  "))
+		refusal.Offer(remediation.Manual("remove these settings from k3s's files in the guest, and add them again afterwards"))
+		if isOnlyServer := g.HoldsCluster() && len(st.Quorum.Voters) == 1; how == NewDisk && !isOnlyServer {
+			refusal.Offer(remediation.Delete.To("or, to delete the guest and lose these settings", g.Name).Then(remediation.Apply))
+		}
 	}
 	return f.Reason()
 }
@@ -133,6 +158,12 @@ func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
 	known := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.ConfigOf(m)}.TLSSAN()
 	for _, s := range st.Servers {
 		known = append(known, s.Stated.NICs[0].Address.Addr().String())
+	}
+	for _, other := range st.Guests {
+		known = append(known, other.Addresses()...)
+	}
+	for _, n := range st.Unmanaged {
+		known = append(known, n.Address)
 	}
 	for _, n := range st.Cluster.Nodes {
 		known = append(known, n.GetAddress())

@@ -85,7 +85,8 @@ func (op *Operation) InWindow() bool {
 
 // Inspection holds what agents read only on request. A machine that was not inspected has no entry.
 type Inspection struct {
-	// K3s has the k3s of VMs that are not adopted yet, by the name of their entry in the Spec.
+	// K3s has the k3s of VMs that are not adopted yet, by the name of their entry in the Spec. For a restore, it has
+	// that of unmanaged servers, by their names.
 	K3s    map[string]*homelabv1.K3SLook
 	Guests map[string]*homelabv1.Packages
 	Hosts  map[string]*homelabv1.HostInspection

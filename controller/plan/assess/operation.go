@@ -90,7 +90,8 @@ type Operation struct {
 	// even if the cluster stops until the host is back.
 	Migrate       bool `json:"migrate,omitempty"`
 	WithoutQuorum bool `json:"withoutQuorum,omitempty"`
-	// Despite names the storages whose server a drain may stop under running VMs.
+	// Despite names the storages whose server a drain may stop under running VMs. For a restore, it names the
+	// unmanaged servers that count as stopped.
 	Despite []string `json:"despite,omitempty"`
 	// DataDisks makes OpDestroy destroy data disks too.
 	DataDisks bool `json:"dataDisks,omitempty"`

@@ -84,8 +84,16 @@ func (q *Quorum) Running(starts Starts) cluster.Tally {
 	return t
 }
 
-// Count counts the voters that do not run or do not work.
+// Count counts the voters that do not run or do not work. An unmanaged voter is either off or unseen.
 func (q *Quorum) Count() (off, failed, unseen int) {
+	for _, v := range q.st.UnmanagedVoters() {
+		if fact.IsNo(v.Runs) {
+			off++
+		} else {
+			unseen++
+		}
+	}
+
 	for _, g := range q.Voters {
 		switch c := g.Condition; {
 		case g.Host == nil || g.Host.Obs == nil:
@@ -230,7 +238,7 @@ func (g *Guest) wiped() bool {
 func (q *Quorum) clusterLost() string {
 	st := q.st
 	ours := st.Spec.K3s != nil && !st.JoinsExisting() && st.Desired.Cluster.GetCaHash() != ""
-	if !ours || st.Cluster.Answers() || len(st.UnseenHosts()) > 0 {
+	if !ours || st.Cluster.Answers() || len(st.UnseenHosts())+len(st.UnmanagedVoters()) > 0 {
 		return ""
 	}
 	switch _, t := q.Survivors(func(*Guest) bool { return false }); {

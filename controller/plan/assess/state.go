@@ -55,10 +55,12 @@ type State struct {
 	InRecreation *Guest
 	Guests       []*Guest // the Spec's guests, sorted by name
 	Servers      []*Guest // the Guests that are to be servers of the cluster
-	Work         PendingWork
-	Quorum       *Quorum
-	Images       *Images
-	Failures     Failures
+	// Unmanaged are the nodes that are no guests: as the cluster describes them, or else as it last did.
+	Unmanaged []records.UnmanagedNode
+	Work      PendingWork
+	Quorum    *Quorum
+	Images    *Images
+	Failures  Failures
 	// UnhealthyMembers are the members on enabled hosts that have joined and are not healthy now.
 	UnhealthyMembers []*Guest
 	Kept             []KeptDisk // sorted by guest, oldest first
@@ -117,6 +119,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	assignVMIDs(st, taken)
 	st.capacity = claimCapacity(st, newVMIDPool(st, taken))
 
+	st.Unmanaged = findUnmanaged(st)
 	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
 	st.Cluster.Datastore = cmp.Or(st.Cluster.Datastore, st.Quorum.recordedDatastore())
 	st.InRecreation = serverInRecreation(st)

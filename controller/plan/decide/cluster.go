@@ -6,16 +6,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // initCluster creates the cluster on the first server that can do it. It returns that server, or why there is none.
@@ -189,142 +186,6 @@ func oldClusterInTheWay(p *planner) bool {
 	return p.ClusterExists || p.InRecreation != nil || begunElsewhere || slices.ContainsFunc(p.guests, hasData)
 }
 
-// restore gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
-func restore(p *planner, op assess.Operation) {
-	snap := op.Snapshot
-	outside := func(g *assess.Guest) bool { return g.Want.IsMember() && !g.Record.Joined }
-	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
-	ofRecreation := p.InRecreation != nil && p.UnfinishedRestore() == snap.GetName()
-	if p.Desired.GivenUpFor == "" && (inSecondPart || ofRecreation) {
-		p.noteFleet(blocker.Info("the restore of " + snap.GetName() + " was interrupted and is resumed"))
-		return
-	}
-
-	if reason := cmp.Or(p.Cluster.CheckEtcd("a restore"), checkRestore(p, snap)); reason.Blocks() {
-		p.noteFleet(reason)
-		return
-	}
-	if p.Desired.GivenUpFor == "" && p.Cluster.Answers() && !snapshot(p, "of the cluster as it is now, so that you can undo the restore") {
-		return
-	}
-
-	at := snap.GetAt().AsTime()
-	p.noteFleet(blocker.Warning(fmt.Sprintf("the cluster is restored to etcd snapshot %s (taken %s, %s ago)\nchanges in Kubernetes since then are lost\nall pods are stopped; files in persistent volumes are not changed",
-		snap.GetName(), at.In(p.Now.Location()).Format("2006-01-02 15:04"), human.Span(p.Now.Sub(at)))))
-	if had := snap.GetK3SVersion(); had != "" && had != p.Spec.K3s.Version {
-		p.noteFleet(blocker.Info(fmt.Sprintf("the snapshot is from k3s %s, and the cluster will run the Spec's version %s, which is compatible\nto run %[1]s instead, first set k3s.version to %[1]s (%[3]s)",
-			had, p.Spec.K3s.Version, p.At("k3s.version"))))
-	}
-
-	warnOfDroppedClaims(p, snap)
-	warnOfOtherCluster(p, op)
-	warnOfAbsentQuorum(p)
-	giveUpCluster(p)
-}
-
-// warnOfOtherCluster warns of a snapshot that is not of the Spec's cluster. If another Spec still has its cluster, a person
-// must type that name too.
-func warnOfOtherCluster(p *planner, op assess.Operation) {
-	snap := op.Snapshot
-	text := "this snapshot belongs to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server")
-	var ways []remediation.Way
-	switch {
-	case op.OtherSpec != "":
-		text += fmt.Sprintf(" of Spec %s, whose cluster still exists\n%s loses its own data, and becomes a copy of %[1]s, with the same keys and workloads", op.OtherSpec, p.Spec.Name)
-		ways = append(ways, remediation.Restore.To("to restore "+op.OtherSpec+" itself instead", snap.GetName()).ForSpec(op.OtherSpec))
-		p.confirm(op.OtherSpec)
-	case snap.GetCluster() == "" && p.Desired.OfOthers[snap.GetGuest()]:
-		text += ", a guest of another Spec"
-	case !op.OtherCluster:
-		return
-	case snap.GetCluster() == "":
-		text = "this snapshot may belong to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server") +
-			", and the host agent is too old to identify the cluster"
-		ways = append(ways, remediation.UpgradeHosts.To("to upgrade the host agent"))
-	case snap.GetSpec() == p.Spec.Name:
-		text += ", in a cluster that " + p.Spec.Name + " had before"
-	case snap.GetSpec() != "":
-		text += " of Spec " + snap.GetSpec() + ", and this Spec is " + p.Spec.Name
-	}
-
-	warning := blocker.Warning(text).With(ways...)
-	warning.Cause = homelabv1.Cause_CAUSE_OTHER_CLUSTER
-	p.noteFleet(warning)
-}
-
-// warnOfAbsentQuorum warns if the servers that miss a restore can form the old cluster again. If that cluster came from
-// a restore on the same server, both have the same id in etcd, and its leader overwrites the restored data.
-func warnOfAbsentQuorum(p *planner) {
-	var absent []string
-	for _, s := range p.Quorum.Voters {
-		if s.Situation == assess.HostDisabled {
-			absent = append(absent, s.Name)
-		}
-	}
-	if len(absent) > 0 && (cluster.Tally{Voters: len(p.Quorum.Voters), Up: len(absent)}).Holds() {
-		p.noteFleet(blocker.Warning(strings.Join(absent, ", ") + " still have the old cluster's data, and can overwrite the restored cluster if they run at the same time").With(
-			remediation.Manual("if their hosts return, power them on one at a time").FollowedBy(remediation.Apply.To("and after each host"))))
-	}
-}
-
-// checkRestore returns why the cluster must not go back to a snapshot.
-func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
-	if p.Spec.K3s == nil {
-		return blocker.Refused("the Spec has no k3s section")
-	}
-
-	had, err := k3s.ParseVersion(snap.GetK3SVersion())
-	want, err2 := k3s.ParseVersion(p.Spec.K3s.Version)
-	sameOrNextMinor := had.Major == want.Major && want.Minor >= had.Minor && want.Minor <= had.Minor+1
-	olderEtcd := had.HasEtcd36() && !want.HasEtcd36()
-	if err == nil && err2 == nil && (!sameOrNextMinor || olderEtcd) {
-		return blocker.Refused(fmt.Sprintf("the snapshot is from k3s %s, and %s cannot read its data", had, want)).With(p.Set("first ", "k3s.version", had.String()))
-	}
-	if err == nil && want.HasEtcd37() && !had.ReadyForEtcd37() {
-		text := fmt.Sprintf("the snapshot is from k3s %s, but %s has etcd 3.7, which requires data from etcd 3.6.11 or later", had, want)
-		return blocker.Refused(text).With(p.Set("first ", "k3s.version", k3s.Etcd37Bridge.String()))
-	}
-
-	if reason := refuseUnlikeSnapshot(p, snap); reason.Blocks() {
-		return reason
-	}
-
-	var f blocker.Reasons
-	for _, g := range p.guests {
-		if !givenUp(p, g) && !nothingToWipe(g) {
-			f.Add(cmp.Or(p.CheckDeclared(g), p.CheckReproducible(g, assess.SameDisk)))
-		}
-	}
-	for _, n := range p.UnmanagedServers() {
-		if fact.IsYes(n.GetReady()) && !p.JoinsExisting() {
-			f.Refuse("the server %s is not a guest of the Spec, and would keep the old cluster running", n.GetName()).Offer(remediation.Manual("adopt that server, or stop k3s on it"))
-		}
-	}
-	if reason := f.Reason(); reason.Blocks() {
-		return reason
-	}
-	return checkGiveUp(p)
-}
-
-// refuseUnlikeSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
-// those were, unless the snapshot is older than their cluster.
-func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.Reason) {
-	if created, err := time.Parse(time.RFC3339, p.Desired.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
-		return reason
-	}
-	for _, s := range p.servers {
-		differ, known := p.Drift(s).Critical(s.Want.K3s)
-		switch i := slices.IndexFunc(differ, func(d k3s.Setting) bool { return k3s.WhyFixed(d.Key) != "" }); {
-		case !known:
-		case i < 0:
-			return blocker.Reason{}
-		default:
-			reason = refuseSetting(p, comparedServer{name: s.Name}, differ[i])
-		}
-	}
-	return reason
-}
-
 // A restore and a new cluster both begin by giving up the present cluster. The next plan then creates the new one.
 
 // givenUp reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
@@ -425,7 +286,7 @@ func checkStartOver(p *planner) blocker.Reason {
 	return reason.After("no cluster could be started afterwards: ")
 }
 
-// giveUpCluster removes k3s from all members, because their data would keep a new cluster from starting. Before that,
+// giveUpCluster removes the cluster's state from all members, because it would keep a new cluster from starting. Before that,
 // it checks that k3s can be installed again in each.
 func giveUpCluster(p *planner) {
 	p.result.ForgetsCluster = true
@@ -440,7 +301,7 @@ func giveUpCluster(p *planner) {
 		}
 
 		if reason := checkWipe(p, g); reason.Blocks() {
-			p.note(g, reason.As(blocker.Warning).After("the old cluster's k3s cannot be removed from this guest: ").With(remediation.Recreate.To("afterwards", g.Name)))
+			p.note(g, reason.As(blocker.Warning).After("the old cluster's k3s cannot be removed from this guest: ").With(remediation.Apply.To("to rejoin the guest afterwards")))
 			continue
 		}
 		wipe(p, g)
@@ -457,7 +318,8 @@ func giveUpCluster(p *planner) {
 func nothingToWipe(g *assess.Guest) bool {
 	k := g.Look.GetK3S()
 	staysOff := g.Situation == assess.Stopped && g.Want.Standby()
-	return staysOff || assess.LacksK3s(k)
+	hasOwnUnit := k.GetInstallation() != nil && g.KeepsInstallation() // a join would overwrite its settings
+	return staysOff || (assess.LacksK3s(k) && !hasOwnUnit)
 }
 
 // checkWipe returns why the old cluster's k3s cannot be removed from a guest.

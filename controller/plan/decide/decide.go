@@ -12,11 +12,11 @@
 // Start with decide.go, which lists the operations, and apply.go, which lists the rules of an apply by priority.
 // Each other file has the rules, operations and checks of one subject:
 //
-//   - All rules: decision, ledger, safety, gate, recheck, notes.
+//   - All rules: decision, ledger, safety, gate, recovery, recheck, notes.
 //   - The life of a VM: create, adopt, power, restart, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets.
-//   - k3s: cluster (creating, restoring and giving it up), join, leave, nodes, k3supdate, etcd.
+//   - k3s: cluster (creating it and giving it up), restore, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
 package decide
 
@@ -94,6 +94,7 @@ func All(st *assess.State) Result {
 			mountNow(p, g)
 		}
 		mountAtBoot(p, g)
+		deferChanges(p, g)
 	}
 
 	uncordonOnlyServer(p)
@@ -102,6 +103,7 @@ func All(st *assess.State) Result {
 
 	noteNodeSettings(p)
 	warnOfDeletes(p)
+	warnOfLostFiles(p)
 	warnOfOverrides(p)
 	warnOfLastingBlocks(p)
 	warnOfMemory(p)

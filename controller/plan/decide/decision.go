@@ -32,9 +32,21 @@ type Decision struct {
 	Pods *PodEnd
 	// Safety is set by the ledger if the decision takes something down.
 	Safety *homelabv1.SafetyCheck
+	// Recovery is set for the changes of a node that the plan brings back.
+	Recovery RecoveryOrder
 	Startup
 	Details
 }
+
+// RecoveryOrder says when a change is made, compared with the recovery of its guest. The failure of either does not hold up
+// the other, unless the change is one of an address.
+type RecoveryOrder int
+
+// The orders.
+const (
+	BeforeRecovery RecoveryOrder = iota + 1
+	AfterRecovery
+)
 
 // Outcome returns the guest as it is after the decision.
 func (d *Decision) Outcome() *assess.Guest { return cmp.Or(d.Becomes, d.Guest) }
@@ -80,7 +92,7 @@ const (
 	Expel      // remove the Node and the etcd member of a VM that is gone
 	Clean      // remove the k3s of an old system disk
 	Wipe       // stop the k3s and the applications of a cluster that is given up
-	Uninstall  // remove that k3s
+	Uninstall  // remove that cluster's state
 	SetAside   // remove the k3s of a guest whose data the cluster cannot use
 	RestartK3s
 	Update // change settings of k3s that need no restart
@@ -167,6 +179,11 @@ func (d *Decision) TakesTurn() bool {
 	default:
 		return false
 	}
+}
+
+// IsEmpty reports whether all that the decision would change was deferred until after a recovery.
+func (d *Decision) IsEmpty() bool {
+	return (d.Kind == Change || d.Kind == Mount) && len(d.Changes)+len(d.Mounts) == 0 && d.Offline == nil
 }
 
 // Shrinks reports whether the decision deletes a guest as part of an apply.

@@ -44,6 +44,7 @@ func joinMembers(p *planner, needs needs) {
 	}
 
 	if !p.ClusterExists {
+		members = withSurvivorsFirst(p, members)
 		if first, reason := initCluster(p, members); first == nil {
 			for _, g := range members {
 				if !p.leftAlone(g) || p.acts(g) {
@@ -436,12 +437,16 @@ func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Reason{}
 	}
 
+	own, _ := p.Drift(g).Critical(next.K3s)
+	keeps := keepsOwnSettings(p, g) && !p.Desired.Operation.Recreates()
+
 	var reason blocker.Reason
 	for _, s := range compareServers(p, g) {
 		differ := slices.DeleteFunc(s.differ, func(d k3s.Setting) bool {
 			// A cluster that another tool built has its own range, and its workers need not know it.
 			concernsAgents := d.Key == "cluster-cidr" && (!s.foreign || d.To != "" || strings.Contains(d.From, ":"))
-			return !next.IsServer() && !concernsAgents
+			hasItToo := keeps && isOwnSetting(g, d) && slices.Contains(own, d)
+			return hasItToo || (!next.IsServer() && !concernsAgents)
 		})
 		if len(differ) == 0 {
 			return blocker.Reason{}
@@ -449,6 +454,16 @@ func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 		reason = cmp.Or(reason, refuseSetting(p, s, differ[0]))
 	}
 	return reason
+}
+
+// keepsOwnSettings reports whether a guest joins again with the settings that another tool gave it.
+func keepsOwnSettings(p *planner, g *assess.Guest) bool {
+	return g.Adopted() && g.KeepsInstallation() && !givenUp(p, g)
+}
+
+// isOwnSetting reports whether a guest differs from the Spec by a setting that no Spec has given it.
+func isOwnSetting(g *assess.Guest, d k3s.Setting) bool {
+	return d.To == "" && g.Record.K3s[d.Key] == ""
 }
 
 // comparedServer is a server with the shared settings in which it differs from the Spec after this plan.

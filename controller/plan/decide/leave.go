@@ -252,7 +252,7 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// rejoinGuest takes a guest out of the cluster, reinstalls its k3s, and joins it as a new member.
+// rejoinGuest takes a guest out of the cluster, removes the cluster's state from it, and joins it as a new member.
 func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Want.K3s == nil || p.Spec.K3s == nil {
 		return blocker.Refused("the guest is not a cluster node in the Spec")
@@ -265,7 +265,7 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	switch {
 	case g.Situation != assess.Booted:
-		f.Refuse("the guest is unreachable%s", blocker.Because(g.Look.GetBooted())).Offer(remediation.Recreate.To("to recreate it", g.Name))
+		f.Refuse("the guest is unreachable%s", blocker.Because(g.Look.GetBooted())).Offer(ToWake("to start it", g), remediation.Recreate.To("or, to recreate it", g.Name))
 	case !g.Want.IsMember():
 		f.Refuse("the Spec says state: stopped, so the guest is not in the cluster")
 	}

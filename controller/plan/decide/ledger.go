@@ -34,7 +34,12 @@ func newLedger(st *assess.State) *ledger {
 		hosts: st.Fleet.Hosts, byGuest: map[string][]*Decision{}, shared: map[string]*Decision{},
 	}
 	for _, g := range st.Guests {
-		if g.Target != nil && l.policy.omits(SpecChanged) {
+		switch {
+		case g.Target == nil:
+		case l.policy.omits(SpecChanged):
+			l.replace(assess.MovingTo(g, nil))
+		case st.Desired.Operation == nil && awaitsRejoin(st, g):
+			l.note(g, untilRejoined("the move to "+g.Target.Name))
 			l.replace(assess.MovingTo(g, nil))
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -32,7 +31,7 @@ func mountNow(p *planner, g *assess.Guest) {
 		return
 	}
 
-	changes = afterComeback(p, g, withDisks(p, g, changes, false), true)
+	changes = postponeNewMounts(p, g, withDisks(p, g, changes, false), true)
 	if len(changes) == 0 {
 		return
 	}
@@ -85,24 +84,6 @@ func leaveMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 	}
 }
 
-// afterComeback drops the changes that would stand between a member whose k3s was removed and its cluster: only the guest
-// can see whether a disk can be mounted. The member goes on with the mounts that it had, unless one of those has failed.
-func afterComeback(p *planner, g *assess.Guest, changes []*homelabv1.Change, tell bool) []*homelabv1.Change {
-	lostCluster := !g.Record.Joined && (g.Record.GivenUp || p.Desired.Cluster.GetRestoring() != "")
-	wasMember := g.Want.IsMember() && g.VM != nil && !g.NeverJoined()
-	if comesBack := lostCluster || p.Desired.Operation.Is(assess.OpRejoin); !wasMember || !comesBack {
-		return changes
-	}
-	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
-		waits := c.GetTo() != "" && c.GetFrom() != c.GetTo() && !g.Disks().MountFailed(slot)
-		if waits && tell {
-			p.note(g, blocker.Info(action.ChangeText(c)+" is postponed until the node has rejoined the cluster").With(thenApply))
-		}
-		return waits
-	})
-}
-
 // refuseUnmounted refuses to give up a cluster while k3s could not start again in a server.
 func refuseUnmounted(g *assess.Guest) blocker.Reason {
 	for _, m := range g.Look.GetMounts() {
@@ -135,7 +116,7 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	default:
 		// A new data disk has no file system.
 		changes = ds.MountChanges(ds.Mounts(), func(slot string) bool { return !ds.Has(slot) })
-		changes = afterComeback(p, g, withDisks(p, g, allowedMounts(p, g, changes), true), g.Situation != assess.Booted)
+		changes = postponeNewMounts(p, g, withDisks(p, g, allowedMounts(p, g, changes), true), g.Situation != assess.Booted)
 		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return leftToMove(p, g, c) })
 	}
 	if now := p.last(g, func(d *Decision) bool { return d.Kind == Mount }); now != nil {

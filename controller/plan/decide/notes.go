@@ -279,3 +279,16 @@ func asked(p *planner) remediation.Way {
 	}
 	return remediation.Apply.To("")
 }
+
+// warnOfLostFiles names the user's files that a recreation leaves on the old disk. For a k3s that another tool has installed,
+// CheckReproducible refuses such a recreation.
+func warnOfLostFiles(p *planner) {
+	for _, d := range p.result.Decisions {
+		if d.Kind != Recreate || d.Blocked.Blocks() || d.Guest.Installation() != nil {
+			continue
+		}
+		if files := d.Guest.LostFiles(); len(files) > 0 {
+			p.note(d.Guest, blocker.Warning("the new VM will not have these files, unless you add them to cloudInit.write_files:\n  "+strings.Join(files, "\n  ")))
+		}
+	}
+}

@@ -132,6 +132,8 @@ func pastOnlyServer(p *planner, g *assess.Guest) remediation.Way {
 	switch op := p.Desired.Operation; {
 	case op.Deletes(), p.Deletes(g.Name):
 		return remediation.Destroy.To("to destroy all guests")
+	case op.Is(assess.OpRejoin):
+		return ToWake("to restart the server with its data", g)
 	case op == nil && g.Target == nil && isOnlyServer(p, g):
 		return remediation.Recreate.To("to recreate it from an etcd snapshot (Kubernetes is down meanwhile)", g.Name)
 	}

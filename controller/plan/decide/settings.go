@@ -190,9 +190,14 @@ func pendingRestart(p *planner, g *assess.Guest) string {
 // postponeRestart notes it if a running guest is not restarted for a setting, and reports whether that is so.
 func postponeRestart(p *planner, g *assess.Guest, reason string) bool {
 	obstacle := p.policy.postpones(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
-	if !obstacle.Blocks() && g.NotStopped() && g.Want.Standby() {
+	switch {
+	case obstacle.Blocks(), !g.NotStopped():
+	case g.Want.Standby():
 		obstacle = blocker.Info(reason + ", but the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name))
+	case awaitsRejoin(p.State, g) && !hasOtherAddress(g):
+		obstacle = untilRejoined(reason + ", which")
 	}
+
 	if obstacle.Blocks() {
 		p.note(g, obstacle)
 	}

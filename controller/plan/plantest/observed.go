@@ -63,6 +63,9 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, InstallsPackages: true, KeepsDisks: true, MovesUnusedDisks: true,
 		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, BootId: h.bootID(),
 	}
+	if !h.OldAgent {
+		o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION}
+	}
 	if h.Lost {
 		o.Quorate = No("1 of 2 votes")
 	}
@@ -203,7 +206,7 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	active := vm.Active && !vm.K3sRuined && quorum // the systemd unit becomes active only with a quorum
 	k := &homelabv1.K3SLook{
 		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
-		ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
+		Installation: vm.Installation, ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
 	}
 	if vm.Data && !vm.Active && !vm.K3sRuined {
 		unit := map[bool]*homelabv1.Fact{false: k.GetServerActive(), true: k.GetAgentActive()}[vm.Agent]

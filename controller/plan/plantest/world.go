@@ -60,6 +60,7 @@ type World struct {
 type Host struct {
 	System
 	Ceph            bool
+	OldAgent        bool   // its agent has no capabilities
 	StaysOff        bool   // it does not come back from a reboot
 	Name, Node, PVE string // PVE is its PVE cluster; empty for none
 	Off, AgentGone  bool
@@ -128,6 +129,8 @@ type VM struct {
 	Network map[string]string
 	// Unused are data volumes that were detached from it and that it still holds, by slot (unused0).
 	Unused map[string]string
+	// Installation is the k3s that another tool has installed, or nil.
+	Installation *homelabv1.K3SInstallation
 	// Plugged are the slots with a volume of another VMID, as the Proxmox CSI plugin attaches them.
 	Plugged []string
 }

@@ -38,6 +38,7 @@ const (
 	joinServer
 	label
 	uncordon
+	afterRecovery
 	workloads
 	finish
 	shrinking // after all other work, so that the pods of a deleted guest find the new and the repaired members
@@ -72,6 +73,8 @@ var phases = map[decide.Kind]phase{
 
 func phaseOf(d *decide.Decision) phase {
 	switch k := d.Kind; {
+	case d.Recovery == decide.AfterRecovery:
+		return afterRecovery
 	case k == decide.Soak && d.Precedes == decide.Recreate:
 		return soakBeforeRecreation
 	case k == decide.Soak:
@@ -106,7 +109,7 @@ func mayGoFirst(d *decide.Decision) bool {
 func byPhase(decisions []*decide.Decision) []*decide.Decision {
 	var sorted [protection + 1][]*decide.Decision
 	for _, d := range decisions {
-		if !d.Blocked.Blocks() {
+		if !d.Blocked.Blocks() && !d.IsEmpty() {
 			sorted[phaseOf(d)] = append(sorted[phaseOf(d)], d)
 		}
 	}

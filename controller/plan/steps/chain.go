@@ -1,7 +1,10 @@
 package steps
 
 import (
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/rollout"
@@ -44,9 +47,30 @@ func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
 func (c *chain) next(s *homelabv1.Step) *homelabv1.Step {
 	if last := c.builder.last[s.GetGuest()]; last != "" {
 		s.After = []string{last}
+		s.Despite = c.toleratedFailures(last)
 	}
 	c.builder.last[s.GetGuest()] = c.add(s).GetId()
 	return s
+}
+
+// toleratedFailures returns the steps despite whose failure the step after last runs; see decide.RecoveryOrder.
+func (c *chain) toleratedFailures(last string) (ids []string) {
+	b := c.builder
+	if c.Kind == decide.Change && c.Recovery == decide.AfterRecovery { // the change may be the cure
+		for _, e := range b.entries {
+			if e.step.GetGuest() == c.guest.Name {
+				ids = append(ids, e.step.GetId())
+			}
+		}
+		return ids
+	}
+
+	before := b.entries[b.added[last]]
+	changesAddress := slices.ContainsFunc(before.step.GetChanges(), func(c *homelabv1.Change) bool { return change.IsAddress(c.GetSetting()) })
+	if before.recovery == decide.BeforeRecovery && before.step.GetAction() == homelabv1.Action_ACTION_CHANGE && !changesAddress {
+		return []string{last}
+	}
+	return nil
 }
 
 // draft returns a step for the guest that the host runs. It is not added yet.

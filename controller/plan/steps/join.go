@@ -17,9 +17,9 @@ func join(c *chain) {
 	c.step(homelabv1.Action_ACTION_JOIN, reason+c.Joining.Detail)
 }
 
-// cleanOldDisk removes the k3s of an old system disk before its server joins, so that etcd never starts with old data.
+// cleanOldDisk removes the cluster's state from an old system disk before its server joins, so that etcd never starts with old data.
 func cleanOldDisk(c *chain) {
-	c.step(homelabv1.Action_ACTION_CLEAN, "k3s on the old disk has outdated cluster data; volumes and container images are kept")
+	removeState(c, "k3s on the old disk has outdated cluster data")
 }
 
 func label(c *chain) {

@@ -59,7 +59,8 @@ func halt(c *chain, reason string) {
 	c.step(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.First
 }
 
-// remove takes a guest out of the cluster and keeps its VM. If the guest has booted, its k3s is uninstalled.
+// remove takes a guest out of the cluster and keeps its VM. If the guest has booted and does not rejoin, its k3s is
+// uninstalled.
 func remove(c *chain) {
 	booted := c.guest.Situation == assess.Booted
 	snapshotBeforeLeaving(c)
@@ -68,7 +69,9 @@ func remove(c *chain) {
 			halt(c, "k3s must be stopped first, or the node would join again")
 		}
 	})
-	if booted {
+	if booted && c.Rejoin != "" {
+		removeState(c, "the node joins as a new one")
+	} else if booted {
 		c.step(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled from the guest; volumes and container images are kept")
 	}
 	comeBack(c)
@@ -82,7 +85,7 @@ func wipe(c *chain) {
 }
 
 func uninstall(c *chain) {
-	cleanOldCluster(c, "the current cluster is replaced; volumes and container images are kept").KeepsData = true
+	cleanOldCluster(c, "the current cluster is replaced").KeepsData = true
 }
 
 // setAside removes the k3s of a stray, and what the cluster still has under its name.
@@ -99,13 +102,30 @@ func setAside(c *chain) {
 	for _, s := range c.steps[first:] {
 		s.KeepsData = true
 	}
-	cleanOldCluster(c, "volumes and container images are kept").KeepsData = c.guest.Want.IsServer()
+	cleanOldCluster(c, "the node joins as a new one").KeepsData = c.guest.Want.IsServer()
 }
 
-// cleanOldCluster removes k3s, and says where the data of a server goes.
+// cleanOldCluster is removeState, and says where the data of a server goes.
 func cleanOldCluster(c *chain, reason string) *homelabv1.Step {
+	s := removeState(c, reason)
 	if c.guest.Want.IsServer() {
-		reason += ", and the cluster's data is moved to " + k3s.OldServerDir
+		s.Reason += ", and the cluster's data is moved to " + k3s.OldServerDir
 	}
-	return c.step(homelabv1.Action_ACTION_CLEAN, reason)
+	return s
+}
+
+// removeState removes the cluster's state from a guest that joins again.
+func removeState(c *chain, reason string) *homelabv1.Step {
+	kept := "volumes and container images are kept"
+	if c.guest.KeepsInstallation() {
+		kept = "settings, your own files, " + kept
+	}
+	s := c.step(homelabv1.Action_ACTION_CLEAN, reason+"; "+kept)
+	s.KeepsInstallation = c.guest.KeepsInstallation()
+	return s
+}
+
+// checkInstall checks that a guest can get the Spec's k3s.
+func checkInstall(c *chain) {
+	c.step(homelabv1.Action_ACTION_CHECK, c.Reason).KeepsInstallation = c.guest.KeepsInstallation()
 }

@@ -1,6 +1,8 @@
 package steps
 
 import (
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -63,7 +65,7 @@ func despiteLiveChanges(c *chain) {
 		return
 	}
 	for _, s := range c.builder.changes[c.guest.Name] {
-		if action.LiveOnly(s.GetChanges()) {
+		if action.LiveOnly(s.GetChanges()) && !slices.Contains(c.steps[0].GetDespite(), s.GetId()) {
 			c.steps[0].Despite = append(c.steps[0].Despite, s.GetId())
 		}
 	}

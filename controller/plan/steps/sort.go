@@ -7,6 +7,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/rollout"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -17,10 +18,11 @@ type entry struct {
 	step                 *homelabv1.Step
 	added                int // how many steps were added before it
 	urgency, order, rank int
+	recovery             decide.RecoveryOrder
 }
 
 func newEntry(s *homelabv1.Step, t *rollout.Task, added int) entry {
-	e := entry{step: s, added: added, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED)}
+	e := entry{step: s, added: added, recovery: t.Recovery, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED)}
 	if t.Urgent && action.Of(s.GetAction()).Starts {
 		e.urgency = 0
 	}

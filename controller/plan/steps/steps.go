@@ -37,6 +37,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Reset:      wake(homelabv1.Action_ACTION_RESET),
 	decide.RestartK3s: wake(homelabv1.Action_ACTION_RESTART),
 
+	decide.Check:         checkInstall,
 	decide.Join:          join,
 	decide.Remove:        remove,
 	decide.Expel:         func(c *chain) { leave(c, func() {}) },
@@ -77,7 +78,6 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Adopt:      oneStep(homelabv1.Action_ACTION_ADOPT),
 	decide.Boot:       awaitBoot,
 	decide.Stop:       func(c *chain) { c.step(homelabv1.Action_ACTION_STOP, c.Reason).PausesCluster = c.PausesCluster },
-	decide.Check:      oneStep(homelabv1.Action_ACTION_CHECK),
 	decide.Disarm:     oneStep(homelabv1.Action_ACTION_DISARM),
 	decide.Init:       oneStep(homelabv1.Action_ACTION_INIT),
 	decide.Restore:    oneStep(homelabv1.Action_ACTION_RESTORE),

@@ -1018,7 +1018,7 @@ func (x *MemberRef) GetNeeded() int32 {
 	return 0
 }
 
-// Snapshot is an etcd snapshot on a host. The server token, which a restore needs, is stored beside it.
+// Snapshot is an etcd snapshot on a host. The tokens that a restore needs are stored beside it.
 type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its file name.
@@ -1405,7 +1405,12 @@ type K3SWant struct {
 	// The https address of k3s's releases, if the Spec names one. Empty: the install script decides.
 	Releases string `protobuf:"bytes,16,opt,name=releases,proto3" json:"releases,omitempty"`
 	// The files of the release that the host has for the guest. Unset from an older controller.
-	Release       *K3SRelease `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"`
+	Release *K3SRelease `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"`
+	// The keys of config.yaml that the node got from a Spec. A node that keeps its installation loses those that the Spec
+	// no longer has.
+	AppliedKeys []string `protobuf:"bytes,750,rep,name=applied_keys,json=appliedKeys,proto3" json:"applied_keys,omitempty"`
+	// The same for labels, key=value.
+	AppliedLabels []string `protobuf:"bytes,751,rep,name=applied_labels,json=appliedLabels,proto3" json:"applied_labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1562,6 +1567,20 @@ func (x *K3SWant) GetReleases() string {
 func (x *K3SWant) GetRelease() *K3SRelease {
 	if x != nil {
 		return x.Release
+	}
+	return nil
+}
+
+func (x *K3SWant) GetAppliedKeys() []string {
+	if x != nil {
+		return x.AppliedKeys
+	}
+	return nil
+}
+
+func (x *K3SWant) GetAppliedLabels() []string {
+	if x != nil {
+		return x.AppliedLabels
 	}
 	return nil
 }
@@ -1729,7 +1748,7 @@ type K3SInstallation struct {
 	// The names of the settings and variables that are omitted because they hold secrets, sorted. The join tokens are
 	// not listed.
 	Secrets []string `protobuf:"bytes,10,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// The files of the guest that the settings refer to, and the templates of containerd's configuration, sorted.
+	// The files of the guest that the settings refer to, and the user's files in k3s's data directory, sorted.
 	Files []string `protobuf:"bytes,11,rep,name=files,proto3" json:"files,omitempty"`
 	// Why the installation cannot be taken over; empty when it can.
 	Obstacles     []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
@@ -1965,7 +1984,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x17.homelab.v1.RestorationR\vrestoration\x12\x1c\n" +
 	"\trestoring\x18\v \x01(\tR\trestoring\x12\x0e\n" +
 	"\x02id\x18F \x01(\tR\x02id\x12\x14\n" +
-	"\x05stale\x18Z \x01(\bR\x05stale\"\x98\x04\n" +
+	"\x05stale\x18Z \x01(\bR\x05stale\"\xe4\x04\n" +
 	"\aK3sWant\x12$\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12!\n" +
@@ -1987,7 +2006,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aservers\x18\x0f \x03(\tR\aservers\x12\x19\n" +
 	"\btoken_id\x182 \x01(\tR\atokenId\x12\x1a\n" +
 	"\breleases\x18\x10 \x01(\tR\breleases\x120\n" +
-	"\arelease\x18\x11 \x01(\v2\x16.homelab.v1.K3sReleaseR\arelease\"\xb2\x01\n" +
+	"\arelease\x18\x11 \x01(\v2\x16.homelab.v1.K3sReleaseR\arelease\x12\"\n" +
+	"\fapplied_keys\x18\xee\x05 \x03(\tR\vappliedKeys\x12&\n" +
+	"\x0eapplied_labels\x18\xef\x05 \x03(\tR\rappliedLabels\"\xb2\x01\n" +
 	"\n" +
 	"K3sRelease\x12#\n" +
 	"\rbinary_sha256\x18\x01 \x01(\tR\fbinarySha256\x12#\n" +

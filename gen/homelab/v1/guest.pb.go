@@ -2680,7 +2680,10 @@ type K3SLook struct {
 	// and from older agents.
 	Installation *K3SInstallation `protobuf:"bytes,500,opt,name=installation,proto3" json:"installation,omitempty"`
 	// The database of this server. Unspecified from older agents.
-	Datastore     Datastore `protobuf:"varint,501,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
+	Datastore Datastore `protobuf:"varint,501,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
+	// The static pods, manifests and configuration files in k3s's folders that neither k3s nor homelab wrote, sorted.
+	// Empty from older agents.
+	UserFiles     []string `protobuf:"bytes,750,rep,name=user_files,json=userFiles,proto3" json:"user_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2846,6 +2849,13 @@ func (x *K3SLook) GetDatastore() Datastore {
 		return x.Datastore
 	}
 	return Datastore_DATASTORE_UNSPECIFIED
+}
+
+func (x *K3SLook) GetUserFiles() []string {
+	if x != nil {
+		return x.UserFiles
+	}
+	return nil
 }
 
 // EtcdDisk says how long an etcd member waits for its disk, from etcd's own metrics.
@@ -3216,7 +3226,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xdc\x06\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xfc\x06\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3241,7 +3251,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\retcd_log_lost\x18S \x01(\bR\vetcdLogLost\x122\n" +
 	"\tetcd_disk\x18\xf0\x01 \x01(\v2\x14.homelab.v1.EtcdDiskR\betcdDisk\x12@\n" +
 	"\finstallation\x18\xf4\x03 \x01(\v2\x1b.homelab.v1.K3sInstallationR\finstallation\x124\n" +
-	"\tdatastore\x18\xf5\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\"V\n" +
+	"\tdatastore\x18\xf5\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\x12\x1e\n" +
+	"\n" +
+	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\"^\n" +

@@ -260,6 +260,55 @@ func (HostState) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_host_proto_rawDescGZIP(), []int{3}
 }
 
+// Capability is an ability of a host agent.
+type Capability int32
+
+const (
+	// Not set: a bug.
+	Capability_CAPABILITY_UNSPECIFIED Capability = 0
+	// The agent knows Step.keeps_installation and CREDENTIALS_KIND_SAVED_AGENT_TOKEN.
+	Capability_CAPABILITY_KEEPS_INSTALLATION Capability = 1
+)
+
+// Enum value maps for Capability.
+var (
+	Capability_name = map[int32]string{
+		0: "CAPABILITY_UNSPECIFIED",
+		1: "CAPABILITY_KEEPS_INSTALLATION",
+	}
+	Capability_value = map[string]int32{
+		"CAPABILITY_UNSPECIFIED":        0,
+		"CAPABILITY_KEEPS_INSTALLATION": 1,
+	}
+)
+
+func (x Capability) Enum() *Capability {
+	p := new(Capability)
+	*p = x
+	return p
+}
+
+func (x Capability) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Capability) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_host_proto_enumTypes[4].Descriptor()
+}
+
+func (Capability) Type() protoreflect.EnumType {
+	return &file_homelab_v1_host_proto_enumTypes[4]
+}
+
+func (x Capability) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Capability.Descriptor instead.
+func (Capability) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{4}
+}
+
 // Bridge is one bridge of a host, to which Proxmox can connect a VM.
 type Bridge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1650,6 +1699,8 @@ type Observation struct {
 	InstallsPackages bool `protobuf:"varint,600,opt,name=installs_packages,json=installsPackages,proto3" json:"installs_packages,omitempty"`
 	// Whether the installed QEMU and qemu-server can corrupt VXLAN traffic between guests (Proxmox bug 7627).
 	CorruptsVxlan bool `protobuf:"varint,601,opt,name=corrupts_vxlan,json=corruptsVxlan,proto3" json:"corrupts_vxlan,omitempty"`
+	// What the agent can do, and older agents cannot.
+	Capabilities  []Capability `protobuf:"varint,750,rep,packed,name=capabilities,proto3,enum=homelab.v1.Capability" json:"capabilities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2158,6 +2209,13 @@ func (x *Observation) GetCorruptsVxlan() bool {
 		return x.CorruptsVxlan
 	}
 	return false
+}
+
+func (x *Observation) GetCapabilities() []Capability {
+	if x != nil {
+		return x.Capabilities
+	}
+	return nil
 }
 
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
@@ -2784,7 +2842,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xb2\x16\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xef\x16\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2866,7 +2924,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\bpackages\x18\xdd\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12.\n" +
 	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\x12,\n" +
 	"\x11installs_packages\x18\xd8\x04 \x01(\bR\x10installsPackages\x12&\n" +
-	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\"x\n" +
+	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\x12;\n" +
+	"\fcapabilities\x18\xee\x05 \x03(\x0e2\x16.homelab.v1.CapabilityR\fcapabilities\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
@@ -2938,7 +2997,11 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x15HOST_STATE_AGENT_GONE\x10\x03\x12\x17\n" +
 	"\x13HOST_STATE_DEGRADED\x10\x04\x12\x17\n" +
 	"\x13HOST_STATE_DISABLED\x10\x05\x12\x16\n" +
-	"\x12HOST_STATE_UNKNOWN\x10\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x12HOST_STATE_UNKNOWN\x10\x06*K\n" +
+	"\n" +
+	"Capability\x12\x1a\n" +
+	"\x16CAPABILITY_UNSPECIFIED\x10\x00\x12!\n" +
+	"\x1dCAPABILITY_KEEPS_INSTALLATION\x10\x01B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_host_proto_rawDescOnce sync.Once
@@ -2952,110 +3015,112 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_host_proto_rawDescData
 }
 
-var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
 	(Provisioning)(0),             // 1: homelab.v1.Provisioning
 	(Assignment)(0),               // 2: homelab.v1.Assignment
 	(HostState)(0),                // 3: homelab.v1.HostState
-	(*Bridge)(nil),                // 4: homelab.v1.Bridge
-	(*HostNetwork)(nil),           // 5: homelab.v1.HostNetwork
-	(*Storage)(nil),               // 6: homelab.v1.Storage
-	(*ThinPool)(nil),              // 7: homelab.v1.ThinPool
-	(*ClusterVmid)(nil),           // 8: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 9: homelab.v1.PveNode
-	(*Intent)(nil),                // 10: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 11: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 12: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 13: homelab.v1.ImagePart
-	(*Processor)(nil),             // 14: homelab.v1.Processor
-	(*MemoryUse)(nil),             // 15: homelab.v1.MemoryUse
-	(*Observation)(nil),           // 16: homelab.v1.Observation
-	(*K3SCache)(nil),              // 17: homelab.v1.K3sCache
-	(*Fence)(nil),                 // 18: homelab.v1.Fence
-	(*HostStatus)(nil),            // 19: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 20: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 21: homelab.v1.Orphan
-	nil,                           // 22: homelab.v1.Storage.FoldersEntry
-	nil,                           // 23: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 24: homelab.v1.Fact
-	(*Identity)(nil),              // 25: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(Verification)(0),             // 27: homelab.v1.Verification
-	(ImageType)(0),                // 28: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 29: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 30: homelab.v1.GuestLook
-	(*Packages)(nil),              // 31: homelab.v1.Packages
-	(*Uptimes)(nil),               // 32: homelab.v1.Uptimes
-	(*Maintenance)(nil),           // 33: homelab.v1.Maintenance
+	(Capability)(0),               // 4: homelab.v1.Capability
+	(*Bridge)(nil),                // 5: homelab.v1.Bridge
+	(*HostNetwork)(nil),           // 6: homelab.v1.HostNetwork
+	(*Storage)(nil),               // 7: homelab.v1.Storage
+	(*ThinPool)(nil),              // 8: homelab.v1.ThinPool
+	(*ClusterVmid)(nil),           // 9: homelab.v1.ClusterVmid
+	(*PveNode)(nil),               // 10: homelab.v1.PveNode
+	(*Intent)(nil),                // 11: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 12: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 13: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 14: homelab.v1.ImagePart
+	(*Processor)(nil),             // 15: homelab.v1.Processor
+	(*MemoryUse)(nil),             // 16: homelab.v1.MemoryUse
+	(*Observation)(nil),           // 17: homelab.v1.Observation
+	(*K3SCache)(nil),              // 18: homelab.v1.K3sCache
+	(*Fence)(nil),                 // 19: homelab.v1.Fence
+	(*HostStatus)(nil),            // 20: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 21: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 22: homelab.v1.Orphan
+	nil,                           // 23: homelab.v1.Storage.FoldersEntry
+	nil,                           // 24: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 25: homelab.v1.Fact
+	(*Identity)(nil),              // 26: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
+	(Verification)(0),             // 28: homelab.v1.Verification
+	(ImageType)(0),                // 29: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 30: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 31: homelab.v1.GuestLook
+	(*Packages)(nil),              // 32: homelab.v1.Packages
+	(*Uptimes)(nil),               // 33: homelab.v1.Uptimes
+	(*Maintenance)(nil),           // 34: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	24, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	24, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	24, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	25, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	25, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	25, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
 	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
-	24, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
-	5,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
-	24, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	24, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	25, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	6,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
+	25, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	25, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
 	2,  // 8: homelab.v1.Storage.assignment:type_name -> homelab.v1.Assignment
-	22, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	24, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	23, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	25, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
 	1,  // 11: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	7,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
-	25, // 13: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	24, // 14: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	26, // 15: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	25, // 16: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	26, // 17: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	27, // 18: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	28, // 19: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	28, // 20: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	26, // 21: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	24, // 22: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	24, // 23: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	9,  // 24: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	24, // 25: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	4,  // 26: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	24, // 27: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	6,  // 28: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	24, // 29: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	29, // 30: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	24, // 31: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	8,  // 32: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	24, // 33: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	15, // 34: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
-	10, // 35: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	11, // 36: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	12, // 37: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	30, // 38: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	24, // 39: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	18, // 40: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	13, // 41: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	24, // 42: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	14, // 43: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	24, // 44: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
-	17, // 45: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	31, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
-	32, // 47: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
-	12, // 48: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	13, // 49: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 50: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	26, // 51: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	16, // 52: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	26, // 53: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	20, // 54: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	23, // 55: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	26, // 56: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
-	33, // 57: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	26, // 58: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	24, // 59: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	8,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
+	26, // 13: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	25, // 14: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	27, // 15: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	26, // 16: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	27, // 17: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	28, // 18: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	29, // 19: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	29, // 20: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	27, // 21: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	25, // 22: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	25, // 23: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	10, // 24: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	25, // 25: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	5,  // 26: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	25, // 27: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	7,  // 28: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	25, // 29: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	30, // 30: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	25, // 31: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	9,  // 32: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	25, // 33: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	16, // 34: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
+	11, // 35: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	12, // 36: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	13, // 37: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	31, // 38: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	25, // 39: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	19, // 40: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	14, // 41: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	25, // 42: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	15, // 43: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	25, // 44: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
+	18, // 45: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	32, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
+	33, // 47: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
+	4,  // 48: homelab.v1.Observation.capabilities:type_name -> homelab.v1.Capability
+	13, // 49: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	14, // 50: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 51: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	27, // 52: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	17, // 53: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	27, // 54: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	21, // 55: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	24, // 56: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	27, // 57: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	34, // 58: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	27, // 59: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	25, // 60: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -3071,7 +3136,7 @@ func file_homelab_v1_host_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,

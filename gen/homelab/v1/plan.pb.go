@@ -826,9 +826,12 @@ type Step struct {
 	// If it is missing, the step accepts no risk.
 	Safety *SafetyCheck `protobuf:"bytes,540,opt,name=safety,proto3" json:"safety,omitempty"`
 	// The claims (namespace/name) whose volumes are on the disk that the guest loses; set with node.
-	LostClaims    []string `protobuf:"bytes,580,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LostClaims []string `protobuf:"bytes,580,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
+	// Whether only the cluster's state is removed, and the node keeps its settings and files; for clean, and for
+	// the check before it. It requires CAPABILITY_KEEPS_INSTALLATION.
+	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1265,6 +1268,13 @@ func (x *Step) GetLostClaims() []string {
 		return x.LostClaims
 	}
 	return nil
+}
+
+func (x *Step) GetKeepsInstallation() bool {
+	if x != nil {
+		return x.KeepsInstallation
+	}
+	return false
 }
 
 // SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
@@ -2135,7 +2145,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
 	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
-	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xc0\x0f\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xf0\x0f\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2205,7 +2215,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x05gated\x18\x86\x02 \x01(\bR\x05gated\x120\n" +
 	"\x06safety\x18\x9c\x04 \x01(\v2\x17.homelab.v1.SafetyCheckR\x06safety\x12 \n" +
 	"\vlost_claims\x18\xc4\x04 \x03(\tR\n" +
-	"lostClaims\x1a;\n" +
+	"lostClaims\x12.\n" +
+	"\x12keeps_installation\x18\xee\x05 \x01(\bR\x11keepsInstallation\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +

@@ -1,4 +1,4 @@
-version=$1 role=$2 unit=$3 seconds=$4 skip=$5 start=$6 releases=$7
+version=$1 role=$2 unit=$3 seconds=$4 skip=$5 start=$6 releases=$7 install=$8
 storage=/var/lib/rancher/k3s/storage aside=/var/lib/rancher/hl-storage
 
 unset K3S_URL K3S_TOKEN K3S_TOKEN_FILE K3S_AGENT_TOKEN K3S_CONFIG_FILE
@@ -19,9 +19,9 @@ fi
 # Ignore messages of earlier attempts. The journal survives even an uninstall.
 since=$(date +%s)
 if [ "$start" = systemctl ]; then
-	section install "$seconds" sh -c "sh /var/lib/hl/k3s-install.sh && systemctl restart $unit"
+	section install "$seconds" sh -c "$install && systemctl restart $unit"
 else
-	section install "$seconds" sh /var/lib/hl/k3s-install.sh
+	section install "$seconds" sh -c "$install"
 fi
 section unit 5 systemctl is-active "$unit"
 section journal 10 journalctl -u "$unit" --since "@$since" -n 200 --no-pager -o cat

@@ -12,7 +12,7 @@ print_installation() {
 	set -- /proc/sys/kernel/hostname
 	for place in $env_files $named /etc/rancher/k3s/config.yaml /etc/rancher/k3s/registries.yaml /etc/rancher/node/id \
 		/var/lib/rancher/k3s/agent/server-ca.crt /var/lib/rancher/k3s/server/tls/server-ca.crt \
-		/var/lib/rancher/k3s/agent/etc/containerd/*.tmpl /var/lib/hl/k3s-original/moving /var/lib/hl/k3s-original/managed /var/lib/hl/k3s-files; do
+		/var/lib/hl/k3s-original/moving /var/lib/hl/k3s-original/managed /var/lib/hl/k3s-files; do
 		for file in "$place" "$place".d/*; do
 			case " $* " in *" $file "*) continue ;; esac
 			[ ! -f "$file" ] || set -- "$@" "$file"

@@ -32,7 +32,8 @@ start_unit() {
 }
 
 if [ "$stage" = save ]; then
-	[ -s $staged$token ] || cat "$4" >$staged$token
+	# A k3s that is stopped may have lost its token.
+	[ -s $staged$token ] || cat "$4" >$staged$token || ! systemctl is-active -q "$3" || exit 1
 	rm -rf $original.new
 	mkdir -p $original.new
 	chmod 700 $original.new

@@ -60,9 +60,9 @@ if [ "$code" != 0 ]; then
 fi
 section disable 20 systemctl disable "$unit"
 section unit 5 systemctl is-active "$unit"
-set -- '/usr/local/bin/k3s-agent-uninstall.sh' 'hl-containerd'
-uninstall=$1 runtime_unit=$2
-rancher=$(readlink -m /var/lib/rancher) || rancher=/var/lib/rancher
+set -- 'hl-containerd'
+# Functions for the scripts that remove k3s or its state.
+runtime_unit=$1
 data=$(readlink -m /var/lib/rancher/k3s) || data=/var/lib/rancher/k3s
 
 # stays succeeds for a path that outlives k3s.
@@ -73,13 +73,18 @@ stays() {
 	esac
 }
 
-# mounted_below prints the mounts below the given folders, except in those that stay.
-mounted_below() {
+# These print the mounts below the given folders, or also at them, except in the folders that stay.
+mounted_below() { find_mounts below "$@"; }
+mounted_within() { find_mounts within "$@"; }
+
+find_mounts() {
+	where=$1
+	shift
 	table=$(timeout -k 1 10 findmnt -rno TARGET) || return 1
 	printf '%s\n' "$table" | while read -r target; do
 		for folder in "$@"; do
-			case $target in
-			"$folder"/*) stays "$target" || printf '%s\n' "$target" ;;
+			case $where:$target in
+			"$where:$folder"/* | "within:$folder") stays "$target" || printf '%s\n' "$target" ;;
 			esac
 		done
 	done
@@ -104,17 +109,12 @@ finds_none() {
 	fi
 }
 
-# remove_data removes the file last by which a probe sees that k3s has data, so that an interrupted removal is repeated.
-remove_data() {
-	last=$data/agent/client-ca.crt
-	for entry in "$data"/agent/* "$data"/*; do
-		if stays "$entry" || [ "$entry" = "$data/agent" ] || [ "$entry" = "$last" ]; then continue; fi
-		if ! complaint=$(timeout -k 1 120 rm -rf "$entry" 2>&1); then
-			printf '@@hl begin data\n%s\n@@hl end data 1\n' "$complaint"
-			return 1
-		fi
-	done
-	rm -f "$last"
+# remove deletes files and folders. It reports a failure.
+remove() {
+	if ! complaint=$(timeout -k 1 120 rm -rf "$@" 2>&1); then
+		printf '@@hl begin data\n%s\n@@hl end data 1\n' "$complaint"
+		return 1
+	fi
 }
 
 # k3s's scripts leave Cilium's interfaces and rules, and the guest can then lose its network (k3s#8347).
@@ -132,21 +132,40 @@ remove_cilium() (
 	done
 )
 
-# Both scripts of k3s delete folders through whatever is mounted there. k3s-killall.sh deletes /var/lib/cni, and each
-# folder that it has unmounted once. It ignores an unmount that fails.
-stacked | while read -r target; do timeout -k 1 10 umount "$target"; done
-if finds_none stacked && finds_none mounted_below /var/lib/cni; then
+# kill_pods runs k3s-killall.sh, which deletes /var/lib/cni and each folder that it has unmounted once, through whatever is
+# mounted there. That script ignores an unmount that fails.
+kill_pods() {
+	stacked | while read -r target; do timeout -k 1 10 umount "$target"; done
+	finds_none stacked || return 1
+	finds_none mounted_below /var/lib/cni || return 1
+
 	remove_cilium >/dev/null 2>&1
 	timeout -k 1 20 systemctl stop "$runtime_unit" 2>/dev/null
 	section killall 60 k3s-killall.sh
-	if finds_none mounted_below /var/lib/kubelet "$data" /etc/rancher/k3s /run/k3s /run/flannel && remove_data; then
-		# The script would delete all of k3s's folder, so it sees an empty one. That mount ends with it, however it ends.
-		# shellcheck disable=SC2016
-		section uninstall 120 unshare -m sh -c 'mkdir -p "$1" && mount -t tmpfs empty "$1" && exec "$2"' sh "$rancher" "$uninstall"
-		rm -rf /var/lib/hl/k3s-before
-		rm -f /var/lib/hl/k3s-shutdown.sh /etc/systemd/system/k3s*.service.d/hl-shutdown.conf /etc/systemd/logind.conf.d/zz-homelab.conf
-		rm -f /var/lib/hl/k3s-dns.sh /etc/systemd/system/k3s*.service.d/hl-dns.conf /var/lib/hl/k3s-resolv.conf /etc/default/hl-k3s-dns
-	fi
+}
+set -- '/usr/local/bin/k3s-agent-uninstall.sh'
+# shellcheck disable=SC2154 # kill-pods.sh sets data
+uninstall=$1
+rancher=$(readlink -m /var/lib/rancher) || rancher=/var/lib/rancher
+
+# remove_data removes the file last by which a probe sees that k3s has data, so that an interrupted removal is repeated.
+remove_data() {
+	last=$data/agent/client-ca.crt
+	for entry in "$data"/agent/* "$data"/*; do
+		if stays "$entry" || [ "$entry" = "$data/agent" ] || [ "$entry" = "$last" ]; then continue; fi
+		remove "$entry" || return 1
+	done
+	rm -f "$last"
+}
+
+# The uninstall script deletes folders through whatever is mounted there.
+if kill_pods && finds_none mounted_below /var/lib/kubelet "$data" /etc/rancher/k3s /run/k3s /run/flannel && remove_data; then
+	# The script would delete all of k3s's folder, so it sees an empty one. That mount ends with it, however it ends.
+	# shellcheck disable=SC2016
+	section uninstall 120 unshare -m sh -c 'mkdir -p "$1" && mount -t tmpfs empty "$1" && exec "$2"' sh "$rancher" "$uninstall"
+	rm -rf /var/lib/hl/k3s-before /var/lib/hl/k3s-unit
+	rm -f /var/lib/hl/k3s-shutdown.sh /etc/systemd/system/k3s*.service.d/hl-shutdown.conf /etc/systemd/logind.conf.d/zz-homelab.conf
+	rm -f /var/lib/hl/k3s-dns.sh /etc/systemd/system/k3s*.service.d/hl-dns.conf /var/lib/hl/k3s-resolv.conf /etc/default/hl-k3s-dns
 fi
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh
 exit 0

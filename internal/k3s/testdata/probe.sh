@@ -64,7 +64,7 @@ print_installation() {
 	set -- /proc/sys/kernel/hostname
 	for place in $env_files $named /etc/rancher/k3s/config.yaml /etc/rancher/k3s/registries.yaml /etc/rancher/node/id \
 		/var/lib/rancher/k3s/agent/server-ca.crt /var/lib/rancher/k3s/server/tls/server-ca.crt \
-		/var/lib/rancher/k3s/agent/etc/containerd/*.tmpl /var/lib/hl/k3s-original/moving /var/lib/hl/k3s-original/managed /var/lib/hl/k3s-files; do
+		/var/lib/hl/k3s-original/moving /var/lib/hl/k3s-original/managed /var/lib/hl/k3s-files; do
 		for file in "$place" "$place".d/*; do
 			case " $* " in *" $file "*) continue ;; esac
 			[ ! -f "$file" ] || set -- "$@" "$file"
@@ -101,6 +101,8 @@ while IFS= read -r line || [ -n "$line" ]; do
 	[ -n "$drop" ] || printf "%s\n" "$line"
 done <"$1"
 ' sh /etc/rancher/k3s/config.yaml
+section k3s-files 5 find /etc/rancher/k3s /var/lib/rancher/k3s/agent/pod-manifests /var/lib/rancher/k3s/agent/etc/kubelet.conf.d /var/lib/rancher/k3s/agent/etc/containerd /var/lib/rancher/k3s/server/manifests/ ! -type d
+section spec-files 2 cat /var/lib/hl/k3s-files
 section hostname 5 cat /proc/sys/kernel/hostname
 section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr

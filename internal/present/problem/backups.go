@@ -69,12 +69,19 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 		}
 	}
 
+	p := remarkOnCluster(status, CopiesOnOneHost, "All copies of the cluster's data are on "+on[0], fix)
+	p.Detail = "there is no snapshot or backup on another host or off-site"
+	return List{p}
+}
+
+// remarkOnCluster returns a problem of the severity Info about the cluster of a Spec.
+func remarkOnCluster(status *controllerv1.StatusResponse, kind Kind, title string, fix remediation.Way) Problem {
 	p := Problem{
-		Kind: CopiesOnOneHost, Subject: Subject{Type: Cluster, Name: Label(status)}, Severity: Info, Spec: NameAmongSeveral(status), Label: Label(status), Fix: fix,
-		Title: "All copies of the cluster's data are on " + on[0], Detail: "there is no snapshot or backup on another host or off-site",
+		Kind: kind, Subject: Subject{Type: Cluster, Name: Label(status)}, Severity: Info, Spec: NameAmongSeveral(status), Label: Label(status), Fix: fix, Title: title,
 	}
 	if p.Spec != "" {
 		p.Title += " (Spec " + p.Spec + ")"
+		p.Fix = fix.ForSpec(p.Spec)
 	}
-	return List{p}
+	return p
 }

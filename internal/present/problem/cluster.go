@@ -31,6 +31,7 @@ func (j *judge) judgeCluster() {
 		j.cordons(c)
 	}
 	j.findings(c, outage)
+	j.judgeRehearsal(c.GetRehearsal())
 
 	// A run passes through such states, and ends them.
 	if j.status.GetRun() != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
@@ -198,7 +199,7 @@ func (j *judge) placement() {
 	}
 
 	host, servers := k3s.CrowdedHost(hostOf)
-	allAreGuests := int(j.status.GetCluster().GetVoterGuests()) == len(hostOf)
+	allAreGuests := int(j.status.GetCluster().GetVoterGuests()) == len(hostOf) && len(j.status.GetCluster().GetUnmanagedServers()) == 0
 	// With one host there is no choice, and with two servers every placement is as bad.
 	if host == "" || usable < 2 || len(hostOf) < 3 || !allAreGuests {
 		return

@@ -96,6 +96,8 @@ const (
 	NodeCordoned      Kind = "node-cordoned"
 	SnapshotOverdue   Kind = "snapshot-overdue"
 	RestoreUnfinished Kind = "restore-unfinished"
+	RestoreBlocked    Kind = "restore-blocked"
+	RestoreLimited    Kind = "restore-limited"
 	GhostNode         Kind = "ghost-node"
 	GhostMember       Kind = "ghost-member"
 	MemberDiffers     Kind = "member-differs"
@@ -105,38 +107,6 @@ const (
 	NodePressure      Kind = "node-pressure"
 	VolumeMissing     Kind = "volume-missing"
 	VolumeUnclaimed   Kind = "volume-unclaimed"
-)
-
-// Check is the line of hlctl doctor that shows a kind.
-type Check string
-
-// The checks.
-const (
-	CheckController   Check = "controller"
-	CheckVersions     Check = "versions"
-	CheckHosts        Check = "hosts"
-	CheckClocks       Check = "clocks"
-	CheckStorages     Check = "storages"
-	CheckGuests       Check = "guests"
-	CheckCluster      Check = "cluster"
-	CheckCertificates Check = "certificates"
-	CheckBackups      Check = "backups"
-	CheckFirewall     Check = "firewall"
-	CheckChanges      Check = "changes"
-)
-
-// Topic groups the kinds that are states of one incident: a silent host whose agent is then gone is no news. The
-// store keeps open incidents by topic.
-type Topic string
-
-// The topics that several kinds share. Every other kind is a topic of its own.
-const (
-	TopicHost        Topic = "host"
-	TopicStorage     Topic = "storage"
-	TopicGuest       Topic = "guest"
-	TopicQuorum      Topic = "quorum"
-	TopicEtcd        Topic = "etcd"
-	TopicCertificate Topic = "certificate"
 )
 
 // KindInfo describes a kind.
@@ -556,6 +526,16 @@ var Kinds = []KindInfo{
 	{
 		Kind: RestoreUnfinished, Check: CheckCluster, Severity: Critical, Delay: shortly,
 		Meaning: "A restore was interrupted", WayOut: "`hlctl k3s restore SNAPSHOT`",
+	},
+	{
+		Kind: RestoreBlocked, Check: CheckRestore, Severity: Warning, Delay: later,
+		Meaning: "If Kubernetes were down now, the restore of the newest etcd snapshot would be refused",
+		WayOut:  "the fix that the problem names. `hlctl k3s restore SNAPSHOT --dry-run` shows the whole refusal",
+	},
+	{
+		Kind: RestoreLimited, Check: CheckRestore, Severity: Info,
+		Meaning: "homelab cannot restore this cluster by itself: it uses `k3s.existing` or SQLite, has servers outside the Spec, or its snapshots are switched off or not due yet. Reported only by `doctor`",
+		WayOut:  "none is required. See [the rehearsal](k3s.md#the-rehearsal-of-a-restore)",
 	},
 	{
 		Kind: GhostNode, Check: CheckCluster, Severity: Warning, Delay: later,

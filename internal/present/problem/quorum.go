@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 var (
@@ -97,6 +98,12 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 		p = j.noQuorum(c, v)
 	case !silent:
 		return nil
+	case !api && len(c.GetUnmanagedServers()) > 0 && n.GetUnseen() > 0:
+		p = j.add(ClusterUnknown, wholeCluster, hlctl("to see why", "k3s logs"), "The state of Kubernetes is unknown")
+		p.Detail = fmt.Sprintf("no server of the Spec responds, and %d of the %d servers are outside the Spec (%s)",
+			len(c.GetUnmanagedServers()), n.GetAll(), human.Abbreviate(c.GetUnmanagedServers(), mostNames))
+		j.takeAdvice(p)
+		return p
 	case !api && n.GetUnseen() > 0 && working(n) == 0:
 		p = j.add(ClusterUnknown, wholeCluster, hlctl("to see the hosts", "hosts"), "The state of Kubernetes is unknown")
 		p.Detail = "none of its servers can be checked"
@@ -139,9 +146,9 @@ func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	switch {
 	case n == nil:
 		p.Detail = "etcd has no quorum"
-	case c.GetVoterGuests() == 1 && up == 0:
+	case n.GetAll() == 1 && c.GetVoterGuests() == 1 && up == 0:
 		p.Detail = "the only server is not working"
-	case up < needed:
+	case up < needed && len(c.GetUnmanagedServers()) == 0:
 		p.Detail = fmt.Sprintf("etcd quorum needs %d of %d servers, but has %d", needed, n.GetAll(), up)
 	default:
 		p.Detail = "etcd has no quorum"
@@ -149,7 +156,7 @@ func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 
 	switch {
 	case !v.beingRepaired() && j.takeAdvice(p):
-	case n.GetUnseen() > 0 && !v.explained():
+	case int(n.GetUnseen()) > len(c.GetUnmanagedServers()) && !v.explained():
 		p.Fix = hlctl("bring the servers' hosts back online. To list the hosts", remediation.Hosts)
 		p.Else = remediation.RestoreSome("if the hosts are permanently lost")
 	case len(v.faults) > 0:

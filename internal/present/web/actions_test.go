@@ -65,7 +65,7 @@ func TestARestoreIsAGoalThatNeedsTheNameOfTheSpec(t *testing.T) {
 	omits(t, get(t, pagesOf(t, f, false), "/snapshots", http.StatusOK), "do=restore")
 
 	const query = "do=restore&snapshot=monday"
-	says(t, get(t, server, "/plan?"+query, http.StatusOK), "Phase 1 of 2", "and restore snapshot monday", "type <strong>home</strong>")
+	says(t, get(t, server, "/plan?"+query, http.StatusOK), "Phase 1 of 2", "restore snapshot monday, and join", "type <strong>home</strong>")
 	f.wantRefused(t, confirm(t, server, query), http.StatusConflict)
 
 	confirm(t, server, query, "home")

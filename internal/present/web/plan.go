@@ -87,8 +87,8 @@ func newPlanView(a selection, offer proposal) *planView {
 
 	switch {
 	case p.GetForgetsCluster():
-		v.First = "Phase 1 of 2: stop the cluster, and remove k3s from its nodes"
-		v.Next = "Phase 2 of 2: reinstall k3s, and restore snapshot " + a.Target()
+		v.First = "Phase 1 of 2: stop the cluster, and remove its state from the nodes"
+		v.Next = "Phase 2 of 2: restore snapshot " + a.Target() + ", and join the nodes"
 	case len(v.Later) > 0:
 		v.First = "First"
 		v.Next = words.NextPart(p)

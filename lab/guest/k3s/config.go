@@ -35,14 +35,15 @@ var flags = map[string]bool{
 	"etcd-snapshot-schedule-cron": true, "etcd-snapshot-retention": true, "etcd-snapshot-dir": true, "etcd-disable-snapshots": false,
 	"selinux": false, "flannel-iface": true, "bind-address": true, "advertise-address": true, "debug": false, "v": true,
 	"protect-kernel-defaults": false, "default-local-storage-path": true, "egress-selector-mode": true, "snapshotter": true,
-	"tls-san-security": false, "rootless": false, "etcd-s3": false, "alsologtostderr": false, "resolv-conf": true,
+	"tls-san-security": false, "rootless": false, "etcd-s3": false, "etcd-s3-bucket": true, "etcd-s3-endpoint": true, "etcd-s3-access-key": true, "etcd-s3-secret-key": true,
+	"alsologtostderr": false, "resolv-conf": true,
 }
 
 // environment gives the flag of a variable of the unit's environment file.
 var environment = map[string]string{
 	"K3S_URL": "server", "K3S_TOKEN": "token", "K3S_TOKEN_FILE": "token-file", "K3S_AGENT_TOKEN": "agent-token",
 	"K3S_NODE_NAME": "node-name", "K3S_KUBECONFIG_MODE": "write-kubeconfig-mode", "K3S_CLUSTER_INIT": "cluster-init",
-	"K3S_DATA_DIR": "data-dir", "K3S_CONFIG_FILE": "config",
+	"K3S_AGENT_TOKEN_FILE": "agent-token-file", "K3S_DATA_DIR": "data-dir", "K3S_CONFIG_FILE": "config",
 }
 
 // config is the settings of one k3s process: by flag name, every value given.
@@ -165,7 +166,7 @@ func recordedArgs(files config, args []string) (all []string) {
 	}
 
 	for i := 1; i < len(all); i++ {
-		if slices.Contains([]string{"-t", "--token", "--agent-token"}, all[i-1]) {
+		if slices.Contains([]string{"-t", "--token", "--agent-token", "--etcd-s3-access-key", "--etcd-s3-secret-key"}, all[i-1]) {
 			all[i] = "********"
 		}
 	}
@@ -216,11 +217,14 @@ func readConfigFile(v *tree.View, name string, out config) error {
 }
 
 // token gives the cluster's token as configured, "" when none is.
-func (c config) token(v *tree.View) (string, error) {
-	if t := c.get("token"); t != "" {
+func (c config) token(v *tree.View) (string, error) { return c.secret(v, "token") }
+
+// secret returns the value of a flag, or else the content of the file in FLAG-file.
+func (c config) secret(v *tree.View, flag string) (string, error) {
+	if t := c.get(flag); t != "" {
 		return strings.TrimSpace(t), nil
 	}
-	f := c.get("token-file")
+	f := c.get(flag + "-file")
 	if f == "" {
 		return "", nil
 	}

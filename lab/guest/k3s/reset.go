@@ -84,7 +84,7 @@ func (p *process) reset(ctx context.Context) error {
 	if err := s.loadBootstrap(ctx); err != nil {
 		return err
 	}
-	if err := s.writeTokens(); err != nil {
+	if err := errors.Join(s.writeTokens(), s.writePasswd()); err != nil {
 		return err
 	}
 	p.logf("fatal", "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. Backup and delete ${datadir}/server/db on each peer etcd server and rejoin the nodes")
@@ -133,9 +133,10 @@ func (s *server) afterReset(ctx context.Context) error {
 
 func (s *server) bootstrapKey() string { return bootstrapKey + hashCA([]byte(s.pass))[:12] }
 
-// saveBootstrap keeps the authorities in etcd, under a name that only the token tells. k3s encrypts them too.
+// saveBootstrap keeps the authorities and the passwords in etcd, under a name that only the token tells. k3s encrypts them too.
+// It does not replace a copy that exists.
 func (s *server) saveBootstrap(ctx context.Context) error {
-	data := map[string][]byte{}
+	data := map[string][]byte{passwdEntry: s.passwdText(), passwdTimeEntry: []byte(time.Now().Format(time.RFC3339Nano))}
 	for name, file := range caFiles {
 		b, err := s.v.ReadFile(file)
 		if err != nil {
@@ -149,7 +150,7 @@ func (s *server) saveBootstrap(ctx context.Context) error {
 	}
 
 	key := s.bootstrapKey()
-	_, err = s.client.Txn(ctx).If(clientv3.Compare(clientv3.Value(key), "=", string(b))).Else(clientv3.OpPut(key, string(b))).Commit()
+	_, err = s.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, string(b))).Commit()
 	return err
 }
 

@@ -13,17 +13,25 @@ import (
 
 var errOtherToken = errors.New("starting kubernetes: preparing server: bootstrap data already found and encrypted with different token")
 
-// checkToken ends a server whose token does not open the cluster's keys. Otherwise the token is written
+// checkToken ends a server whose token does not open the cluster's keys, or that fails comparePasswd. Otherwise the tokens are written
 // to the server's own files.
 func (s *server) checkToken(ctx context.Context) error {
-	r, err := s.client.Get(ctx, bootstrapKey, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	r, err := s.client.Get(ctx, bootstrapKey, clientv3.WithPrefix())
 	if err != nil {
 		return err
 	}
-	if len(r.Kvs) > 0 && string(r.Kvs[0].Key) != s.bootstrapKey() {
-		return errOtherToken
+
+	for _, kv := range r.Kvs {
+		if string(kv.Key) != s.bootstrapKey() {
+			// k3s gets this far with the keys of a server that has not restarted since the rotation.
+			return errors.Join(errOtherToken, s.writePasswd())
+		}
+		stored, err := decode[map[string][]byte](kv.Value)
+		if err := errors.Join(err, s.comparePasswd(stored)); err != nil {
+			return err
+		}
 	}
-	return s.writeTokens()
+	return errors.Join(s.writeTokens(), s.writePasswd())
 }
 
 // rotateToken is "k3s token rotate". It changes etcd and this server's own files. No configuration
@@ -42,10 +50,13 @@ func rotateToken(ctx context.Context, c *shell.Call, o *system.OS, args []string
 }
 
 func (s *server) rotate(ctx context.Context, to string) error {
-	err := s.known("")
+	passwords, err := s.v.ReadFile(passwdFile)
 	if err != nil {
 		return err
 	}
+	var forAgents string
+	s.pass, forAgents, _ = strings.Cut(strings.TrimSpace(string(passwords)), "\n")
+
 	if s.client, err = etcdClient(s.v, clientURL(s.addr)); err != nil {
 		return err
 	}
@@ -61,9 +72,9 @@ func (s *server) rotate(ctx context.Context, to string) error {
 		return errOtherToken
 	}
 
-	if s.agentPass != s.pass {
-		s.cfg = config{"agent-token": {s.agentPass}}
+	if forAgents != s.pass {
+		s.cfg = config{"agent-token": {forAgents}}
 	}
 	s.pass = to
-	return errors.Join(s.saveBootstrap(ctx), s.writeTokens())
+	return errors.Join(s.writeTokens(), s.writePasswd(), s.saveBootstrap(ctx))
 }

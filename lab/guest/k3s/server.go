@@ -297,20 +297,24 @@ func (p *process) storeURL() string {
 	return clientURL(p.addr)
 }
 
-// known is a server that was in the cluster before.
+// known is a server that was in the cluster before. checkToken tries its token later.
 func (s *server) known(text string) error {
-	b, err := s.v.ReadFile(passwdFile)
+	last, _ := s.v.ReadFile(tokenFile) // parseToken refuses an empty token
+	t, err := parseToken(cmp.Or(text, strings.TrimSpace(string(last))))
 	if err != nil {
 		return err
 	}
-	s.pass, s.agentPass, _ = strings.Cut(strings.TrimSpace(string(b)), "\n")
-	if text != "" {
-		t, err := parseToken(text)
-		if err != nil {
-			return err
-		}
-		s.pass = t.pass // see checkToken
+	s.pass = t.pass
+	return s.readCredentials()
+}
+
+// readCredentials reads the server CA, and the password for agents from the settings.
+func (s *server) readCredentials() error {
+	forAgents, err := s.cfg.secret(s.v, "agent-token")
+	if err != nil {
+		return err
 	}
+	s.agentPass = cmp.Or(forAgents, s.pass)
 	s.caPEM, err = s.v.ReadFile(caFiles["ServerCA"])
 	return err
 }
@@ -333,11 +337,9 @@ func (s *server) first(text string) error {
 }
 
 func (s *server) writeTokens() error {
-	var err error
-	if s.caPEM, err = s.v.ReadFile(caFiles["ServerCA"]); err != nil {
+	if err := s.readCredentials(); err != nil {
 		return err
 	}
-	s.agentPass = cmp.Or(s.cfg.get("agent-token"), s.pass)
 
 	link := dataDir + "/server/node-token"
 	if err := s.v.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -347,7 +349,6 @@ func (s *server) writeTokens() error {
 		s.v.Put(tokenFile, []byte(formatToken(s.caPEM, "server", s.pass)+"\n"), 0o600),
 		s.writeAgentToken(),
 		s.v.Symlink(tokenFile, link),
-		s.v.Put(passwdFile, []byte(s.pass+"\n"+s.agentPass+"\n"), 0o600),
 	)
 }
 

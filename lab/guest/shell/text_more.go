@@ -289,10 +289,7 @@ func posix(pat string, extended bool) (string, error) {
 
 func grep(ctx context.Context, c *Call) int {
 	o, err := parseOptions(c.Argv[1:], "a q v i c n o l h H E F s x w e: r m: quiet silent invert-match ignore-case count only-matching extended-regexp fixed-strings line-regexp word-regexp max-count:")
-	if err != nil || o.has("r") {
-		if err == nil {
-			err = fmt.Errorf("option -r")
-		}
+	if err != nil {
 		return c.Refuse(err.Error())
 	}
 
@@ -338,6 +335,9 @@ func grep(ctx context.Context, c *Call) int {
 	}
 	quiet := o.has("q", "quiet", "silent")
 	found := false
+	if o.has("r") {
+		o.args = append(c.filesBelow(o.args), "/dev/null") // without a file, grep would read its input
+	}
 	names := (len(o.args) > 1 || o.has("H")) && !o.has("h")
 	errs := c.Stderr
 	if o.has("s") {
@@ -403,4 +403,21 @@ func grep(ctx context.Context, c *Call) int {
 		return 2
 	}
 	return 1
+}
+
+// filesBelow replaces each folder among the names with the regular files below it.
+func (c *Call) filesBelow(names []string) (files []string) {
+	for _, name := range names {
+		entries, err := c.FS().ReadDir(c.Abs(name))
+		if err != nil {
+			files = append(files, name)
+		}
+		for _, e := range entries {
+			below := name + "/" + e.Name()
+			if fi, err := c.FS().Lstat(c.Abs(below)); err == nil && typeLetter(fi) != "l" {
+				files = append(files, c.filesBelow([]string{below})...)
+			}
+		}
+	}
+	return files
 }

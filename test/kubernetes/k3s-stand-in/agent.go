@@ -15,7 +15,7 @@ import (
 
 const (
 	balancedAPI = "127.0.0.1:6444"
-	serversFile = agentDir + "/etc/servers"
+	serversFile = agentDir + "/etc/k3s-agent-load-balancer.json"
 )
 
 func (m *member) startAgent(ctx context.Context) error {

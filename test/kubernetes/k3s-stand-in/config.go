@@ -31,9 +31,10 @@ type config struct {
 	Address netip.Addr
 	Server  string
 
-	args     []string // the command, the files' settings as flags, and the command line
-	flags    flags
-	password string // the last part of the token
+	args          []string // the command, the files' settings as flags, and the command line
+	flags         flags
+	password      string // the last part of the token
+	agentPassword string // the password that a server wants from agents
 }
 
 // readConfig combines the settings as k3s does. A variable only counts if its flag is not set.
@@ -58,6 +59,7 @@ func readConfig(command string, commandLine []string) (config, error) {
 
 	token, err := readToken(c.flags)
 	c.password = token[strings.LastIndex(token, ":")+1:]
+	c.agentPassword = cmp.Or(c.flags.last("agent-token"), os.Getenv("K3S_AGENT_TOKEN"), c.password)
 	return c, err
 }
 

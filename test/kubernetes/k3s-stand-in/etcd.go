@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -19,7 +18,6 @@ import (
 	"go.etcd.io/etcd/etcdutl/v3/snapshot"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
 )
 
@@ -135,21 +133,11 @@ func promoteLearners(ctx context.Context, etcd *etcdserver.EtcdServer) {
 	}
 }
 
-// storeAuthority puts the CA into etcd, and so into each snapshot.
-func storeAuthority(ctx context.Context, etcd *etcdserver.EtcdServer, c config, ca authority) error {
-	if etcd.IsLearner() {
-		return errors.New("this member is a learner")
-	}
-	text, err := json.Marshal(ca)
-	if err != nil {
-		return err
-	}
-	_, err = v3client.New(etcd).Put(ctx, c.bootstrapKey(), string(text))
-	return err
-}
-
 // restore makes this server the only member of the cluster in a snapshot, and takes the CA from there.
 func restore(ctx context.Context, c config, file string) error {
+	if c.Server != "" {
+		return errors.New("cannot perform cluster-reset while server URL is set")
+	}
 	if err := errors.Join(os.RemoveAll(etcdDir), write(resetFlag, "")); err != nil {
 		return err
 	}
@@ -175,16 +163,9 @@ func restore(ctx context.Context, c config, file string) error {
 	}
 	defer etcd.Close()
 
-	stored, err := v3client.New(etcd.Server).Get(ctx, c.bootstrapKey())
+	stored, err := loadBootstrap(ctx, etcd.Server, c)
 	if err != nil {
 		return err
 	}
-	if len(stored.Kvs) == 0 {
-		return errors.New("bootstrap data already found and encrypted with different token")
-	}
-	var ca authority
-	if err := json.Unmarshal(stored.Kvs[0].Value, &ca); err != nil {
-		return err
-	}
-	return ca.save(caName)
+	return errors.Join(stored.CA.save(caName), write(passwdFile, c.passwdText()))
 }

@@ -4,6 +4,7 @@ containerRuntimeEndpoint: unix:///run/k3s/containerd/containerd.sock
 authentication: {x509: {clientCAFile: /var/lib/rancher/k3s/agent/client-ca.crt}}
 tlsCertFile: /var/lib/rancher/k3s/agent/serving-kubelet.crt
 tlsPrivateKeyFile: /var/lib/rancher/k3s/agent/serving-kubelet.key
+staticPodPath: /var/lib/rancher/k3s/agent/pod-manifests
 clusterDNS: [10.43.0.10]
 resolvConf: ""
 # The rest lets it run in a container, whose disk and memory are the machine's.

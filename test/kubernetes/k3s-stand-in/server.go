@@ -31,7 +31,10 @@ func (m *member) startServer(ctx context.Context) (err error) {
 		etcd.Server.Stop()
 		return nil
 	})
-	if err := retry(ctx, "Waiting for etcd", func() error { return storeAuthority(ctx, etcd.Server, m.config, m.ca) }); err != nil {
+	if err := retry(ctx, "Waiting for etcd", func() error { return storeBootstrap(ctx, etcd.Server, m.config, m.ca) }); err != nil {
+		return err
+	}
+	if err := reconcilePasswd(ctx, etcd.Server, m.config); err != nil {
 		return err
 	}
 
@@ -40,7 +43,7 @@ func (m *member) startServer(ctx context.Context) (err error) {
 		return err
 	}
 
-	s := &supervisor{password: m.password, ca: m.ca, etcd: etcd.Server, kube: kube}
+	s := &supervisor{password: m.password, agentPassword: m.agentPassword, ca: m.ca, etcd: etcd.Server, kube: kube}
 	m.parts.Go(func() error { return s.serve(ctx) })
 	m.parts.Go(func() error { return m.markServer(ctx, kube, etcd.Config().Name) })
 	return m.startNode(ctx, localAPI)
@@ -66,7 +69,17 @@ func (m *member) writeCredentials() error {
 		m.ca.issueKubeconfig(adminKubeconfig, localAPI, adminName, user("system:admin", "system:masters")),
 		write(serverDir+"/token", token),
 		write(serverDir+"/node-token", token),
+		m.writeAgentToken(),
 	)
+}
+
+// writeAgentToken writes the token for agents. By default, that file is a link to the token for servers.
+func (m *member) writeAgentToken() error {
+	const file = serverDir + "/agent-token"
+	if m.agentPassword == m.password {
+		return errors.Join(os.RemoveAll(file), os.Symlink(serverDir+"/token", file))
+	}
+	return write(file, fmt.Sprintf("K10%s::node:%s\n", hash(m.ca.Cert), m.agentPassword))
 }
 
 func (m *member) startControlPlane(ctx context.Context) (api, error) {

@@ -23,10 +23,11 @@ type clusterInfo struct {
 
 // supervisor lets members join. It starts once its API server is ready.
 type supervisor struct {
-	password string
-	ca       authority
-	etcd     *etcdserver.EtcdServer
-	kube     api
+	password, agentPassword string
+
+	ca   authority
+	etcd *etcdserver.EtcdServer
+	kube api
 }
 
 func (s *supervisor) serve(ctx context.Context) error {
@@ -37,7 +38,12 @@ func (s *supervisor) serve(ctx context.Context) error {
 }
 
 func (s *supervisor) answer(ctx context.Context, w http.ResponseWriter, r *http.Request) {
-	if _, password, _ := r.BasicAuth(); password != s.password {
+	role, password, _ := r.BasicAuth()
+	wanted := s.password
+	if role == "agent" {
+		wanted = s.agentPassword
+	}
+	if password != wanted {
 		http.Error(w, "not authorized", http.StatusUnauthorized)
 		return
 	}
@@ -63,7 +69,7 @@ func (c config) askSupervisor(ctx context.Context, host string, node nodeIdentit
 	if err != nil {
 		return info, err
 	}
-	request.SetBasicAuth("node", c.password)
+	request.SetBasicAuth(c.args[0], c.password)
 	request.Header.Set("k3s-Node-Name", node.name)
 	request.Header.Set("k3s-Node-Password", node.password)
 	client := &http.Client{Timeout: 3 * time.Second}

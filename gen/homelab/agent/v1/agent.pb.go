@@ -39,6 +39,9 @@ const (
 	CredentialsKind_CREDENTIALS_KIND_KUBECONFIG CredentialsKind = 2
 	// The Node password of any guest; empty if it has none. An older agent returns Invalid.
 	CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD CredentialsKind = 320
+	// The agent token in the data that a restore has moved aside in a server; empty if there is none. An older agent
+	// returns Invalid.
+	CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN CredentialsKind = 750
 )
 
 // Enum value maps for CredentialsKind.
@@ -48,12 +51,14 @@ var (
 		1:   "CREDENTIALS_KIND_TOKEN",
 		2:   "CREDENTIALS_KIND_KUBECONFIG",
 		320: "CREDENTIALS_KIND_NODE_PASSWORD",
+		750: "CREDENTIALS_KIND_SAVED_AGENT_TOKEN",
 	}
 	CredentialsKind_value = map[string]int32{
-		"CREDENTIALS_KIND_UNSPECIFIED":   0,
-		"CREDENTIALS_KIND_TOKEN":         1,
-		"CREDENTIALS_KIND_KUBECONFIG":    2,
-		"CREDENTIALS_KIND_NODE_PASSWORD": 320,
+		"CREDENTIALS_KIND_UNSPECIFIED":       0,
+		"CREDENTIALS_KIND_TOKEN":             1,
+		"CREDENTIALS_KIND_KUBECONFIG":        2,
+		"CREDENTIALS_KIND_NODE_PASSWORD":     320,
+		"CREDENTIALS_KIND_SAVED_AGENT_TOKEN": 750,
 	}
 )
 
@@ -537,7 +542,8 @@ type RunRequest struct {
 	// Secret: it is never logged. It is written only into a file in the guest that root alone
 	// can read.
 	Token []byte `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
-	// CredentialsResponse.agent_token of the server that token is from; for join and update. Secret. An older agent ignores it.
+	// CredentialsResponse.agent_token of the server that token is from; for join and update. For restore, the token to use
+	// if the snapshot has no record of one. Secret. An older agent ignores it.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
@@ -2181,7 +2187,9 @@ func (x *ResolveChannelResponse) GetVersion() string {
 type ListSnapshotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of a snapshot to read back and compare with its checksum and its token; empty for none.
-	Verify        string `protobuf:"bytes,50,opt,name=verify,proto3" json:"verify,omitempty"`
+	Verify string `protobuf:"bytes,50,opt,name=verify,proto3" json:"verify,omitempty"`
+	// As verify, but the agent repeats its last result while the files are unchanged. An older agent ignores it.
+	VerifyCached  string `protobuf:"bytes,750,opt,name=verify_cached,json=verifyCached,proto3" json:"verify_cached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,6 +2227,13 @@ func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
 func (x *ListSnapshotsRequest) GetVerify() string {
 	if x != nil {
 		return x.Verify
+	}
+	return ""
+}
+
+func (x *ListSnapshotsRequest) GetVerifyCached() string {
+	if x != nil {
+		return x.VerifyCached
 	}
 	return ""
 }
@@ -2550,7 +2565,10 @@ type GetSnapshotResponse struct {
 	// The server token; only in the first message, which has no data. Secret.
 	Token []byte `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The next bytes of the file. Secret.
-	Data          []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// The agent token; only in the first message. It equals the server token if the cluster had no other, and is empty if
+	// it was not recorded. Secret.
+	AgentToken    []byte `protobuf:"bytes,750,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2599,6 +2617,13 @@ func (x *GetSnapshotResponse) GetData() []byte {
 	return nil
 }
 
+func (x *GetSnapshotResponse) GetAgentToken() []byte {
+	if x != nil {
+		return x.AgentToken
+	}
+	return nil
+}
+
 // PutSnapshotRequest describes an etcd snapshot, or is the next part of its file.
 type PutSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2607,7 +2632,9 @@ type PutSnapshotRequest struct {
 	// The server token; only in the first message. Secret.
 	Token []byte `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// The next bytes of the file. Secret.
-	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// See GetSnapshotResponse.agent_token. Secret.
+	AgentToken    []byte `protobuf:"bytes,750,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2659,6 +2686,13 @@ func (x *PutSnapshotRequest) GetToken() []byte {
 func (x *PutSnapshotRequest) GetData() []byte {
 	if x != nil {
 		return x.Data
+	}
+	return nil
+}
+
+func (x *PutSnapshotRequest) GetAgentToken() []byte {
+	if x != nil {
+		return x.AgentToken
 	}
 	return nil
 }
@@ -3561,9 +3595,10 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ResolveChannelRequest\x12\x18\n" +
 	"\achannel\x18\x01 \x01(\tR\achannel\"2\n" +
 	"\x16ResolveChannelResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\tR\aversion\".\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\"T\n" +
 	"\x14ListSnapshotsRequest\x12\x16\n" +
-	"\x06verify\x182 \x01(\tR\x06verify\"\x86\x01\n" +
+	"\x06verify\x182 \x01(\tR\x06verify\x12$\n" +
+	"\rverify_cached\x18\xee\x05 \x01(\tR\fverifyCached\"\x86\x01\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12\x1a\n" +
 	"\bunusable\x182 \x01(\tR\bunusable\x12\x1d\n" +
@@ -3584,14 +3619,18 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\",\n" +
 	"\x12GetSnapshotRequest\x12\x16\n" +
-	"\x06sha256\x18\x01 \x01(\tR\x06sha256\"I\n" +
+	"\x06sha256\x18\x01 \x01(\tR\x06sha256\"p\n" +
 	"\x13GetSnapshotResponse\x12\x19\n" +
 	"\x05token\x18\x01 \x01(\fB\x03\x80\x01\x01R\x05token\x12\x17\n" +
-	"\x04data\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04data\"z\n" +
+	"\x04data\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04data\x12%\n" +
+	"\vagent_token\x18\xee\x05 \x01(\fB\x03\x80\x01\x01R\n" +
+	"agentToken\"\xa1\x01\n" +
 	"\x12PutSnapshotRequest\x120\n" +
 	"\bsnapshot\x18\x01 \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\fB\x03\x80\x01\x01R\x05token\x12\x17\n" +
-	"\x04data\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04data\"\x15\n" +
+	"\x04data\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04data\x12%\n" +
+	"\vagent_token\x18\xee\x05 \x01(\fB\x03\x80\x01\x01R\n" +
+	"agentToken\"\x15\n" +
 	"\x13PutSnapshotResponse\"\x96\x01\n" +
 	"\x11KeepBackupRequest\x12*\n" +
 	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12-\n" +
@@ -3628,12 +3667,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ReadWorkloadsResponse\x12,\n" +
 	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
 	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states\x123\n" +
-	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings*\x95\x01\n" +
+	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings*\xbe\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
-	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x022\xcf\x0e\n" +
+	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xcf\x0e\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +

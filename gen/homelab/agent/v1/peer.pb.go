@@ -182,7 +182,9 @@ type PullHead struct {
 	// Whether the sender has the complete and verified file. Otherwise it forwards the bytes that it receives.
 	Whole bool `protobuf:"varint,2,opt,name=whole,proto3" json:"whole,omitempty"`
 	// The server token that a restore of this etcd snapshot needs; empty for images. Secret.
-	Token         []byte `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	Token []byte `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// See GetSnapshotResponse.agent_token. Secret.
+	AgentToken    []byte `protobuf:"bytes,750,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +240,13 @@ func (x *PullHead) GetToken() []byte {
 	return nil
 }
 
+func (x *PullHead) GetAgentToken() []byte {
+	if x != nil {
+		return x.AgentToken
+	}
+	return nil
+}
+
 var File_homelab_agent_v1_peer_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_peer_proto_rawDesc = "" +
@@ -250,11 +259,13 @@ const file_homelab_agent_v1_peer_proto_rawDesc = "" +
 	"\fPullResponse\x120\n" +
 	"\x04head\x18\x01 \x01(\v2\x1a.homelab.agent.v1.PullHeadH\x00R\x04head\x12\x14\n" +
 	"\x04data\x18\x02 \x01(\fH\x00R\x04dataB\x06\n" +
-	"\x04part\"Q\n" +
+	"\x04part\"x\n" +
 	"\bPullHead\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x14\n" +
 	"\x05whole\x18\x02 \x01(\bR\x05whole\x12\x19\n" +
-	"\x05token\x18\x03 \x01(\fB\x03\x80\x01\x01R\x05token2V\n" +
+	"\x05token\x18\x03 \x01(\fB\x03\x80\x01\x01R\x05token\x12%\n" +
+	"\vagent_token\x18\xee\x05 \x01(\fB\x03\x80\x01\x01R\n" +
+	"agentToken2V\n" +
 	"\vPeerService\x12G\n" +
 	"\x04Pull\x12\x1d.homelab.agent.v1.PullRequest\x1a\x1e.homelab.agent.v1.PullResponse0\x01B9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
 

@@ -399,7 +399,8 @@ type Operation struct {
 	All bool `protobuf:"varint,220,opt,name=all,proto3" json:"all,omitempty"`
 	// The guests and hosts; for update and reboot. For update, empty is all guests.
 	Names []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
-	// The guests and hosts whose failed updates no longer keep other machines from the same versions; for update.
+	// The guests and hosts whose failed updates no longer keep other machines from the same versions; for update. For
+	// restore, the servers outside the Spec that count as stopped.
 	Despite []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
 	// Whether a restart powers the VMs off without a shutdown.
 	Force         bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
@@ -1688,12 +1689,12 @@ type ClusterStatus struct {
 	Split string `protobuf:"bytes,65,opt,name=split,proto3" json:"split,omitempty"`
 	// With split: one server guest of each cluster. Empty from an older controller.
 	SplitServers []string `protobuf:"bytes,81,rep,name=split_servers,json=splitServers,proto3" json:"split_servers,omitempty"`
-	// How many guests are voters (GuestStatus.voter), and how many of them a quorum needs. Unlike voters and quorum,
-	// these are also known while etcd does not answer. They are 0 for a cluster with servers that are no guests.
+	// How many guests are voters (GuestStatus.voter), and how many servers a quorum needs. Unlike voters and quorum,
+	// these are also known while etcd does not answer. They are 0 with k3s.existing.
 	VoterGuests int32 `protobuf:"varint,66,opt,name=voter_guests,json=voterGuests,proto3" json:"voter_guests,omitempty"`
 	// See voter_guests.
 	VoterGuestsNeeded int32 `protobuf:"varint,67,opt,name=voter_guests_needed,json=voterGuestsNeeded,proto3" json:"voter_guests_needed,omitempty"`
-	// The state of those guests; unset from older controllers.
+	// The state of those guests and of unmanaged_servers; unset from older controllers.
 	VoterCount *VoterCount `protobuf:"bytes,68,opt,name=voter_count,json=voterCount,proto3" json:"voter_count,omitempty"`
 	// A newer release of the minor version that the cluster runs; empty if none is known.
 	NewerPatch string `protobuf:"bytes,82,opt,name=newer_patch,json=newerPatch,proto3" json:"newer_patch,omitempty"`
@@ -1702,9 +1703,13 @@ type ClusterStatus struct {
 	// Why an upgrade to newer_patch would not run now; empty if no reason is known.
 	UpgradeObstacle string `protobuf:"bytes,301,opt,name=upgrade_obstacle,json=upgradeObstacle,proto3" json:"upgrade_obstacle,omitempty"`
 	// The database of the cluster. With SQLite, the fields about etcd describe its server as the only member.
-	Datastore     v1.Datastore `protobuf:"varint,510,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Datastore v1.Datastore `protobuf:"varint,510,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
+	// Whether the cluster could be restored. Unset while there is no cluster, and from older controllers.
+	Rehearsal *RestoreRehearsal `protobuf:"bytes,750,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// The names of the servers that are no guests, as last seen. Empty from older controllers.
+	UnmanagedServers []string `protobuf:"bytes,751,rep,name=unmanaged_servers,json=unmanagedServers,proto3" json:"unmanaged_servers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -1926,6 +1931,84 @@ func (x *ClusterStatus) GetDatastore() v1.Datastore {
 	return v1.Datastore(0)
 }
 
+func (x *ClusterStatus) GetRehearsal() *RestoreRehearsal {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetUnmanagedServers() []string {
+	if x != nil {
+		return x.UnmanagedServers
+	}
+	return nil
+}
+
+// RestoreRehearsal is the planner's answer to whether the newest snapshot could be restored if Kubernetes were down.
+type RestoreRehearsal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of that snapshot; empty if no restore was planned.
+	Snapshot string `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// The reasons for which the restore would not begin.
+	Obstacles []*v1.Note `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// Why no restore was planned, or what a person must do before one; unset if there is nothing to say.
+	Remark        *v1.Note `protobuf:"bytes,3,opt,name=remark,proto3" json:"remark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreRehearsal) Reset() {
+	*x = RestoreRehearsal{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreRehearsal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreRehearsal) ProtoMessage() {}
+
+func (x *RestoreRehearsal) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreRehearsal.ProtoReflect.Descriptor instead.
+func (*RestoreRehearsal) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RestoreRehearsal) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *RestoreRehearsal) GetObstacles() []*v1.Note {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *RestoreRehearsal) GetRemark() *v1.Note {
+	if x != nil {
+		return x.Remark
+	}
+	return nil
+}
+
 // VoterCount counts the guests that are voters by the state of their VMs, which is known without etcd.
 type VoterCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1935,7 +2018,7 @@ type VoterCount struct {
 	Off int32 `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
 	// Those whose VM runs, and that are known not to vote.
 	Failed int32 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Those on a host that does not answer.
+	// Those on a host that does not answer, and the unmanaged servers that are not off.
 	Unseen        int32 `protobuf:"varint,4,opt,name=unseen,proto3" json:"unseen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1943,7 +2026,7 @@ type VoterCount struct {
 
 func (x *VoterCount) Reset() {
 	*x = VoterCount{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2038,7 @@ func (x *VoterCount) String() string {
 func (*VoterCount) ProtoMessage() {}
 
 func (x *VoterCount) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2051,7 @@ func (x *VoterCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterCount.ProtoReflect.Descriptor instead.
 func (*VoterCount) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{10}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VoterCount) GetAll() int32 {
@@ -2021,7 +2104,7 @@ type ClusterFinding struct {
 
 func (x *ClusterFinding) Reset() {
 	*x = ClusterFinding{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2116,7 @@ func (x *ClusterFinding) String() string {
 func (*ClusterFinding) ProtoMessage() {}
 
 func (x *ClusterFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2129,7 @@ func (x *ClusterFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinding.ProtoReflect.Descriptor instead.
 func (*ClusterFinding) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{11}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterFinding) GetKind() string {
@@ -2106,7 +2189,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2201,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2214,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{12}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MemberStatus) GetMember() *v1.EtcdMember {
@@ -2168,7 +2251,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2263,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2276,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{13}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StatusRequest) GetFresh() bool {
@@ -2267,7 +2350,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2362,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2375,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{14}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatusResponse) GetFleet() string {
@@ -2469,7 +2552,7 @@ type SelftestStatus struct {
 
 func (x *SelftestStatus) Reset() {
 	*x = SelftestStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2564,7 @@ func (x *SelftestStatus) String() string {
 func (*SelftestStatus) ProtoMessage() {}
 
 func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2577,7 @@ func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelftestStatus.ProtoReflect.Descriptor instead.
 func (*SelftestStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SelftestStatus) GetBy() string {
@@ -2520,7 +2603,7 @@ type HoldSelftestRequest struct {
 
 func (x *HoldSelftestRequest) Reset() {
 	*x = HoldSelftestRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2615,7 @@ func (x *HoldSelftestRequest) String() string {
 func (*HoldSelftestRequest) ProtoMessage() {}
 
 func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2628,7 @@ func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestRequest.ProtoReflect.Descriptor instead.
 func (*HoldSelftestRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
 }
 
 // HoldSelftestResponse says that the caller has it.
@@ -2557,7 +2640,7 @@ type HoldSelftestResponse struct {
 
 func (x *HoldSelftestResponse) Reset() {
 	*x = HoldSelftestResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2652,7 @@ func (x *HoldSelftestResponse) String() string {
 func (*HoldSelftestResponse) ProtoMessage() {}
 
 func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2665,7 @@ func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestResponse.ProtoReflect.Descriptor instead.
 func (*HoldSelftestResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 // Advice is what the planner would accept against one problem.
@@ -2596,7 +2679,7 @@ type Advice struct {
 
 func (x *Advice) Reset() {
 	*x = Advice{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2691,7 @@ func (x *Advice) String() string {
 func (*Advice) ProtoMessage() {}
 
 func (x *Advice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2704,7 @@ func (x *Advice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advice.ProtoReflect.Descriptor instead.
 func (*Advice) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Advice) GetWaysOut() []*v1.WayOut {
@@ -2668,7 +2751,7 @@ type SpecState struct {
 
 func (x *SpecState) Reset() {
 	*x = SpecState{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2763,7 @@ func (x *SpecState) String() string {
 func (*SpecState) ProtoMessage() {}
 
 func (x *SpecState) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2776,7 @@ func (x *SpecState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecState.ProtoReflect.Descriptor instead.
 func (*SpecState) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SpecState) GetOneOfSeveral() bool {
@@ -2817,7 +2900,7 @@ type GoalStatus struct {
 
 func (x *GoalStatus) Reset() {
 	*x = GoalStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2912,7 @@ func (x *GoalStatus) String() string {
 func (*GoalStatus) ProtoMessage() {}
 
 func (x *GoalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2925,7 @@ func (x *GoalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoalStatus.ProtoReflect.Descriptor instead.
 func (*GoalStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GoalStatus) GetWhat() string {
@@ -2929,7 +3012,7 @@ type ImageStatus struct {
 
 func (x *ImageStatus) Reset() {
 	*x = ImageStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3024,7 @@ func (x *ImageStatus) String() string {
 func (*ImageStatus) ProtoMessage() {}
 
 func (x *ImageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3037,7 @@ func (x *ImageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageStatus.ProtoReflect.Descriptor instead.
 func (*ImageStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImageStatus) GetName() string {
@@ -3082,7 +3165,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3177,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3190,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RunRecord) GetRun() int64 {
@@ -3205,7 +3288,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3217,7 +3300,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3230,7 +3313,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListRunsRequest) GetLimit() int32 {
@@ -3251,7 +3334,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3346,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3359,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunRecord {
@@ -3299,7 +3382,7 @@ type FollowRunRequest struct {
 
 func (x *FollowRunRequest) Reset() {
 	*x = FollowRunRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3394,7 @@ func (x *FollowRunRequest) String() string {
 func (*FollowRunRequest) ProtoMessage() {}
 
 func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3407,7 @@ func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunRequest.ProtoReflect.Descriptor instead.
 func (*FollowRunRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FollowRunRequest) GetRun() int64 {
@@ -3357,7 +3440,7 @@ type FollowRunResponse struct {
 
 func (x *FollowRunResponse) Reset() {
 	*x = FollowRunResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3452,7 @@ func (x *FollowRunResponse) String() string {
 func (*FollowRunResponse) ProtoMessage() {}
 
 func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3465,7 @@ func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunResponse.ProtoReflect.Descriptor instead.
 func (*FollowRunResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FollowRunResponse) GetPart() isFollowRunResponse_Part {
@@ -3443,7 +3526,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3538,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3551,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExecRequest) GetGuest() string {
@@ -3509,7 +3592,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3604,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3617,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExecResponse) GetPart() isExecResponse_Part {
@@ -3605,7 +3688,7 @@ type KubeconfigRequest struct {
 
 func (x *KubeconfigRequest) Reset() {
 	*x = KubeconfigRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +3700,7 @@ func (x *KubeconfigRequest) String() string {
 func (*KubeconfigRequest) ProtoMessage() {}
 
 func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +3713,7 @@ func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigRequest.ProtoReflect.Descriptor instead.
 func (*KubeconfigRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
 }
 
 // KubeconfigResponse holds the kubeconfig.
@@ -3646,7 +3729,7 @@ type KubeconfigResponse struct {
 
 func (x *KubeconfigResponse) Reset() {
 	*x = KubeconfigResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3658,7 +3741,7 @@ func (x *KubeconfigResponse) String() string {
 func (*KubeconfigResponse) ProtoMessage() {}
 
 func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3671,7 +3754,7 @@ func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigResponse.ProtoReflect.Descriptor instead.
 func (*KubeconfigResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *KubeconfigResponse) GetKubeconfig() []byte {
@@ -3699,7 +3782,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3794,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3807,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *VersionRequest) GetRevocations() int64 {
@@ -3751,7 +3834,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3846,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3859,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -3820,7 +3903,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +3915,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +3928,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WhyRequest) GetGuest() string {
@@ -3879,7 +3962,7 @@ type WhyEntry struct {
 
 func (x *WhyEntry) Reset() {
 	*x = WhyEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +3974,7 @@ func (x *WhyEntry) String() string {
 func (*WhyEntry) ProtoMessage() {}
 
 func (x *WhyEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +3987,7 @@ func (x *WhyEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyEntry.ProtoReflect.Descriptor instead.
 func (*WhyEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WhyEntry) GetTime() *timestamppb.Timestamp {
@@ -3948,7 +4031,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4043,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4056,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WhyResponse) GetEntries() []*WhyEntry {
@@ -4003,7 +4086,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4098,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4111,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PauseRequest) GetReason() string {
@@ -4058,7 +4141,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4153,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4166,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PauseResponse) GetPaused() string {
@@ -4112,7 +4195,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4207,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4220,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResumeRequest) GetGuest() string {
@@ -4158,7 +4241,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4170,7 +4253,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4183,7 +4266,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResumeResponse) GetText() string {
@@ -4202,7 +4285,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4297,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4310,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
 }
 
 // OrphansResponse holds the volumes.
@@ -4247,7 +4330,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4342,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4355,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OrphansResponse) GetOrphans() []*v1.Orphan {
@@ -4324,7 +4407,7 @@ type HolderStatus struct {
 
 func (x *HolderStatus) Reset() {
 	*x = HolderStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4419,7 @@ func (x *HolderStatus) String() string {
 func (*HolderStatus) ProtoMessage() {}
 
 func (x *HolderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4432,7 @@ func (x *HolderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderStatus.ProtoReflect.Descriptor instead.
 func (*HolderStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HolderStatus) GetHost() string {
@@ -4403,7 +4486,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4498,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4511,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
 }
 
 // ListSnapshotsResponse holds the snapshots.
@@ -4446,7 +4529,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4541,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4554,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
@@ -4506,7 +4589,7 @@ type DeleteSnapshotsRequest struct {
 
 func (x *DeleteSnapshotsRequest) Reset() {
 	*x = DeleteSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4518,7 +4601,7 @@ func (x *DeleteSnapshotsRequest) String() string {
 func (*DeleteSnapshotsRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4531,7 +4614,7 @@ func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteSnapshotsRequest) GetSnapshots() []*v1.Snapshot {
@@ -4554,7 +4637,7 @@ type DeleteSnapshotsResponse struct {
 
 func (x *DeleteSnapshotsResponse) Reset() {
 	*x = DeleteSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4566,7 +4649,7 @@ func (x *DeleteSnapshotsResponse) String() string {
 func (*DeleteSnapshotsResponse) ProtoMessage() {}
 
 func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4579,7 +4662,7 @@ func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteSnapshotsResponse) GetDeleted() []*v1.Snapshot {
@@ -4611,7 +4694,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4623,7 +4706,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4636,7 +4719,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListAuditRequest) GetLimit() int32 {
@@ -4671,7 +4754,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4683,7 +4766,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4696,7 +4779,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListAuditResponse) GetEntries() []*AuditEntry {
@@ -4736,7 +4819,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +4831,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +4844,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuditEntry) GetTime() *timestamppb.Timestamp {
@@ -4847,7 +4930,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4859,7 +4942,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4872,7 +4955,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -4910,7 +4993,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4922,7 +5005,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4935,7 +5018,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RevokeCertificateResponse) GetSerials() []string {
@@ -4999,7 +5082,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5011,7 +5094,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5024,7 +5107,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -5077,7 +5160,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5089,7 +5172,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5102,7 +5185,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -5155,7 +5238,7 @@ type TokenStatus struct {
 
 func (x *TokenStatus) Reset() {
 	*x = TokenStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5250,7 @@ func (x *TokenStatus) String() string {
 func (*TokenStatus) ProtoMessage() {}
 
 func (x *TokenStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5263,7 @@ func (x *TokenStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenStatus.ProtoReflect.Descriptor instead.
 func (*TokenStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TokenStatus) GetId() string {
@@ -5262,7 +5345,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5274,7 +5357,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5287,7 +5370,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
 }
 
 // ListTokensResponse holds the tokens.
@@ -5301,7 +5384,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5396,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5409,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListTokensResponse) GetTokens() []*TokenStatus {
@@ -5347,7 +5430,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5359,7 +5442,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5372,7 +5455,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -5391,7 +5474,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5486,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5499,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
 }
 
 // CreateSessionRequest says who gets access to the web pages.
@@ -5432,7 +5515,7 @@ type CreateSessionRequest struct {
 
 func (x *CreateSessionRequest) Reset() {
 	*x = CreateSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +5527,7 @@ func (x *CreateSessionRequest) String() string {
 func (*CreateSessionRequest) ProtoMessage() {}
 
 func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +5540,7 @@ func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CreateSessionRequest) GetRole() string {
@@ -5487,7 +5570,7 @@ type CreateSessionResponse struct {
 
 func (x *CreateSessionResponse) Reset() {
 	*x = CreateSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5582,7 @@ func (x *CreateSessionResponse) String() string {
 func (*CreateSessionResponse) ProtoMessage() {}
 
 func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5595,7 @@ func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CreateSessionResponse) GetUrl() string {
@@ -5552,7 +5635,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5647,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5660,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SessionStatus) GetId() string {
@@ -5638,7 +5721,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5650,7 +5733,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5663,7 +5746,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
 }
 
 // ListSessionsResponse holds the sessions.
@@ -5677,7 +5760,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5772,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5785,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionStatus {
@@ -5723,7 +5806,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5818,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5831,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RevokeSessionRequest) GetId() string {
@@ -5767,7 +5850,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +5862,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +5875,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
 }
 
 // TrustRequest asks for the certificates of the fleet.
@@ -5804,7 +5887,7 @@ type TrustRequest struct {
 
 func (x *TrustRequest) Reset() {
 	*x = TrustRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5816,7 +5899,7 @@ func (x *TrustRequest) String() string {
 func (*TrustRequest) ProtoMessage() {}
 
 func (x *TrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5829,7 +5912,7 @@ func (x *TrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustRequest.ProtoReflect.Descriptor instead.
 func (*TrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
 }
 
 // TrustResponse holds the certificates of the fleet.
@@ -5847,7 +5930,7 @@ type TrustResponse struct {
 
 func (x *TrustResponse) Reset() {
 	*x = TrustResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +5942,7 @@ func (x *TrustResponse) String() string {
 func (*TrustResponse) ProtoMessage() {}
 
 func (x *TrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +5955,7 @@ func (x *TrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustResponse.ProtoReflect.Descriptor instead.
 func (*TrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TrustResponse) GetAuthorities() []*CertificateStatus {
@@ -5925,7 +6008,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5937,7 +6020,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5950,7 +6033,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CertificateStatus) GetSerial() string {
@@ -6032,7 +6115,7 @@ type RotateGossipRequest struct {
 
 func (x *RotateGossipRequest) Reset() {
 	*x = RotateGossipRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6044,7 +6127,7 @@ func (x *RotateGossipRequest) String() string {
 func (*RotateGossipRequest) ProtoMessage() {}
 
 func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6057,7 +6140,7 @@ func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipRequest.ProtoReflect.Descriptor instead.
 func (*RotateGossipRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
 }
 
 // RotateGossipResponse says which hosts do not have the new key yet.
@@ -6071,7 +6154,7 @@ type RotateGossipResponse struct {
 
 func (x *RotateGossipResponse) Reset() {
 	*x = RotateGossipResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6166,7 @@ func (x *RotateGossipResponse) String() string {
 func (*RotateGossipResponse) ProtoMessage() {}
 
 func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6179,7 @@ func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipResponse.ProtoReflect.Descriptor instead.
 func (*RotateGossipResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RotateGossipResponse) GetLate() []string {
@@ -6122,7 +6205,7 @@ type OfferRootRequest struct {
 
 func (x *OfferRootRequest) Reset() {
 	*x = OfferRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6217,7 @@ func (x *OfferRootRequest) String() string {
 func (*OfferRootRequest) ProtoMessage() {}
 
 func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6230,7 @@ func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootRequest.ProtoReflect.Descriptor instead.
 func (*OfferRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OfferRootRequest) GetRoot() []byte {
@@ -6184,7 +6267,7 @@ type OfferRootResponse struct {
 
 func (x *OfferRootResponse) Reset() {
 	*x = OfferRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6196,7 +6279,7 @@ func (x *OfferRootResponse) String() string {
 func (*OfferRootResponse) ProtoMessage() {}
 
 func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6209,7 +6292,7 @@ func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootResponse.ProtoReflect.Descriptor instead.
 func (*OfferRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OfferRootResponse) GetIssuing() []*IssuingCertificate {
@@ -6239,7 +6322,7 @@ type IssuingCertificate struct {
 
 func (x *IssuingCertificate) Reset() {
 	*x = IssuingCertificate{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6334,7 @@ func (x *IssuingCertificate) String() string {
 func (*IssuingCertificate) ProtoMessage() {}
 
 func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6347,7 @@ func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuingCertificate.ProtoReflect.Descriptor instead.
 func (*IssuingCertificate) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *IssuingCertificate) GetController() string {
@@ -6295,7 +6378,7 @@ type AddRootRequest struct {
 
 func (x *AddRootRequest) Reset() {
 	*x = AddRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6307,7 +6390,7 @@ func (x *AddRootRequest) String() string {
 func (*AddRootRequest) ProtoMessage() {}
 
 func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6320,7 +6403,7 @@ func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootRequest.ProtoReflect.Descriptor instead.
 func (*AddRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AddRootRequest) GetSha256() string {
@@ -6350,7 +6433,7 @@ type AddRootResponse struct {
 
 func (x *AddRootResponse) Reset() {
 	*x = AddRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6445,7 @@ func (x *AddRootResponse) String() string {
 func (*AddRootResponse) ProtoMessage() {}
 
 func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6458,7 @@ func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootResponse.ProtoReflect.Descriptor instead.
 func (*AddRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AddRootResponse) GetRoots() []byte {
@@ -6407,7 +6490,7 @@ type TrustHolder struct {
 
 func (x *TrustHolder) Reset() {
 	*x = TrustHolder{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6419,7 +6502,7 @@ func (x *TrustHolder) String() string {
 func (*TrustHolder) ProtoMessage() {}
 
 func (x *TrustHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6432,7 +6515,7 @@ func (x *TrustHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustHolder.ProtoReflect.Descriptor instead.
 func (*TrustHolder) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TrustHolder) GetHolder() string {
@@ -6470,7 +6553,7 @@ type DropRootsRequest struct {
 
 func (x *DropRootsRequest) Reset() {
 	*x = DropRootsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6565,7 @@ func (x *DropRootsRequest) String() string {
 func (*DropRootsRequest) ProtoMessage() {}
 
 func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6578,7 @@ func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsRequest.ProtoReflect.Descriptor instead.
 func (*DropRootsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DropRootsRequest) GetSha256() string {
@@ -6528,7 +6611,7 @@ type DropRootsResponse struct {
 
 func (x *DropRootsResponse) Reset() {
 	*x = DropRootsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6540,7 +6623,7 @@ func (x *DropRootsResponse) String() string {
 func (*DropRootsResponse) ProtoMessage() {}
 
 func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6553,7 +6636,7 @@ func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsResponse.ProtoReflect.Descriptor instead.
 func (*DropRootsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DropRootsResponse) GetDropped() bool {
@@ -6586,7 +6669,7 @@ type TestNotificationsRequest struct {
 
 func (x *TestNotificationsRequest) Reset() {
 	*x = TestNotificationsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6681,7 @@ func (x *TestNotificationsRequest) String() string {
 func (*TestNotificationsRequest) ProtoMessage() {}
 
 func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6694,7 @@ func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsRequest.ProtoReflect.Descriptor instead.
 func (*TestNotificationsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
 }
 
 // TestNotificationsResponse says how it went.
@@ -6625,7 +6708,7 @@ type TestNotificationsResponse struct {
 
 func (x *TestNotificationsResponse) Reset() {
 	*x = TestNotificationsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6720,7 @@ func (x *TestNotificationsResponse) String() string {
 func (*TestNotificationsResponse) ProtoMessage() {}
 
 func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6733,7 @@ func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsResponse.ProtoReflect.Descriptor instead.
 func (*TestNotificationsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TestNotificationsResponse) GetResults() []*NotificationResult {
@@ -6673,7 +6756,7 @@ type NotificationResult struct {
 
 func (x *NotificationResult) Reset() {
 	*x = NotificationResult{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6768,7 @@ func (x *NotificationResult) String() string {
 func (*NotificationResult) ProtoMessage() {}
 
 func (x *NotificationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6781,7 @@ func (x *NotificationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationResult.ProtoReflect.Descriptor instead.
 func (*NotificationResult) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *NotificationResult) GetService() string {
@@ -6728,7 +6811,7 @@ type GetSpecRequest struct {
 
 func (x *GetSpecRequest) Reset() {
 	*x = GetSpecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +6823,7 @@ func (x *GetSpecRequest) String() string {
 func (*GetSpecRequest) ProtoMessage() {}
 
 func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +6836,7 @@ func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
 func (*GetSpecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetSpecRequest) GetResolved() bool {
@@ -6787,7 +6870,7 @@ type GetSpecResponse struct {
 
 func (x *GetSpecResponse) Reset() {
 	*x = GetSpecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +6882,7 @@ func (x *GetSpecResponse) String() string {
 func (*GetSpecResponse) ProtoMessage() {}
 
 func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +6895,7 @@ func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
 func (*GetSpecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetSpecResponse) GetFile() string {
@@ -6864,7 +6947,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +6959,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +6972,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BackupStatus) GetKind() BackupPlaceKind {
@@ -6943,7 +7026,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6955,7 +7038,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6968,7 +7051,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
 }
 
 // CreateBackupResponse describes the new backup.
@@ -6988,7 +7071,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7000,7 +7083,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7013,7 +7096,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
@@ -7053,7 +7136,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7065,7 +7148,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7078,7 +7161,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
 }
 
 // BackupCopy is a backup in one place.
@@ -7096,7 +7179,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7108,7 +7191,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7121,7 +7204,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -7158,7 +7241,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7170,7 +7253,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7183,7 +7266,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -7211,7 +7294,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7223,7 +7306,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7236,7 +7319,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -7257,7 +7340,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7269,7 +7352,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7282,7 +7365,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -7309,7 +7392,7 @@ type MissingVolume struct {
 
 func (x *MissingVolume) Reset() {
 	*x = MissingVolume{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7321,7 +7404,7 @@ func (x *MissingVolume) String() string {
 func (*MissingVolume) ProtoMessage() {}
 
 func (x *MissingVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7334,7 +7417,7 @@ func (x *MissingVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
 func (*MissingVolume) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *MissingVolume) GetVolume() *v1.LocalVolume {
@@ -7378,7 +7461,7 @@ type InspectK3SRequest struct {
 
 func (x *InspectK3SRequest) Reset() {
 	*x = InspectK3SRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7390,7 +7473,7 @@ func (x *InspectK3SRequest) String() string {
 func (*InspectK3SRequest) ProtoMessage() {}
 
 func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7403,7 +7486,7 @@ func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
 func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *InspectK3SRequest) GetHost() string {
@@ -7431,7 +7514,7 @@ type InspectK3SResponse struct {
 
 func (x *InspectK3SResponse) Reset() {
 	*x = InspectK3SResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7443,7 +7526,7 @@ func (x *InspectK3SResponse) String() string {
 func (*InspectK3SResponse) ProtoMessage() {}
 
 func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7456,7 +7539,7 @@ func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
 func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
@@ -7594,7 +7677,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xee\b\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xe4\t\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7629,7 +7712,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"newerPatch\x12N\n" +
 	"\x0fmissing_volumes\x18\xac\x02 \x03(\v2$.homelab.controller.v1.MissingVolumeR\x0emissingVolumes\x12*\n" +
 	"\x10upgrade_obstacle\x18\xad\x02 \x01(\tR\x0fupgradeObstacle\x124\n" +
-	"\tdatastore\x18\xfe\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\"`\n" +
+	"\tdatastore\x18\xfe\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\x12F\n" +
+	"\trehearsal\x18\xee\x05 \x01(\v2'.homelab.controller.v1.RestoreRehearsalR\trehearsal\x12,\n" +
+	"\x11unmanaged_servers\x18\xef\x05 \x03(\tR\x10unmanagedServers\"\x88\x01\n" +
+	"\x10RestoreRehearsal\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
+	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
+	"\x06remark\x18\x03 \x01(\v2\x10.homelab.v1.NoteR\x06remark\"`\n" +
 	"\n" +
 	"VoterCount\x12\x10\n" +
 	"\x03all\x18\x01 \x01(\x05R\x03all\x12\x10\n" +
@@ -8122,7 +8211,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -8138,334 +8227,338 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*GuestStatus)(nil),               // 11: homelab.controller.v1.GuestStatus
 	(*OldVm)(nil),                     // 12: homelab.controller.v1.OldVm
 	(*ClusterStatus)(nil),             // 13: homelab.controller.v1.ClusterStatus
-	(*VoterCount)(nil),                // 14: homelab.controller.v1.VoterCount
-	(*ClusterFinding)(nil),            // 15: homelab.controller.v1.ClusterFinding
-	(*MemberStatus)(nil),              // 16: homelab.controller.v1.MemberStatus
-	(*StatusRequest)(nil),             // 17: homelab.controller.v1.StatusRequest
-	(*StatusResponse)(nil),            // 18: homelab.controller.v1.StatusResponse
-	(*SelftestStatus)(nil),            // 19: homelab.controller.v1.SelftestStatus
-	(*HoldSelftestRequest)(nil),       // 20: homelab.controller.v1.HoldSelftestRequest
-	(*HoldSelftestResponse)(nil),      // 21: homelab.controller.v1.HoldSelftestResponse
-	(*Advice)(nil),                    // 22: homelab.controller.v1.Advice
-	(*SpecState)(nil),                 // 23: homelab.controller.v1.SpecState
-	(*GoalStatus)(nil),                // 24: homelab.controller.v1.GoalStatus
-	(*ImageStatus)(nil),               // 25: homelab.controller.v1.ImageStatus
-	(*RunRecord)(nil),                 // 26: homelab.controller.v1.RunRecord
-	(*ListRunsRequest)(nil),           // 27: homelab.controller.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),          // 28: homelab.controller.v1.ListRunsResponse
-	(*FollowRunRequest)(nil),          // 29: homelab.controller.v1.FollowRunRequest
-	(*FollowRunResponse)(nil),         // 30: homelab.controller.v1.FollowRunResponse
-	(*ExecRequest)(nil),               // 31: homelab.controller.v1.ExecRequest
-	(*ExecResponse)(nil),              // 32: homelab.controller.v1.ExecResponse
-	(*KubeconfigRequest)(nil),         // 33: homelab.controller.v1.KubeconfigRequest
-	(*KubeconfigResponse)(nil),        // 34: homelab.controller.v1.KubeconfigResponse
-	(*VersionRequest)(nil),            // 35: homelab.controller.v1.VersionRequest
-	(*VersionResponse)(nil),           // 36: homelab.controller.v1.VersionResponse
-	(*WhyRequest)(nil),                // 37: homelab.controller.v1.WhyRequest
-	(*WhyEntry)(nil),                  // 38: homelab.controller.v1.WhyEntry
-	(*WhyResponse)(nil),               // 39: homelab.controller.v1.WhyResponse
-	(*PauseRequest)(nil),              // 40: homelab.controller.v1.PauseRequest
-	(*PauseResponse)(nil),             // 41: homelab.controller.v1.PauseResponse
-	(*ResumeRequest)(nil),             // 42: homelab.controller.v1.ResumeRequest
-	(*ResumeResponse)(nil),            // 43: homelab.controller.v1.ResumeResponse
-	(*OrphansRequest)(nil),            // 44: homelab.controller.v1.OrphansRequest
-	(*OrphansResponse)(nil),           // 45: homelab.controller.v1.OrphansResponse
-	(*HolderStatus)(nil),              // 46: homelab.controller.v1.HolderStatus
-	(*ListSnapshotsRequest)(nil),      // 47: homelab.controller.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),     // 48: homelab.controller.v1.ListSnapshotsResponse
-	(*DeleteSnapshotsRequest)(nil),    // 49: homelab.controller.v1.DeleteSnapshotsRequest
-	(*DeleteSnapshotsResponse)(nil),   // 50: homelab.controller.v1.DeleteSnapshotsResponse
-	(*ListAuditRequest)(nil),          // 51: homelab.controller.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),         // 52: homelab.controller.v1.ListAuditResponse
-	(*AuditEntry)(nil),                // 53: homelab.controller.v1.AuditEntry
-	(*RevokeCertificateRequest)(nil),  // 54: homelab.controller.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil), // 55: homelab.controller.v1.RevokeCertificateResponse
-	(*CreateTokenRequest)(nil),        // 56: homelab.controller.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 57: homelab.controller.v1.CreateTokenResponse
-	(*TokenStatus)(nil),               // 58: homelab.controller.v1.TokenStatus
-	(*ListTokensRequest)(nil),         // 59: homelab.controller.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 60: homelab.controller.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 61: homelab.controller.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 62: homelab.controller.v1.RevokeTokenResponse
-	(*CreateSessionRequest)(nil),      // 63: homelab.controller.v1.CreateSessionRequest
-	(*CreateSessionResponse)(nil),     // 64: homelab.controller.v1.CreateSessionResponse
-	(*SessionStatus)(nil),             // 65: homelab.controller.v1.SessionStatus
-	(*ListSessionsRequest)(nil),       // 66: homelab.controller.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 67: homelab.controller.v1.ListSessionsResponse
-	(*RevokeSessionRequest)(nil),      // 68: homelab.controller.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),     // 69: homelab.controller.v1.RevokeSessionResponse
-	(*TrustRequest)(nil),              // 70: homelab.controller.v1.TrustRequest
-	(*TrustResponse)(nil),             // 71: homelab.controller.v1.TrustResponse
-	(*CertificateStatus)(nil),         // 72: homelab.controller.v1.CertificateStatus
-	(*RotateGossipRequest)(nil),       // 73: homelab.controller.v1.RotateGossipRequest
-	(*RotateGossipResponse)(nil),      // 74: homelab.controller.v1.RotateGossipResponse
-	(*OfferRootRequest)(nil),          // 75: homelab.controller.v1.OfferRootRequest
-	(*OfferRootResponse)(nil),         // 76: homelab.controller.v1.OfferRootResponse
-	(*IssuingCertificate)(nil),        // 77: homelab.controller.v1.IssuingCertificate
-	(*AddRootRequest)(nil),            // 78: homelab.controller.v1.AddRootRequest
-	(*AddRootResponse)(nil),           // 79: homelab.controller.v1.AddRootResponse
-	(*TrustHolder)(nil),               // 80: homelab.controller.v1.TrustHolder
-	(*DropRootsRequest)(nil),          // 81: homelab.controller.v1.DropRootsRequest
-	(*DropRootsResponse)(nil),         // 82: homelab.controller.v1.DropRootsResponse
-	(*TestNotificationsRequest)(nil),  // 83: homelab.controller.v1.TestNotificationsRequest
-	(*TestNotificationsResponse)(nil), // 84: homelab.controller.v1.TestNotificationsResponse
-	(*NotificationResult)(nil),        // 85: homelab.controller.v1.NotificationResult
-	(*GetSpecRequest)(nil),            // 86: homelab.controller.v1.GetSpecRequest
-	(*GetSpecResponse)(nil),           // 87: homelab.controller.v1.GetSpecResponse
-	(*BackupStatus)(nil),              // 88: homelab.controller.v1.BackupStatus
-	(*CreateBackupRequest)(nil),       // 89: homelab.controller.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil),      // 90: homelab.controller.v1.CreateBackupResponse
-	(*ListBackupsRequest)(nil),        // 91: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 92: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 93: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 94: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 95: homelab.controller.v1.GetBackupResponse
-	(*MissingVolume)(nil),             // 96: homelab.controller.v1.MissingVolume
-	(*InspectK3SRequest)(nil),         // 97: homelab.controller.v1.InspectK3sRequest
-	(*InspectK3SResponse)(nil),        // 98: homelab.controller.v1.InspectK3sResponse
-	nil,                               // 99: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 100: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 101: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 102: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 103: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 104: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*v1.Plan)(nil),                   // 105: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 106: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 107: homelab.v1.Event
-	(*v1.Summary)(nil),                // 108: homelab.v1.Summary
-	(v1.Power)(0),                     // 109: homelab.v1.Power
-	(v1.Role)(0),                      // 110: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 111: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 112: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 113: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 114: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 115: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 116: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 117: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 118: homelab.v1.Note
-	(*v1.Fact)(nil),                   // 119: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 120: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 121: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 122: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 123: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 124: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 125: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 126: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 127: homelab.v1.ImageType
-	(v1.Verification)(0),              // 128: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 129: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 130: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 131: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 132: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 133: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 134: homelab.v1.K3sLook
+	(*RestoreRehearsal)(nil),          // 14: homelab.controller.v1.RestoreRehearsal
+	(*VoterCount)(nil),                // 15: homelab.controller.v1.VoterCount
+	(*ClusterFinding)(nil),            // 16: homelab.controller.v1.ClusterFinding
+	(*MemberStatus)(nil),              // 17: homelab.controller.v1.MemberStatus
+	(*StatusRequest)(nil),             // 18: homelab.controller.v1.StatusRequest
+	(*StatusResponse)(nil),            // 19: homelab.controller.v1.StatusResponse
+	(*SelftestStatus)(nil),            // 20: homelab.controller.v1.SelftestStatus
+	(*HoldSelftestRequest)(nil),       // 21: homelab.controller.v1.HoldSelftestRequest
+	(*HoldSelftestResponse)(nil),      // 22: homelab.controller.v1.HoldSelftestResponse
+	(*Advice)(nil),                    // 23: homelab.controller.v1.Advice
+	(*SpecState)(nil),                 // 24: homelab.controller.v1.SpecState
+	(*GoalStatus)(nil),                // 25: homelab.controller.v1.GoalStatus
+	(*ImageStatus)(nil),               // 26: homelab.controller.v1.ImageStatus
+	(*RunRecord)(nil),                 // 27: homelab.controller.v1.RunRecord
+	(*ListRunsRequest)(nil),           // 28: homelab.controller.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),          // 29: homelab.controller.v1.ListRunsResponse
+	(*FollowRunRequest)(nil),          // 30: homelab.controller.v1.FollowRunRequest
+	(*FollowRunResponse)(nil),         // 31: homelab.controller.v1.FollowRunResponse
+	(*ExecRequest)(nil),               // 32: homelab.controller.v1.ExecRequest
+	(*ExecResponse)(nil),              // 33: homelab.controller.v1.ExecResponse
+	(*KubeconfigRequest)(nil),         // 34: homelab.controller.v1.KubeconfigRequest
+	(*KubeconfigResponse)(nil),        // 35: homelab.controller.v1.KubeconfigResponse
+	(*VersionRequest)(nil),            // 36: homelab.controller.v1.VersionRequest
+	(*VersionResponse)(nil),           // 37: homelab.controller.v1.VersionResponse
+	(*WhyRequest)(nil),                // 38: homelab.controller.v1.WhyRequest
+	(*WhyEntry)(nil),                  // 39: homelab.controller.v1.WhyEntry
+	(*WhyResponse)(nil),               // 40: homelab.controller.v1.WhyResponse
+	(*PauseRequest)(nil),              // 41: homelab.controller.v1.PauseRequest
+	(*PauseResponse)(nil),             // 42: homelab.controller.v1.PauseResponse
+	(*ResumeRequest)(nil),             // 43: homelab.controller.v1.ResumeRequest
+	(*ResumeResponse)(nil),            // 44: homelab.controller.v1.ResumeResponse
+	(*OrphansRequest)(nil),            // 45: homelab.controller.v1.OrphansRequest
+	(*OrphansResponse)(nil),           // 46: homelab.controller.v1.OrphansResponse
+	(*HolderStatus)(nil),              // 47: homelab.controller.v1.HolderStatus
+	(*ListSnapshotsRequest)(nil),      // 48: homelab.controller.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),     // 49: homelab.controller.v1.ListSnapshotsResponse
+	(*DeleteSnapshotsRequest)(nil),    // 50: homelab.controller.v1.DeleteSnapshotsRequest
+	(*DeleteSnapshotsResponse)(nil),   // 51: homelab.controller.v1.DeleteSnapshotsResponse
+	(*ListAuditRequest)(nil),          // 52: homelab.controller.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),         // 53: homelab.controller.v1.ListAuditResponse
+	(*AuditEntry)(nil),                // 54: homelab.controller.v1.AuditEntry
+	(*RevokeCertificateRequest)(nil),  // 55: homelab.controller.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil), // 56: homelab.controller.v1.RevokeCertificateResponse
+	(*CreateTokenRequest)(nil),        // 57: homelab.controller.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 58: homelab.controller.v1.CreateTokenResponse
+	(*TokenStatus)(nil),               // 59: homelab.controller.v1.TokenStatus
+	(*ListTokensRequest)(nil),         // 60: homelab.controller.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 61: homelab.controller.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 62: homelab.controller.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 63: homelab.controller.v1.RevokeTokenResponse
+	(*CreateSessionRequest)(nil),      // 64: homelab.controller.v1.CreateSessionRequest
+	(*CreateSessionResponse)(nil),     // 65: homelab.controller.v1.CreateSessionResponse
+	(*SessionStatus)(nil),             // 66: homelab.controller.v1.SessionStatus
+	(*ListSessionsRequest)(nil),       // 67: homelab.controller.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),      // 68: homelab.controller.v1.ListSessionsResponse
+	(*RevokeSessionRequest)(nil),      // 69: homelab.controller.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),     // 70: homelab.controller.v1.RevokeSessionResponse
+	(*TrustRequest)(nil),              // 71: homelab.controller.v1.TrustRequest
+	(*TrustResponse)(nil),             // 72: homelab.controller.v1.TrustResponse
+	(*CertificateStatus)(nil),         // 73: homelab.controller.v1.CertificateStatus
+	(*RotateGossipRequest)(nil),       // 74: homelab.controller.v1.RotateGossipRequest
+	(*RotateGossipResponse)(nil),      // 75: homelab.controller.v1.RotateGossipResponse
+	(*OfferRootRequest)(nil),          // 76: homelab.controller.v1.OfferRootRequest
+	(*OfferRootResponse)(nil),         // 77: homelab.controller.v1.OfferRootResponse
+	(*IssuingCertificate)(nil),        // 78: homelab.controller.v1.IssuingCertificate
+	(*AddRootRequest)(nil),            // 79: homelab.controller.v1.AddRootRequest
+	(*AddRootResponse)(nil),           // 80: homelab.controller.v1.AddRootResponse
+	(*TrustHolder)(nil),               // 81: homelab.controller.v1.TrustHolder
+	(*DropRootsRequest)(nil),          // 82: homelab.controller.v1.DropRootsRequest
+	(*DropRootsResponse)(nil),         // 83: homelab.controller.v1.DropRootsResponse
+	(*TestNotificationsRequest)(nil),  // 84: homelab.controller.v1.TestNotificationsRequest
+	(*TestNotificationsResponse)(nil), // 85: homelab.controller.v1.TestNotificationsResponse
+	(*NotificationResult)(nil),        // 86: homelab.controller.v1.NotificationResult
+	(*GetSpecRequest)(nil),            // 87: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 88: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 89: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 90: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 91: homelab.controller.v1.CreateBackupResponse
+	(*ListBackupsRequest)(nil),        // 92: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 93: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 94: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 95: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 96: homelab.controller.v1.GetBackupResponse
+	(*MissingVolume)(nil),             // 97: homelab.controller.v1.MissingVolume
+	(*InspectK3SRequest)(nil),         // 98: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 99: homelab.controller.v1.InspectK3sResponse
+	nil,                               // 100: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 101: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 102: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 103: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 104: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 105: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 106: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 107: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 108: homelab.v1.Event
+	(*v1.Summary)(nil),                // 109: homelab.v1.Summary
+	(v1.Power)(0),                     // 110: homelab.v1.Power
+	(v1.Role)(0),                      // 111: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 112: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 113: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 114: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 115: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 116: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 117: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 118: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 119: homelab.v1.Note
+	(*v1.Fact)(nil),                   // 120: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 121: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 122: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 123: homelab.v1.Datastore
+	(*v1.EtcdMember)(nil),             // 124: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 125: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 126: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 127: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 128: homelab.v1.ImageType
+	(v1.Verification)(0),              // 129: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 130: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 131: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 132: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 133: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 134: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 135: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	105, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	106, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	106, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	107, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	107, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	105, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	108, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	105, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	109, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	108, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	106, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	109, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	106, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	110, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	110, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	111, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	112, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	112, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	113, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	111, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	112, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	113, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	113, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	114, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	114, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	115, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	115, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	116, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	117, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	118, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	119, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	120, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	119, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	16,  // 27: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	15,  // 28: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	112, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	121, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	119, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	14,  // 32: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	96,  // 33: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	122, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	115, // 35: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	123, // 36: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	106, // 37: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 38: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 39: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	112, // 40: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	25,  // 41: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	72,  // 42: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	124, // 43: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 44: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	99,  // 45: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	100, // 46: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	88,  // 47: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	23,  // 48: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	18,  // 49: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	101, // 50: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	19,  // 51: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	102, // 52: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	112, // 53: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	115, // 54: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	24,  // 55: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	125, // 56: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	24,  // 57: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	126, // 58: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	112, // 59: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	115, // 60: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	127, // 61: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	128, // 62: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	112, // 63: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	112, // 64: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	108, // 65: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 66: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	107, // 67: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 68: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	112, // 69: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 70: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 71: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	24,  // 72: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	129, // 73: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	118, // 74: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 75: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	124, // 76: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	130, // 77: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	131, // 78: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	118, // 79: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	103, // 80: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	131, // 81: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	131, // 82: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	118, // 83: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	112, // 84: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 85: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	112, // 86: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	112, // 87: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	65,  // 88: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	58,  // 89: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	132, // 90: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 91: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	112, // 92: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	112, // 93: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	112, // 94: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 95: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 96: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	112, // 97: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	112, // 98: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	112, // 99: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 100: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 101: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 102: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	112, // 103: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	112, // 104: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	112, // 105: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 106: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 107: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 108: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 109: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	112, // 110: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 111: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 112: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	112, // 113: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 114: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	112, // 115: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	133, // 116: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 117: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	131, // 118: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	133, // 119: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 120: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 121: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	118, // 122: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	116, // 123: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	104, // 124: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	112, // 125: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	112, // 126: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 127: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	117, // 128: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	134, // 129: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 130: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 131: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 132: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 133: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 134: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 135: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 136: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 137: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 138: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 139: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 140: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 141: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 142: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 143: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 144: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 145: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 146: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 147: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 148: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 149: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 150: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 151: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 152: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 153: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 154: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 155: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 156: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 157: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 158: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 159: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 160: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 161: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 162: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 163: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	97,  // 164: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 165: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 166: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 167: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 168: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 169: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 170: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 171: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 172: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 173: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 174: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 175: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 176: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 177: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 178: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 179: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 180: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 181: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 182: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 183: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 184: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 185: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 186: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 187: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 188: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 189: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 190: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 191: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 192: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 193: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 194: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 195: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 196: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 197: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 198: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	98,  // 199: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	165, // [165:200] is the sub-list for method output_type
-	130, // [130:165] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	115, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	116, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	116, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	117, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	118, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	119, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	120, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	121, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	120, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	17,  // 27: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	16,  // 28: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	113, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	122, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	120, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	15,  // 32: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	97,  // 33: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	123, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	14,  // 35: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
+	119, // 36: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	119, // 37: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	116, // 38: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	124, // 39: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	107, // 40: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 41: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 42: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	113, // 43: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	26,  // 44: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	73,  // 45: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	125, // 46: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 47: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	100, // 48: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	101, // 49: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	89,  // 50: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	24,  // 51: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 52: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	102, // 53: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	20,  // 54: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	103, // 55: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	113, // 56: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 57: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	25,  // 58: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	126, // 59: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	25,  // 60: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	127, // 61: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	113, // 62: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 63: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	128, // 64: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	129, // 65: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	113, // 66: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	113, // 67: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	109, // 68: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	27,  // 69: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	108, // 70: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	27,  // 71: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	113, // 72: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	39,  // 73: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 74: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	25,  // 75: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	130, // 76: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	119, // 77: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	47,  // 78: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	125, // 79: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	131, // 80: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	132, // 81: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	119, // 82: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	104, // 83: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	132, // 84: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	132, // 85: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	119, // 86: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	113, // 87: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	54,  // 88: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	113, // 89: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	113, // 90: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	66,  // 91: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	59,  // 92: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	133, // 93: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 94: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	113, // 95: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 96: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	113, // 97: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	59,  // 98: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	66,  // 99: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	113, // 100: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 101: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	113, // 102: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	66,  // 103: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	73,  // 104: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	73,  // 105: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	113, // 106: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	113, // 107: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	113, // 108: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	78,  // 109: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	78,  // 110: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	81,  // 111: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 112: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	113, // 113: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	81,  // 114: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	86,  // 115: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	113, // 116: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 117: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	113, // 118: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	134, // 119: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	89,  // 120: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	132, // 121: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	134, // 122: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 123: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	93,  // 124: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	119, // 125: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	117, // 126: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	105, // 127: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	113, // 128: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	113, // 129: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	23,  // 130: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	118, // 131: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	135, // 132: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 133: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 134: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 135: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 136: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	21,  // 137: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	28,  // 138: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	30,  // 139: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	32,  // 140: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	34,  // 141: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	36,  // 142: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	38,  // 143: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	41,  // 144: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	43,  // 145: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	45,  // 146: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	48,  // 147: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	50,  // 148: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	87,  // 149: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	90,  // 150: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	92,  // 151: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	95,  // 152: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	52,  // 153: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	55,  // 154: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	57,  // 155: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	60,  // 156: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	62,  // 157: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	64,  // 158: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	67,  // 159: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	69,  // 160: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	71,  // 161: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	74,  // 162: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	76,  // 163: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	79,  // 164: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	82,  // 165: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	84,  // 166: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	98,  // 167: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 168: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 169: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 170: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 171: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	22,  // 172: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	29,  // 173: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	31,  // 174: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	33,  // 175: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	35,  // 176: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	37,  // 177: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	40,  // 178: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	42,  // 179: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	44,  // 180: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	46,  // 181: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	49,  // 182: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	51,  // 183: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	88,  // 184: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	91,  // 185: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	94,  // 186: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	96,  // 187: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	53,  // 188: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	56,  // 189: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	58,  // 190: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	61,  // 191: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	63,  // 192: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	65,  // 193: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	68,  // 194: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	70,  // 195: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	72,  // 196: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	75,  // 197: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	77,  // 198: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	80,  // 199: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	83,  // 200: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	85,  // 201: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	99,  // 202: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	168, // [168:203] is the sub-list for method output_type
+	133, // [133:168] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -8480,11 +8573,11 @@ func file_homelab_controller_v1_controller_proto_init() {
 		(*ApplyResponse_Plan)(nil),
 	}
 	file_homelab_controller_v1_controller_proto_msgTypes[7].OneofWrappers = []any{}
-	file_homelab_controller_v1_controller_proto_msgTypes[26].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[27].OneofWrappers = []any{
 		(*FollowRunResponse_Event)(nil),
 		(*FollowRunResponse_Record)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[28].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[29].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
@@ -8495,7 +8588,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   101,
+			NumMessages:   102,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,202 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// restore gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
+func restore(p *planner, op assess.Operation) {
+	snap := op.Snapshot
+	outside := func(g *assess.Guest) bool { return g.Want.IsMember() && !g.Record.Joined }
+	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
+	ofRecreation := p.InRecreation != nil && p.UnfinishedRestore() == snap.GetName()
+	if p.Desired.GivenUpFor == "" && (inSecondPart || ofRecreation) {
+		p.noteFleet(blocker.Info("the restore of " + snap.GetName() + " was interrupted and is resumed"))
+		return
+	}
+
+	if reason := cmp.Or(p.Cluster.CheckEtcd("a restore"), checkRestore(p, snap)); reason.Blocks() {
+		p.noteFleet(reason)
+		return
+	}
+	if p.Desired.GivenUpFor == "" && p.Cluster.Answers() && !snapshot(p, "of the cluster as it is now, so that you can undo the restore") {
+		return
+	}
+
+	at := snap.GetAt().AsTime()
+	p.noteFleet(blocker.Warning(fmt.Sprintf("the cluster is restored to etcd snapshot %s (taken %s, %s ago)\nchanges in Kubernetes since then are lost\nall pods are stopped; files in persistent volumes are not changed",
+		snap.GetName(), at.In(p.Now.Location()).Format("2006-01-02 15:04"), human.Span(p.Now.Sub(at)))))
+	if had := snap.GetK3SVersion(); had != "" && had != p.Spec.K3s.Version {
+		p.noteFleet(blocker.Info(fmt.Sprintf("the snapshot is from k3s %s, and the cluster will run the Spec's version %s, which is compatible\nto run %[1]s instead, first set k3s.version to %[1]s (%[3]s)",
+			had, p.Spec.K3s.Version, p.At("k3s.version"))))
+	}
+
+	warnOfDroppedClaims(p, snap)
+	warnOfOtherCluster(p, op)
+	warnOfAbsentQuorum(p)
+	giveUpCluster(p)
+}
+
+// warnOfOtherCluster warns of a snapshot that is not of the Spec's cluster. If another Spec still has its cluster, a person
+// must type that name too.
+func warnOfOtherCluster(p *planner, op assess.Operation) {
+	snap := op.Snapshot
+	text := "this snapshot belongs to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server")
+	var ways []remediation.Way
+	switch {
+	case op.OtherSpec != "":
+		text += fmt.Sprintf(" of Spec %s, whose cluster still exists\n%s loses its own data, and becomes a copy of %[1]s, with the same keys and workloads", op.OtherSpec, p.Spec.Name)
+		ways = append(ways, remediation.Restore.To("to restore "+op.OtherSpec+" itself instead", snap.GetName()).ForSpec(op.OtherSpec))
+		p.confirm(op.OtherSpec)
+	case snap.GetCluster() == "" && p.Desired.OfOthers[snap.GetGuest()]:
+		text += ", a guest of another Spec"
+	case !op.OtherCluster:
+		return
+	case snap.GetCluster() == "":
+		text = "this snapshot may belong to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server") +
+			", and the host agent is too old to identify the cluster"
+		ways = append(ways, remediation.UpgradeHosts.To("to upgrade the host agent"))
+	case snap.GetSpec() == p.Spec.Name:
+		text += ", in a cluster that " + p.Spec.Name + " had before"
+	case snap.GetSpec() != "":
+		text += " of Spec " + snap.GetSpec() + ", and this Spec is " + p.Spec.Name
+	}
+
+	warning := blocker.Warning(text).With(ways...)
+	warning.Cause = homelabv1.Cause_CAUSE_OTHER_CLUSTER
+	p.noteFleet(warning)
+}
+
+// warnOfAbsentQuorum warns if the servers that miss a restore can form the old cluster again. If that cluster came from
+// a restore on the same server, both have the same id in etcd, and its leader overwrites the restored data.
+func warnOfAbsentQuorum(p *planner) {
+	for _, v := range p.UnmanagedVoters() {
+		p.noteFleet(blocker.Warning("server " + v.Name + " is not a guest of the Spec, and keeps the old cluster's data").With(
+			remediation.Manual("before k3s starts there again, move /var/lib/rancher/k3s/server/db away, and make it join a restored server")))
+	}
+
+	var absent []string
+	for _, s := range p.Quorum.Voters {
+		if s.Situation == assess.HostDisabled {
+			absent = append(absent, s.Name)
+		}
+	}
+	if len(absent) > 0 && (cluster.Tally{Voters: len(p.Quorum.Voters), Up: len(absent)}).Holds() {
+		p.noteFleet(blocker.Warning(strings.Join(absent, ", ") + " still have the old cluster's data, and can overwrite the restored cluster if they run at the same time").With(
+			remediation.Manual("if their hosts return, power them on one at a time").FollowedBy(remediation.Apply.To("and after each host"))))
+	}
+}
+
+// checkRestore returns why the cluster must not go back to a snapshot.
+func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
+	if p.Spec.K3s == nil {
+		return blocker.Refused("the Spec has no k3s section")
+	}
+
+	if reason := checkSnapshotVersion(p, snap); reason.Blocks() {
+		reason.Cause = homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE
+		return reason
+	}
+	if reason := refuseUnlikeSnapshot(p, snap); reason.Blocks() {
+		return reason
+	}
+
+	var f blocker.Reasons
+	for _, g := range p.guests {
+		if !givenUp(p, g) && !nothingToWipe(g) {
+			f.Add(cmp.Or(p.CheckDeclared(g), p.CheckReproducible(g, assess.SameDisk)))
+		}
+	}
+	f.Add(checkUnmanagedStopped(p))
+	if reason := f.Reason(); reason.Blocks() {
+		return reason
+	}
+	return checkGiveUp(p)
+}
+
+// checkSnapshotVersion returns why the Spec's version of k3s cannot read a snapshot.
+func checkSnapshotVersion(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
+	had, err := k3s.ParseVersion(snap.GetK3SVersion())
+	want, err2 := k3s.ParseVersion(p.Spec.K3s.Version)
+	sameOrNextMinor := had.Major == want.Major && want.Minor >= had.Minor && want.Minor <= had.Minor+1
+	olderEtcd := had.HasEtcd36() && !want.HasEtcd36()
+	if err == nil && err2 == nil && (!sameOrNextMinor || olderEtcd) {
+		return blocker.Refused(fmt.Sprintf("the snapshot is from k3s %s, and %s cannot read its data", had, want)).With(p.Set("first ", "k3s.version", had.String()))
+	}
+	if err == nil && want.HasEtcd37() && !had.ReadyForEtcd37() {
+		text := fmt.Sprintf("the snapshot is from k3s %s, but %s has etcd 3.7, which requires data from etcd 3.6.11 or later", had, want)
+		return blocker.Refused(text).With(p.Set("first ", "k3s.version", k3s.Etcd37Bridge.String()))
+	}
+	return blocker.Reason{}
+}
+
+// checkUnmanagedStopped refuses a restore beside servers that may keep the old cluster running. A restore that has begun has
+// passed this check, so only a server that is known to run stops it.
+func checkUnmanagedStopped(p *planner) blocker.Reason {
+	var lines []string
+	despite := asked(p)
+	despite.Purpose = "or, if you are sure that k3s is stopped there"
+	for _, v := range p.UnmanagedVoters() {
+		name := v.Name + assess.InBrackets(v.Address)
+		switch {
+		case fact.IsNo(v.Runs):
+			continue
+		case slices.Contains(p.Desired.Operation.Despite, v.Name):
+		case fact.IsYes(v.Runs):
+			lines = append(lines, name+" is running")
+		case p.Desired.GivenUpFor == "":
+			lines = append(lines, name+" may be running"+blocker.Because(v.Runs))
+		}
+		despite.Args = append(despite.Args, "--despite", v.Name)
+	}
+
+	if len(lines) == 0 {
+		return blocker.Reason{}
+	}
+	reason := blocker.Refused("these servers are not guests of the Spec, and would keep the old cluster running:\n  " + strings.Join(lines, "\n  "))
+	return reason.With(remediation.Manual("adopt these servers, or stop and disable k3s on them"), despite)
+}
+
+// refuseUnlikeSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
+// those were, unless the snapshot is older than their cluster. A server that keeps its disk also keeps the settings that the Spec
+// lacks, so those matter only if another server gets a new disk.
+func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.Reason) {
+	if created, err := time.Parse(time.RFC3339, p.Desired.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
+		return reason
+	}
+
+	allKeep := !slices.ContainsFunc(p.servers, func(s *assess.Guest) bool {
+		return s.HostInService() && s.Host.Obs != nil && !keepsOwnSettings(p, s)
+	})
+	for _, s := range p.servers {
+		conflicts := func(d k3s.Setting) bool {
+			if keepsOwnSettings(p, s) && isOwnSetting(s, d) {
+				return !allKeep
+			}
+			return k3s.WhyFixed(d.Key) != ""
+		}
+
+		differ, known := p.Drift(s).Critical(s.Want.K3s)
+		switch i := slices.IndexFunc(differ, conflicts); {
+		case !known:
+		case i < 0:
+			return blocker.Reason{}
+		default:
+			reason = refuseSetting(p, comparedServer{name: s.Name, foreign: true}, differ[i])
+		}
+	}
+	return reason
+}

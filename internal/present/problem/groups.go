@@ -1,0 +1,34 @@
+package problem
+
+// Check is the line of hlctl doctor that shows a kind.
+type Check string
+
+// The checks.
+const (
+	CheckController   Check = "controller"
+	CheckVersions     Check = "versions"
+	CheckHosts        Check = "hosts"
+	CheckClocks       Check = "clocks"
+	CheckStorages     Check = "storages"
+	CheckGuests       Check = "guests"
+	CheckCluster      Check = "cluster"
+	CheckCertificates Check = "certificates"
+	CheckBackups      Check = "backups"
+	CheckRestore      Check = "restore"
+	CheckFirewall     Check = "firewall"
+	CheckChanges      Check = "changes"
+)
+
+// Topic groups the kinds that are states of one incident: a silent host whose agent is then gone is no news. The
+// store keeps open incidents by topic.
+type Topic string
+
+// The topics that several kinds share. Every other kind is a topic of its own.
+const (
+	TopicHost        Topic = "host"
+	TopicStorage     Topic = "storage"
+	TopicGuest       Topic = "guest"
+	TopicQuorum      Topic = "quorum"
+	TopicEtcd        Topic = "etcd"
+	TopicCertificate Topic = "certificate"
+)

@@ -1,0 +1,63 @@
+package problem
+
+import (
+	"slices"
+	"strings"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// judgeRehearsal adds the first lasting obstacle to a restore. While a host or a server has a problem of its own, that may be the
+// obstacle, so only a fault of the snapshot itself is added then.
+func (j *judge) judgeRehearsal(r *controllerv1.RestoreRehearsal) {
+	lasting := slices.IndexFunc(r.GetObstacles(), func(n *homelabv1.Note) bool { return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED })
+	if lasting < 0 {
+		return
+	}
+
+	obstacle := r.GetObstacles()[lasting]
+	ways := remediation.Of(obstacle.GetWaysOut())
+	detail := strings.TrimSuffix(evidence(obstacle.GetText(), ways...), ":")
+	if obstacle.GetCause() == homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE {
+		ways = []remediation.Way{remediation.Snapshot.To("to take a new snapshot")}
+	} else if j.status.GetPaused() != "" || slices.ContainsFunc(j.all, j.mayBlockRestore) {
+		return
+	}
+
+	ways = append(ways, remediation.Restore.To("to see the whole refusal", r.GetSnapshot(), "--dry-run"))
+	ways[0].Because = "" // it is the detail
+	p := j.add(RestoreBlocked, wholeCluster, ways[0], "The newest etcd snapshot cannot be restored")
+	p.Detail = detail
+	if len(ways) > 1 {
+		p.Else = ways[len(ways)-1]
+	}
+}
+
+// mayBlockRestore reports whether a problem is a fault, or an intended outage, of a server or of its host.
+func (j *judge) mayBlockRestore(p *Problem) bool {
+	if p.Severity == Info && !p.Intended {
+		return false
+	}
+	ofServer := slices.ContainsFunc(j.allGuests(), func(g *controllerv1.GuestStatus) bool {
+		ofItsHost := p.Subject.Type != Guest && p.Subject.Host == g.GetHost()
+		return g.GetVoter() && (ofItsHost || p.Subject == guestSubject(g))
+	})
+	return ofServer || p.Kind == UndeclaredNode || p.Kind == QuorumAtRisk
+}
+
+// OfRestores returns a remark for each cluster that homelab cannot restore by itself. Only doctor shows it, because the user
+// has chosen such a cluster.
+func OfRestores(status *controllerv1.StatusResponse) (all List) {
+	for _, s := range Specs(status) {
+		remark := s.GetCluster().GetRehearsal().GetRemark()
+		if len(remark.GetWaysOut()) > 0 {
+			fix := remediation.Of(remark.GetWaysOut())[0]
+			fix.Because = ""
+			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, human.FirstLine(remark.GetText()), fix))
+		}
+	}
+	return all
+}
