@@ -25,7 +25,9 @@ search_units() {
 	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
 		found=${file##*/} found_role=server
 		found=${found%.service}
-		if grep -qE "(/k3s|^)[[:space:]]+['\"]?agent" "$file"; then found_role=agent; fi
+		# A later line may have the value of a flag, such as a token that begins with "agent".
+		before_role="(/k3s|^)[[:space:]]+['\"]?"
+		if grep -E "$before_role(agent|server)" "$file" | head -n 1 | grep -qE "${before_role}agent"; then found_role=agent; fi
 		if systemctl is-enabled -q "$found"; then
 			found_units="$found_units $found"
 		elif [ -n "$found_units" ]; then
