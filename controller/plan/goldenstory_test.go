@@ -135,6 +135,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 		Paused    string
 		Removed   map[string]bool
 		Replaced  map[string]int32   // the VMID of each guest's replaced VM
+		Unmanaged map[string]int32   // the VMID of each server outside the Spec
 		LastVMIDs map[string][]int32 `yaml:"lastVMIDs"`
 		Cluster   *struct {
 			First     string
@@ -202,6 +203,10 @@ func (s *story) remember(t *testing.T, text []byte) {
 		s.want.Replaced[uuidOf(vmid)] = records.ReplacedVM{Guest: name, VMID: vmid, UUID: uuidOf(vmid), Generation: 1}
 	}
 	s.want.VerifyMark = assess.VerifyWith(s.key, s.want.Fleet, s.want.Replaced)
+
+	for _, name := range slices.Sorted(maps.Keys(r.Unmanaged)) {
+		s.want.Unmanaged = append(s.want.Unmanaged, records.UnmanagedNode{Name: name, EtcdMember: name + "-0a1b2c3d", VMUUID: uuidOf(r.Unmanaged[name])})
+	}
 
 	s.want.Drained = map[string]records.Drain{}
 	for host, d := range r.Drained {
@@ -406,6 +411,7 @@ memory_bytes: 32GiB
 cpus: 8
 root_used_percent: 30
 follows_qm_start: true
+capabilities: [keeps_installation]
 bridges_known: "yes"
 bridges:
 - {name: vmbr0, up: "yes", carrier: "yes", vlan_aware: "yes", mtu: 1500}

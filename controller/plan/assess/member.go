@@ -60,12 +60,17 @@ func clusterExists(st *State) bool {
 		return true
 	}
 
-	for _, who := range st.Cluster.Found {
+	// A restore does not wait for a worker that has missed its first phase.
+	found := slices.DeleteFunc(slices.Clone(st.Cluster.Found), func(who string) bool {
+		g := st.byName[who]
+		return r.GetRestoration() != nil && g != nil && who != r.GetFirstGuest() && fact.IsNo(g.Look.GetK3S().GetServerData())
+	})
+	for _, who := range found {
 		if !begun || who != r.GetFirstGuest() {
 			return true
 		}
 	}
-	if !begun || len(st.Cluster.Found) == 0 {
+	if !begun || len(found) == 0 {
 		return false
 	}
 

@@ -246,6 +246,7 @@ func checkStartOver(p *planner) blocker.Reason {
 
 	can := false
 	for _, g := range p.guests {
+		f.Add(checkServerWipe(p, g).After("server " + g.Name + " would keep its data: "))
 		if !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {
 			continue
 		}
@@ -254,9 +255,6 @@ func checkStartOver(p *planner) blocker.Reason {
 			continue
 		}
 
-		if g.VM != nil && !fact.IsNo(g.Look.GetK3S().GetServerData()) {
-			f.Add(checkWipe(p, g).After("server " + g.Name + " would keep its data: "))
-		}
 		if !givenUp(p, g) {
 			f.Add(refuseUnmounted(g))
 		}
@@ -320,6 +318,20 @@ func nothingToWipe(g *assess.Guest) bool {
 	staysOff := g.Situation == assess.Stopped && g.Want.Standby()
 	hasOwnUnit := k.GetInstallation() != nil && g.KeepsInstallation() // a join would overwrite its settings
 	return staysOff || (assess.LacksK3s(k) && !hasOwnUnit)
+}
+
+// checkServerWipe is checkWipe for a guest that may have a server's data, whatever its role in the Spec is.
+func checkServerWipe(p *planner, g *assess.Guest) blocker.Reason {
+	data := g.Look.GetK3S().GetServerData()
+	hasData := fact.IsYes(data) && slices.Contains(p.Cluster.Found, g.Name)
+	mayHaveData := g.VM != nil && g.Want.IsMember() && g.Want.IsServer() && g.HostInService() && !fact.IsNo(data)
+	switch {
+	case hasData && g.Want.K3s == nil:
+		return blocker.Refused("the Spec gives it no role").With(p.Edit("guests."+g.Name, "add k3s: {role: server} to that guest"))
+	case hasData, mayHaveData:
+		return checkWipe(p, g)
+	}
+	return blocker.Reason{}
 }
 
 // checkWipe returns why the old cluster's k3s cannot be removed from a guest.

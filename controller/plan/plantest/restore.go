@@ -4,10 +4,32 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// The model knows only the restore that follows the recreation of the only server.
+// GiveUpCluster has the effect of the first plan of a restore.
+func (w *World) GiveUpCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
+	w.BeginRun(p)
+	for _, s := range p.GetSteps() {
+		if vm := w.Hosts[s.GetHost()].VMs[s.GetVmid()]; s.GetAction() == homelabv1.Action_ACTION_CLEAN {
+			vm.Data = false
+			vm.Active = false
+			vm.Installation = nil
+			w.succeeded(w.run, s, vm)
+		}
+	}
+
+	for name, rec := range w.Memory {
+		if rec.Joined {
+			_ = w.write(records.Write{Guest: name, Change: records.MarkClusterAbandoned}) // that change refuses nothing
+		}
+	}
+	w.Members = nil
+	w.Cluster = &homelabv1.ClusterRecord{Restoring: snap.GetName(), Restoration: &homelabv1.Restoration{Snapshot: snap}}
+}
+
+// The model carries out only the restore that follows the recreation of the only server.
 
 func (w *World) expectRestore(server string) {
 	w.Cluster = proto.CloneOf(w.Cluster)
