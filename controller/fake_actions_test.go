@@ -275,7 +275,7 @@ func (a *fakeAgent) Orphans(context.Context, *agentv1.OrphansRequest) (*agentv1.
 func (a *fakeAgent) ListSnapshots(context.Context, *agentv1.ListSnapshotsRequest) (*agentv1.ListSnapshotsResponse, error) {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
-	return &agentv1.ListSnapshotsResponse{Snapshots: slices.Clone(a.snaps), ByCluster: !a.knowsNoClusters}, nil
+	return &agentv1.ListSnapshotsResponse{Snapshots: slices.Clone(a.snaps), ByCluster: !a.knowsNoClusters, Unusable: a.snapshotFault}, nil
 }
 
 // keepSnapshot stores a snapshot, and rotates the others. The fleet's mutex is held.

@@ -197,6 +197,10 @@ type fakeAgent struct {
 	system          fakeSystem
 	off             bool
 	staysOff        bool // after its next reboot
+
+	snapshotFault      string // why its snapshots cannot be restored
+	savedAgentToken    string
+	savedAgentTokenErr error
 }
 
 func yesFact() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
@@ -222,7 +226,8 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
-		KeepsDisks: f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
+		Capabilities: []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION},
+		KeepsDisks:   f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
 		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
 			Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
@@ -559,6 +564,9 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "as an older agent")
+	}
+	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN {
+		return &agentv1.CredentialsResponse{Secret: []byte(a.savedAgentToken)}, a.savedAgentTokenErr
 	}
 	if vm == nil || a.f.members[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")

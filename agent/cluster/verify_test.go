@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -68,6 +70,35 @@ func TestASnapshotIsVerifiedWithItsChecksumAndItsToken(t *testing.T) {
 
 		if err := k.Verify(name); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: Verify = %v, want the error %q", name, err, tc.want)
+		}
+	}
+}
+
+func TestVerifyCachedReadsASnapshotOnlyAfterAChange(t *testing.T) {
+	k := &Snapshots{Dir: t.TempDir()}
+	data := rotatedTo(t, "new")
+	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
+	if err := k.store(snap, strings.NewReader(data), k3s.Tokens{Server: k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:new")}, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, stage := range []struct {
+		name, file, content string
+		changed             int64
+		wantUsable          bool
+	}{
+		{"intact", snap.GetPath(), data, 1, true},
+		{"same size and time", snap.GetPath(), "\xff" + data[1:], 1, true},
+		{"new time", snap.GetPath(), "\xff" + data[1:], 2, false},
+		{"repaired", snap.GetPath(), data, 3, true},
+		{"damaged agent token", k.agentTokenPath(snap), "K1", 4, false},
+	} {
+		at := time.Unix(stage.changed, 0)
+		if err := errors.Join(os.WriteFile(stage.file, []byte(stage.content), 0o600), os.Chtimes(stage.file, at, at)); err != nil {
+			t.Fatal(err)
+		}
+		if err := k.VerifyCached("a"); (err == nil) != stage.wantUsable {
+			t.Errorf("%s: VerifyCached = %v, want usable = %v", stage.name, err, stage.wantUsable)
 		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 type guest struct {
 	commands map[string]reply
 	ran      []string
-	env      []string // INSTALL_K3S_* and K3S_* that the install script saw
+	env      []string // INSTALL_K3S_* and K3S_* that the install script or k3s saw
 	stdin    string
 	files    map[string]string
 }
@@ -118,7 +118,7 @@ func (g *guest) exec(ctx context.Context, args []string) error {
 		return err
 	}
 
-	if args[0] == "sh" {
+	if args[0] == "sh" || args[0] == "k3s" {
 		hc.Env.Each(func(name string, _ expand.Variable) bool {
 			v := hc.Env.Get(name) // an unset variable is listed as it was
 			entry := name + "=" + v.String()

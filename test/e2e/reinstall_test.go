@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// keptFiles stand for a volume, an image and an archive.
-const keptFiles = k3s.StorageDir + "/pvc-1/photo /var/lib/rancher/k3s/agent/containerd/blob " + k3s.ImagesDir + "/app.tar"
+// keptFiles stand for a volume, an image, an archive and a static pod.
+const keptFiles = k3s.StorageDir + "/pvc-1/photo /var/lib/rancher/k3s/agent/containerd/blob " + k3s.ImagesDir + "/app.tar " + staticPod
 
 // Each point is a command in a guest. The agent that has sent it is killed, and the command never runs.
 func TestAReinstallationKeepsEverythingWhereverTheAgentIsKilled(t *testing.T) {
@@ -40,8 +40,11 @@ func TestAReinstallationKeepsEverythingWhereverTheAgentIsKilled(t *testing.T) {
 	}{
 		{guest: "k3s-2", host: "pve2", tool: "k3s", args: "crictl stop", command: restore},
 		{guest: "k3s-2", host: "pve2", tool: "rm", args: "agent/server-ca.crt", command: rejoin},
-		{guest: "k3s-2", host: "pve2", tool: "unshare", args: "uninstall.sh", command: rejoin},
-		{guest: "k3s-2", host: "pve2", tool: "rm", args: "/var/lib/kubelet", command: rejoin},
+		{guest: "k3s-2", host: "pve2", tool: "mv", args: "k3s-agent.service.env /var/lib/hl/k3s-unit", command: rejoin},
+		{guest: "k3s-2", host: "pve2", tool: "rm", args: "agent/client-ca.crt", command: rejoin},
+		{guest: "k3s-2", host: "pve2", tool: "mv", args: "k3s-agent.service.env /etc/systemd", command: rejoin},
+		{guest: "k3s-1", host: "pve1", tool: "mv", args: "hl-partial-server/tls", command: restore},
+		{guest: "k3s-1", host: "pve1", tool: "mv", args: "hl-old-server", command: restore},
 		{guest: "k3s-1", host: "pve1", tool: "k3s", args: "kubectl taint", command: rejoin},
 	} {
 		l.hangOnce(point.guest, point.tool, point.args)

@@ -24,6 +24,9 @@ const (
 	sinceShortHelp    = "c594e4f"
 )
 
+// lastToUninstall is the last release whose restore uninstalls k3s.
+const lastToUninstall = "ab94077"
+
 // release is a commit of test/releases.txt, with its programs.
 type release struct {
 	t      *testing.T

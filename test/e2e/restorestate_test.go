@@ -1,0 +1,145 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"crypto/rand"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	staticPod = "/var/lib/rancher/k3s/agent/pod-manifests/vip.yaml"
+	// addOwnFiles writes files that no Spec describes, and sumOwnFiles prints their checksums.
+	addOwnFiles = "mkdir -p /etc/rancher/k3s /var/lib/rancher/k3s/agent/pod-manifests && echo '# mine' >" + staticPod +
+		` && echo "configs: {home: {auth: {token: $(cat /etc/machine-id)}}}" >/etc/rancher/k3s/registries.yaml`
+	sumOwnFiles = "sha256sum /etc/rancher/k3s/registries.yaml " + staticPod
+)
+
+var restoreBefore = []string{"k3s", "restore", "before", "--confirm", "homelab"}
+
+// restartTwice restarts the k3s of servers. One with a wrong token for agents fails only at its second start.
+func (l *lab) restartTwice(servers ...string) {
+	l.t.Helper()
+	for _, server := range servers {
+		l.inGuest(server, "systemctl restart k3s && systemctl restart k3s")
+	}
+}
+
+// adoptWithAgentToken builds a server and a worker by hand, adopts both, and takes a snapshot. It returns the Spec.
+func (l *lab) adoptWithAgentToken(hlctl func(...string) result) string {
+	l.t.Helper()
+	token := rand.Text()
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik --agent-token "+token)
+	l.k3sByHand("worker", 2, "INSTALL_K3S_NAME=node sh -s - agent --kubelet-arg max-pods=99 --server https://"+l.net+".31:6443 --token "+token)
+
+	spec := l.path("imported.yaml")
+	l.mustSay(hlctl("import", "--all", "--write", "-f", spec), 0)
+	for _, command := range []string{"guests adopt control", "guests adopt worker", "apply"} {
+		l.mustSay(hlctl(append(strings.Fields(command), "-f", spec, "--yes")...), 0)
+	}
+	l.mustSay(hlctl("k3s", "snapshot", "--name", "before", "--yes"), 0)
+	return spec
+}
+
+func (l *lab) mustWorkWithAgentToken(spec string) {
+	l.t.Helper()
+	l.restartTwice("control")
+	l.inGuest("control", "grep -q ::node: /var/lib/rancher/k3s/server/agent-token")
+	l.mustBeHealthy("control", "worker")
+	l.mustChangeNothing(spec)
+}
+
+func TestRestoreKeepsTheUsersFilesWhereverItsAgentIsKilled(t *testing.T) {
+	const stages = "halt-stop clean-config clean-keep clean-place clean-install clean-retire clean-finish clean-forget clean-clean " +
+		"restore-config restore-token restore-install restore-snapshot restore-restore join-config join-install"
+	for stage := range strings.FieldsSeq(stages) {
+		t.Run(stage, func(t *testing.T) {
+			begin(t)
+			l := newLab(t, options{hosts: 1})
+			spec := l.adoptWithAgentToken(l.hlctl)
+			l.inGuest("control", addOwnFiles+" && systemctl stop k3s")
+			l.inGuest("worker", addOwnFiles)
+			sums := func() string { return l.shellOutput("control", sumOwnFiles) + l.shellOutput("worker", sumOwnFiles) }
+			before := sums()
+
+			step, call, _ := strings.Cut(stage, "-")
+			reached := func(e eventDoc) bool {
+				return strings.HasPrefix(e.Step, step+"/") && e.Call != nil && e.Call.Args[0] == call
+			}
+			first := l.killIn(stage, reached, func(*applying) func(eventDoc) {
+				kill := l.killer(l.agentPID("pve1"))
+				return func(eventDoc) { kill() }
+			}, restoreBefore...)
+			l.awaitOnline("pve1")
+			if first.exit != 0 {
+				l.mustDo(0, restoreBefore...)
+			}
+
+			if after := sums(); after != before {
+				t.Errorf("checksums = %q, want %q", after, before)
+			}
+			l.mustBeTakenOver()
+			l.mustWorkWithAgentToken(spec)
+		})
+	}
+}
+
+func TestRestoreThatAReleaseHasBegunIsFinished(t *testing.T) {
+	begin(t)
+	forEachRelease(t, func(t *testing.T, r release) {
+		if r.commit != lastToUninstall {
+			return
+		}
+		for _, step := range []string{"halt", "clean", "restore"} {
+			t.Run(step, func(t *testing.T) {
+				l := newReleasedLab(t, r)
+				spec := l.adoptWithAgentToken(l.old)
+
+				reached := func(e eventDoc) bool {
+					isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
+					return e.Step == step+"/pve1/control" && isChange
+				}
+				l.killIn(step, reached, func(*applying) func(eventDoc) { // it then starts the current programs
+					kill := l.killer(l.agentPID("pve1"))
+					return func(eventDoc) {
+						kill()
+						l.fault("controller-kill", "controller-1")
+					}
+				}, restoreBefore...)
+
+				l.eventually(2*time.Minute, "the restore ends by itself", func() (bool, string) {
+					status := l.hlctl("status").stdout
+					return l.hlctl("plan", "-f", spec).exit == 0 && !strings.Contains(status, "restore"), status
+				})
+				l.mustWorkWithAgentToken(spec)
+			})
+		}
+	})
+}
+
+func TestRestoreIsRefusedWhileAnOlderAgentWouldLoseALogin(t *testing.T) {
+	begin(t)
+	forEachRelease(t, func(t *testing.T, r release) {
+		if r.commit != lastToUninstall {
+			return
+		}
+		l := newReleasedLab(t, r)
+		spec := l.adoptWithAgentToken(l.old)
+		l.inGuest("control", addOwnFiles)
+
+		l.fault("controller-kill", "controller-1")
+		l.fault("controller-start", "controller-1")
+		l.awaitHosts()
+		l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "hlctl hosts upgrade pve1", "k3s.registries")
+
+		l.fault("agent-kill", "pve1")
+		l.fault("agent-start", "pve1")
+		l.awaitHosts()
+		l.mustDo(0, restoreBefore...)
+		l.inGuest("control", sumOwnFiles)
+		l.mustWorkWithAgentToken(spec)
+	})
+}
