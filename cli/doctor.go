@@ -99,7 +99,8 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 		return nil, nil, err
 	}
 	resp.Version = c.Program.GetVersion() // an older controller leaves it out
-	problems := slices.Concat(problem.Of(resp, env.Now()), problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfRestores(resp))
+	known := problem.Of(resp, env.Now())
+	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfRestores(resp, known))
 
 	var docs []checkDoc
 	check := func(name problem.Check, well string) {

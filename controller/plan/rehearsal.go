@@ -17,6 +17,7 @@ import (
 // the user confirms all that a flag can confirm.
 func RehearseRestore(st *assess.State, seen assess.Observed, snap *homelabv1.Snapshot) []*homelabv1.Note {
 	want := st.Desired
+	want.OutageAssumed = true
 	want.Unmanaged = st.Unmanaged
 	want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap}
 	for _, v := range st.UnmanagedVoters() {

@@ -31,6 +31,8 @@ type Desired struct {
 	Cluster *homelabv1.ClusterRecord
 	// Unmanaged is the last State.Unmanaged.
 	Unmanaged []records.UnmanagedNode
+	// OutageAssumed is true in the rehearsal of a restore, where no server is expected to recover by itself.
+	OutageAssumed bool
 	// GivenUpFor is the snapshot for whose restore the removal of the cluster has begun, or empty.
 	GivenUpFor string
 	// LastVMIDs are the VMIDs last seen on each host, including containers. They stand in for hosts

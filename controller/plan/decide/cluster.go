@@ -210,8 +210,9 @@ func checkGiveUp(p *planner) blocker.Reason {
 
 	left, t := survivors(p)
 	var off, unchecked []string
+	mayRecover := p.Desired.GivenUpFor == "" && !p.Desired.OutageAssumed && !p.Cluster.Answers()
 	for _, s := range left {
-		mayStillAnswer := p.Desired.GivenUpFor == "" && !p.Cluster.Answers() && p.Quorum.JustStarted(s)
+		mayStillAnswer := mayRecover && p.Quorum.JustStarted(s)
 		switch {
 		case s.Off():
 			off = append(off, s.Name)

@@ -75,10 +75,9 @@ stays() {
 	esac
 }
 
-# These print the mounts below the given folders, or also at them, except in the folders that stay.
 mounted_below() { find_mounts below "$@"; }
-mounted_within() { find_mounts within "$@"; }
 
+# find_mounts prints the mounts below the given folders, except in those that stay. With "within", it includes those at the folders.
 find_mounts() {
 	where=$1
 	shift

@@ -534,7 +534,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: RestoreLimited, Check: CheckRestore, Severity: Info,
-		Meaning: "homelab cannot restore this cluster by itself: it uses `k3s.existing` or SQLite, has servers outside the Spec, or its snapshots are switched off or not due yet. Reported only by `doctor`",
+		Meaning: "homelab cannot restore this cluster by itself: it uses `k3s.existing` or SQLite, has servers outside the Spec, or its snapshots are switched off or not due yet. The note also appears while a restore would have to wait. Reported only by `doctor`",
 		WayOut:  "none is required. See [the rehearsal](k3s.md#the-rehearsal-of-a-restore)",
 	},
 	{

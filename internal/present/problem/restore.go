@@ -48,15 +48,19 @@ func (j *judge) mayBlockRestore(p *Problem) bool {
 	return ofServer || p.Kind == UndeclaredNode || p.Kind == QuorumAtRisk
 }
 
-// OfRestores returns a remark for each cluster that homelab cannot restore by itself. Only doctor shows it, because the user
-// has chosen such a cluster.
-func OfRestores(status *controllerv1.StatusResponse) (all List) {
+// OfRestores returns a remark for each cluster that homelab cannot restore by itself, or not at the moment. Only doctor shows it,
+// because the user need not act. known are the problems of the status.
+func OfRestores(status *controllerv1.StatusResponse, known List) (all List) {
 	for _, s := range Specs(status) {
-		remark := s.GetCluster().GetRehearsal().GetRemark()
-		if len(remark.GetWaysOut()) > 0 {
-			fix := remediation.Of(remark.GetWaysOut())[0]
-			fix.Because = ""
-			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, human.FirstLine(remark.GetText()), fix))
+		r := s.GetCluster().GetRehearsal()
+		ways := remediation.Of(r.GetRemark().GetWaysOut())
+		switch {
+		case len(r.GetObstacles()) > 0 && len(known) == 0:
+			title := "A restore would have to wait: " + human.FirstLine(r.GetObstacles()[0].GetText())
+			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, title, remediation.Restore.To("to see why", r.GetSnapshot(), "--dry-run")))
+		case len(ways) > 0:
+			ways[0].Because = "" // it is the title
+			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, human.FirstLine(r.GetRemark().GetText()), ways[0]))
 		}
 	}
 	return all

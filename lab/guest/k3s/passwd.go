@@ -16,7 +16,7 @@ const (
 	passwdTimeEntry = "PasswdTime"
 )
 
-var errNewerPasswd = errors.New(passwdFile + " newer than datastore and could cause a cluster outage. Remove the file(s) from disk and restart to be recreated from datastore.")
+var errNewerPasswd = errors.New(passwdFile + " newer than datastore and could cause a cluster outage. Remove the file(s) from disk and restart to be recreated from datastore")
 
 // comparePasswd ends a server whose file differs from the copy and is newer. k3s allows for 3 s, within which a whole lab can
 // be built, so the lab does not. The data of an older lab has no copy.

@@ -1,0 +1,48 @@
+package problem_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/problem/problemtest"
+)
+
+func TestRehearsalIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	refused := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: "the VM is protected"}
+	damaged := &homelabv1.Note{Kind: refused.GetKind(), Text: "the file is damaged", Cause: homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE}
+	skipped := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Text: "the VM is locked"}
+
+	for name, c := range map[string]struct {
+		obstacle *homelabv1.Note
+		off      []int
+		want     []problem.Kind
+	}{
+		"lasting":                      {refused, nil, []problem.Kind{problem.RestoreBlocked}},
+		"lasting, and a worker is off": {refused, []int{4}, []problem.Kind{problem.RestoreBlocked}},
+		"lasting, and a server is off": {refused, []int{1}, nil},
+		"damaged, and a server is off": {damaged, []int{1}, []problem.Kind{problem.RestoreBlocked}},
+		"passing":                      {skipped, nil, []problem.Kind{problem.RestoreLimited}},
+		"passing, and a server is off": {skipped, []int{1}, nil},
+	} {
+		now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+		f := problemtest.Healthy(now)
+		f.PowerOff(c.off...)
+		f.Status.Cluster.Rehearsal = &controllerv1.RestoreRehearsal{Snapshot: "newest", Obstacles: []*homelabv1.Note{c.obstacle}}
+
+		var got []problem.Kind
+		known := problem.Of(f.Status, now)
+		for _, p := range slices.Concat(known, problem.OfRestores(f.Status, known)) {
+			if p.Kind == problem.RestoreBlocked || p.Kind == problem.RestoreLimited {
+				got = append(got, p.Kind)
+			}
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: problems = %v, want %v", name, got, c.want)
+		}
+	}
+}
