@@ -46,10 +46,10 @@ func (l *lab) adoptWithAgentToken(hlctl func(...string) result) string {
 
 func (l *lab) mustWorkWithAgentToken(spec string) {
 	l.t.Helper()
+	l.mustChangeNothing(spec)
 	l.restartTwice("control")
 	l.inGuest("control", "grep -q ::node: /var/lib/rancher/k3s/server/agent-token")
 	l.mustBeHealthy("control", "worker")
-	l.mustChangeNothing(spec)
 }
 
 func TestRestoreKeepsTheUsersFilesWhereverItsAgentIsKilled(t *testing.T) {
