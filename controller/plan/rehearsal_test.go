@@ -7,17 +7,69 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/status"
+	"github.com/homeiac/homelab/internal/present/problem"
 )
 
-func TestRehearsalDoesNotWaitForAHostThatHasJustBooted(t *testing.T) {
-	archive, err := txtar.ParseFile("testdata/op-restore.txtar")
+func readStory(t *testing.T, name string) *story {
+	t.Helper()
+	archive, err := txtar.ParseFile("testdata/" + name + ".txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := tell(t, archive)
+	return tell(t, archive)
+}
+
+func TestRehearsalDoesNotWaitForAHostThatHasJustBooted(t *testing.T) {
+	s := readStory(t, "op-restore")
 	s.seen.Hosts["pve1"].Observation.UptimeSeconds = 30
 
 	if got := plan.RehearseRestore(assess.Of(s.want, s.seen, s.now), s.seen, s.want.Operation.Snapshot); len(got) > 0 {
 		t.Errorf("obstacles = %v, want none", got)
+	}
+}
+
+func TestRehearsalOnlyRemarksOnWhatTheUserHasChosen(t *testing.T) {
+	switchedOff := readStory(t, "op-restore")
+	switchedOff.want.Spec.K3s.Snapshots.Every = 0
+
+	for want, s := range map[string]*story{
+		"k3s.existing":          readStory(t, "existing-cluster"),
+		"without embedded etcd": readStory(t, "sqlite-defrag"),
+		"to restore yet":        readStory(t, "op-restore"),
+		"switched off":          switchedOff,
+	} {
+		s.want.Operation = nil
+		facts := status.Facts{Now: s.now, Busy: func(string) bool { return false }, Specs: []status.Spec{{Assessed: assess.Of(s.want, s.seen, s.now), Seen: s.seen}}}
+		remarks := problem.OfRestores(status.Of(facts), nil)
+		if len(remarks) != 1 {
+			t.Fatalf("%s: remarks = %v, want one", want, remarks)
+		}
+		wantContains(t, remarks[0].Title, want)
+		wantEqual(t, "severity", remarks[0].Severity, problem.Info)
+	}
+}
+
+func TestDigestTellsARemovalOfStateFromAnUninstall(t *testing.T) {
+	s := readStory(t, "op-restore")
+	confirmed := s.plan().GetDigest()
+
+	s.seen.Hosts["pve1"].Observation.Capabilities = nil
+	if s.plan().GetDigest() == confirmed {
+		t.Error("the digest is the same with an older agent, want another")
+	}
+}
+
+func TestClusterIsNotLostWhileUnmanagedServersMayRun(t *testing.T) {
+	s := readStory(t, "op-restore-beside-unmanaged-servers")
+	for _, h := range s.seen.Hosts {
+		h.Observation.Vms = nil
+		clear(h.Looked)
+	}
+	wantEqual(t, "reason for the loss", assess.Of(s.want, s.seen, s.now).Cluster.Lost, "")
+
+	s.want.Unmanaged = nil
+	if assess.Of(s.want, s.seen, s.now).Cluster.Lost == "" {
+		t.Error("the cluster is not lost without those servers, want it lost")
 	}
 }
