@@ -26,17 +26,16 @@ func TestNoRequestFailsInATakeover(t *testing.T) {
 	}{
 		{"adopt", (*cluster).adoptWithoutRestart},
 		{"upgrade", (*cluster).takeOverInAnUpgrade},
+		{"restore", func(c *cluster) { // before the reboots, after which a restore waits for the servers to recover
+			c.restoreStoppedCluster()
+			addServerNames(settings, "server-1", "server-2", "server-3")
+		}},
 		{"update", func(c *cluster) {
 			c.script("publish.sh")
 			c.rollWithoutFailure("update --yes", "bootID", guests)
 		}},
 		{"recreate", func(c *cluster) {
 			c.rollWithoutFailure("guests recreate control-3 --yes --destroy control-3", "machineID", []string{"server-3"})
-			addServerNames(settings, "server-3")
-		}},
-		{"restore", func(c *cluster) {
-			c.restoreStoppedCluster()
-			addServerNames(settings, "server-1", "server-2")
 		}},
 	}
 
