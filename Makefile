@@ -134,7 +134,8 @@ test test-race test-long: export RAPID_SEED = 1
 build tools releases lint test test-race test-long fuzz: export GOGC = 400
 
 # unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
-unit_tests = test/run.sh $(1) --format pkgname --packages "$$($(2) | tr '\n' ' ')" -- -vet=off -p 4 -timeout 10m $(3)
+# The timeout only ends a test that hangs: a package that starts first shares the cores with all others.
+unit_tests = test/run.sh $(1) --format pkgname --packages "$$($(2) | tr '\n' ' ')" -- -vet=off -p 4 -timeout 30m $(3)
 # These packages take longest, and mostly wait. They start first, so that none of them runs alone at the end.
 all_packages := go list ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image ./...
 # These packages start no goroutine, so the race detector has nothing to find.
