@@ -63,3 +63,20 @@ func KindOf(err error) Kind {
 	}
 	return ""
 }
+
+// unknownError marks an error that is neither yes nor no.
+type unknownError struct{ error }
+
+func (e unknownError) Unwrap() error { return e.error }
+
+// Unknownf returns an ErrUnavailable for a question that got no answer, as after a timeout or a lost connection. A run
+// asks again for wait.Patience, and rolls nothing back meanwhile. A refused connection or an exit code is an answer.
+func Unknownf(format string, args ...any) error {
+	return unknownError{Errorf(ErrUnavailable, format, args...)}
+}
+
+// IsUnknown reports whether err comes from Unknownf, and has not been given another kind since.
+func IsUnknown(err error) bool {
+	_, marked := errors.AsType[unknownError](err)
+	return marked && KindOf(err) == ErrUnavailable
+}

@@ -118,6 +118,8 @@ const (
 	Cause_CAUSE_STANDING Cause = 620
 	// The snapshot cannot be restored, whatever the state of the hosts and guests.
 	Cause_CAUSE_SNAPSHOT_UNUSABLE Cause = 750
+	// The question timed out. If the fact is no, a run still asks again before it acts on that.
+	Cause_CAUSE_NO_ANSWER Cause = 760
 )
 
 // Enum value maps for Cause.
@@ -140,6 +142,7 @@ var (
 		70:  "CAUSE_OTHER_CLUSTER",
 		620: "CAUSE_STANDING",
 		750: "CAUSE_SNAPSHOT_UNUSABLE",
+		760: "CAUSE_NO_ANSWER",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -159,6 +162,7 @@ var (
 		"CAUSE_OTHER_CLUSTER":        70,
 		"CAUSE_STANDING":             620,
 		"CAUSE_SNAPSHOT_UNUSABLE":    750,
+		"CAUSE_NO_ANSWER":            760,
 	}
 )
 
@@ -267,7 +271,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\x9b\x03\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xb1\x03\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -286,7 +290,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\fCAUSE_NO_CNI\x10<\x12\x17\n" +
 	"\x13CAUSE_OTHER_CLUSTER\x10F\x12\x13\n" +
 	"\x0eCAUSE_STANDING\x10\xec\x04\x12\x1c\n" +
-	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x14\n" +
+	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

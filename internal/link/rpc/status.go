@@ -37,14 +37,17 @@ var codeKinds = func() map[codes.Code]errdefs.Kind {
 	return m
 }()
 
-// ToStatus turns an error into a gRPC status: the code of its kind, its whole text, and its ways out as details. Context
-// errors keep their own codes. An error without a kind is Unknown, unless it contains a gRPC status
+// ToStatus turns an error into a gRPC status: the code of its kind, its whole text, and its ways out as details. A further
+// detail marks an unknown result, which older releases read as ErrUnavailable. Context errors keep their own codes. An error without a kind is Unknown, unless it contains a gRPC status
 // already.
 func ToStatus(err error) error {
 	if _, isStatus := err.(interface{ GRPCStatus() *status.Status }); isStatus || err == nil {
 		return err
 	}
 	s := status.New(codeOf(err), plain(err.Error()))
+	if errdefs.IsUnknown(err) {
+		s, _ = s.WithDetails(&homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN}) // fails only for codes.OK
+	}
 	for _, way := range remediation.Messages(remediation.In(err)) {
 		SanitizeText(way)
 		if detailed, err := s.WithDetails(way); err == nil {
@@ -78,13 +81,18 @@ func FromStatus(err error) error {
 	if !ok {
 		return err
 	}
+
+	err = errorOf(s, err)
 	var ways []*homelabv1.WayOut
 	for _, detail := range s.Details() {
-		if way, ok := detail.(*homelabv1.WayOut); ok {
-			ways = append(ways, way)
+		switch detail := detail.(type) {
+		case *homelabv1.WayOut:
+			ways = append(ways, detail)
+		case *homelabv1.Fact:
+			err = errdefs.Unknownf("%w", err)
 		}
 	}
-	return remediation.Worded(errorOf(s, err), remediation.Of(ways))
+	return remediation.Worded(err, remediation.Of(ways))
 }
 
 // errorOf converts s, which is the status of err.

@@ -622,7 +622,9 @@ type RunRequest struct {
 	// The Nodes that the same command drains later, and that evicted pods should avoid; for drain.
 	PendingNodes []string `protobuf:"bytes,580,rep,name=pending_nodes,json=pendingNodes,proto3" json:"pending_nodes,omitempty"`
 	// The virtual IP, if the guest holds it and another server should take it over before the step.
-	HandOverVip   string `protobuf:"bytes,581,opt,name=hand_over_vip,json=handOverVip,proto3" json:"hand_over_vip,omitempty"`
+	HandOverVip string `protobuf:"bytes,581,opt,name=hand_over_vip,json=handOverVip,proto3" json:"hand_over_vip,omitempty"`
+	// Whether this run has sent the step before. If that attempt has succeeded, the agent returns its result.
+	Repeats       bool `protobuf:"varint,760,opt,name=repeats,proto3" json:"repeats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -956,6 +958,13 @@ func (x *RunRequest) GetHandOverVip() string {
 		return x.HandOverVip
 	}
 	return ""
+}
+
+func (x *RunRequest) GetRepeats() bool {
+	if x != nil {
+		return x.Repeats
+	}
+	return false
 }
 
 // ImagePeer is an agent that can send an image or a snapshot.
@@ -3460,7 +3469,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xa8\x0e\n" +
+	"\x0fPrepareResponse\"\xc3\x0e\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3513,7 +3522,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x06outage\x18\x86\x02 \x01(\v2\x12.homelab.v1.OutageR\x06outage\x12E\n" +
 	"\x10workload_timeout\x18\x87\x02 \x01(\v2\x19.google.protobuf.DurationR\x0fworkloadTimeout\x12$\n" +
 	"\rpending_nodes\x18\xc4\x04 \x03(\tR\fpendingNodes\x12#\n" +
-	"\rhand_over_vip\x18\xc5\x04 \x01(\tR\vhandOverVip\"9\n" +
+	"\rhand_over_vip\x18\xc5\x04 \x01(\tR\vhandOverVip\x12\x19\n" +
+	"\arepeats\x18\xf8\x05 \x01(\bR\arepeats\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +

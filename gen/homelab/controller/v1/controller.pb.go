@@ -403,9 +403,11 @@ type Operation struct {
 	// restore, the servers outside the Spec that count as stopped.
 	Despite []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
 	// Whether a restart powers the VMs off without a shutdown.
-	Force         bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Force bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
+	// Whether the caller of an update or a reboot knows Plan.preliminary.
+	AcceptsPreliminary bool `protobuf:"varint,760,opt,name=accepts_preliminary,json=acceptsPreliminary,proto3" json:"accepts_preliminary,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
@@ -553,6 +555,13 @@ func (x *Operation) GetDespite() []string {
 func (x *Operation) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *Operation) GetAcceptsPreliminary() bool {
+	if x != nil {
+		return x.AcceptsPreliminary
 	}
 	return false
 }
@@ -811,7 +820,9 @@ type ApplyRequest struct {
 	// Whether an apply deletes the guests that are no longer in the Spec.
 	Prune bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
 	// The guests whose k3s installation a person lets homelab take over. The name of the Spec stands for all its nodes.
-	TakeOver      []string `protobuf:"bytes,500,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	TakeOver []string `protobuf:"bytes,500,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// A random id by which StopGoal stops a request that is not a goal, so that the caller can watch how the run ends.
+	StopId        string `protobuf:"bytes,760,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -949,6 +960,13 @@ func (x *ApplyRequest) GetTakeOver() []string {
 		return x.TakeOver
 	}
 	return nil
+}
+
+func (x *ApplyRequest) GetStopId() string {
+	if x != nil {
+		return x.StopId
+	}
+	return ""
 }
 
 // StopGoalRequest names a goal.
@@ -7553,7 +7571,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xd8\x03\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\x8a\x04\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -7574,7 +7592,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x03all\x18\xdc\x01 \x01(\bR\x03all\x12\x15\n" +
 	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\adespite\x18\xd4\x02 \x03(\tR\adespite\x12\x15\n" +
-	"\x05force\x18\xd8\x04 \x01(\bR\x05force\"\xea\x02\n" +
+	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
+	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\"\xea\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -7594,7 +7613,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
 	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12#\n" +
 	"\rcarries_goals\x18\x04 \x01(\bR\fcarriesGoals\x12\x16\n" +
-	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xce\x03\n" +
+	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xe8\x03\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -7612,7 +7631,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\tR\x06goalId\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
 	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
-	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"*\n" +
+	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\x12\x18\n" +
+	"\astop_id\x18\xf8\x05 \x01(\tR\x06stopId\"*\n" +
 	"\x0fStopGoalRequest\x12\x17\n" +
 	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"3\n" +
 	"\x10StopGoalResponse\x12\x1f\n" +

@@ -1,0 +1,52 @@
+// Package wait waits until a condition holds, and says how long a run waits for an answer.
+package wait
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+const (
+	// Patience is how long a run waits for a host, a guest, Kubernetes or etcd that does not answer. Until then, a
+	// timeout is neither yes nor no. Observations have shorter limits.
+	Patience = 2 * time.Minute
+	// Forever is the limit of a wait that only its context ends.
+	Forever time.Duration = math.MaxInt64
+)
+
+// Until calls holds at once, and again after each interval, until it returns true. Until returns false if the limit passes
+// or ctx ends first. It does not interrupt a call.
+func Until(ctx context.Context, interval, limit time.Duration, holds func() bool) bool {
+	return Poll{Interval: func() time.Duration { return interval }, Limit: limit}.Until(ctx, holds)
+}
+
+// Poll describes a wait whose interval varies.
+type Poll struct {
+	// Interval returns the next pause.
+	Interval func() time.Duration
+	Limit    time.Duration
+	// Wake ends a pause early. It may be nil.
+	Wake <-chan struct{}
+}
+
+// Until is the function Until with the intervals of p.
+func (p Poll) Until(ctx context.Context, holds func() bool) bool {
+	began := time.Now()
+	for !holds() {
+		left := p.Limit - time.Since(began)
+		if left <= 0 {
+			return false
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-p.Wake:
+		case <-time.After(min(p.Interval(), left)):
+		}
+		if ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
+}
