@@ -47,7 +47,9 @@ type runningSteps struct {
 
 	mu    sync.Mutex
 	byKey map[string]*runningStep
-	begun chan *runningStep
+	// succeeded has the last step of each key that has succeeded. Its result may not have reached the controller.
+	succeeded map[string]success
+	begun     chan *runningStep
 	// ending is closed when shutdown begins, and over when the last step has ended.
 	ending, over chan struct{}
 	supervisor   *daemon.Supervisor    // may be nil
@@ -56,7 +58,7 @@ type runningSteps struct {
 
 func newRunningSteps(host string, log *slog.Logger) *runningSteps {
 	return &runningSteps{
-		host: host, log: log, byKey: make(map[string]*runningStep), begun: make(chan *runningStep),
+		host: host, log: log, byKey: make(map[string]*runningStep), succeeded: make(map[string]success), begun: make(chan *runningStep),
 		ending: make(chan struct{}), over: make(chan struct{}),
 	}
 }
@@ -116,7 +118,13 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 		// Release the key before the result is reported: the controller may send the next step at
 		// once.
 		defer s.drop(key)
-		return handle(ctx, e)
+		result, err := handle(ctx, e)
+		if err == nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.succeeded[key] = success{r.run, r.step.GetId(), result}
+		}
+		return result, err
 	}
 
 	select {
@@ -129,6 +137,23 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 		s.drop(key)
 		return ctx.Err()
 	}
+}
+
+// success is the result of one step of a run.
+type success struct {
+	run    int64
+	step   string
+	result *agentv1.StepResult
+}
+
+// findSucceeded returns the result of an earlier attempt at r, or nil. A second reset or restart would interrupt the guest again.
+func (s *runningSteps) findSucceeded(key string, r *runningStep) *agentv1.StepResult {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := s.succeeded[key]; last.run == r.run && last.step == r.step.GetId() {
+		return last.result
+	}
+	return nil
 }
 
 func (s *runningSteps) drop(key string) {

@@ -131,6 +131,9 @@ func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*running
 			return s.handle(call, ctx, req, e)
 		},
 	}
+	if earlier := s.running.findSucceeded(stepKey(req), r); earlier != nil && req.GetRepeats() {
+		r.handle = func(context.Context, step.Emit) (*agentv1.StepResult, error) { return earlier, nil }
+	}
 	return r, s.running.begin(call, stepKey(req), r)
 }
 

@@ -56,7 +56,7 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 		emit.OnlyWaits()
 	}
 
-	result, err := handler(ctx, req, emit)
+	result, err := handler(emit.Begin(ctx, action.Of(a).Phase), req, emit)
 	if err != nil && errors.Is(context.Cause(ctx), errUnasked) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "aborted: %w", errUnasked)
 	}

@@ -135,7 +135,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if err != nil {
 		return "", err
 	}
-	t.HandshakeTimeout = slowCheckLimit // a booting guest is slow, and this step waits for it anyway
+	t.HandshakeTimeout = guest.SlowHandshakeTimeout
 	if b.sh != nil {
 		if sh, err := guest.Open(ctx, t, nil, nil, guest.Identity{}); err == nil {
 			b.drop()

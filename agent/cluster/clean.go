@@ -35,7 +35,7 @@ func leftovers(p k3s.Probe) (leftover, error) {
 	l := leftover{installation: p.Installation}
 	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.ServerUninstall, p.AgentUninstall} {
 		if !r.Known {
-			return l, errdefs.Errorf(errdefs.ErrUnavailable, "cannot determine whether k3s is installed: %s", r.Reason)
+			return l, errdefs.Unknownf("cannot determine whether k3s is installed: %s", r.Reason)
 		}
 	}
 	if p.ServerUninstall.Value {

@@ -72,7 +72,7 @@ func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 // was full when the step was planned. It does no I/O.
 func checkPause(v *homelabv1.EtcdView, full bool) error {
 	if !fact.IsYes(v.GetKnown()) {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%s", v.GetKnown().GetReason())
+		return errdefs.Unknownf("%s", v.GetKnown().GetReason())
 	}
 
 	var voters, healthy int
@@ -86,7 +86,7 @@ func checkPause(v *homelabv1.EtcdView, full bool) error {
 	}
 
 	if ok, why := k3s.CanPause(voters, healthy, full); !ok {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, remediation.K3sMembers.See())
+		return doubtIfSilent(v, nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, remediation.K3sMembers.See()))
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ import (
 const etcdLimit = 3 * time.Second
 
 // peerLimit is the timeout of a status call to another member, which may be powered off. A busy member
-// can take longer. It still counts as healthy, because its own agent waits for etcdLimit.
+// can take longer, so a step that needs that member's vote asks again (see doubtIfSilent).
 const peerLimit = time.Second
 
 // localEtcd is etcd's client address as seen from inside a k3s server.
@@ -153,6 +153,9 @@ func (m *etcdMember) status(ctx context.Context) (*clientv3.StatusResponse, erro
 	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
 	defer cancel()
 	st, err := m.client.Status(ctx, "https://"+localEtcd)
+	if err != nil && !isRefusal(err) {
+		return nil, errdefs.Unknownf("etcd does not respond: %w", dialCause(err))
+	}
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "etcd does not respond: %w", dialCause(err))
 	}
@@ -185,7 +188,7 @@ func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse,
 	defer cancel()
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "etcd does not list its members: %w", dialCause(err))
+		return nil, errdefs.Unknownf("etcd does not list its members: %w", dialCause(err))
 	}
 	return list, nil
 }
@@ -259,12 +262,24 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 		case member.Name != "" && st.Header.GetMemberId() != member.ID:
 			return memberStatus{healthy: fact.Nof("a different etcd member (%x) responds at this address", st.Header.GetMemberId())}
 		case st.Leader == 0:
-			return memberStatus{healthy: fact.No("the etcd member has no leader"), answers: true, leaderless: true}
+			electing := fact.No("the etcd member has no leader")
+			electing.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
+			return memberStatus{healthy: electing, answers: true, leaderless: true}
 		default:
 			return statusOf(st)
 		}
 	}
-	return memberStatus{healthy: fact.No("the etcd member does not respond: " + dialCause(last).Error())}
+
+	healthy := fact.No("the etcd member does not respond: " + dialCause(last).Error())
+	if !isRefusal(last) {
+		healthy.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
+	}
+	return memberStatus{healthy: healthy}
+}
+
+// isRefusal reports whether a call has failed because nothing listens at etcd's address. sshd reports that only as a text.
+func isRefusal(err error) bool {
+	return strings.Contains(strings.ToLower(err.Error()), "connection refused")
 }
 
 // askAll reads the members' statuses in parallel, and returns them by member id.
@@ -413,7 +428,7 @@ func removeLearners(ctx context.Context, sh *guest.Shell, address string, e step
 			return 0, err
 		})
 		if err != nil {
-			return removed, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove %s: %w", what, err)
+			return removed, errdefs.Unknownf("etcd did not remove %s: %w", what, err)
 		}
 		removed = append(removed, what)
 	}

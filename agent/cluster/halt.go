@@ -38,12 +38,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 
 	for _, role := range running {
 		e.Progress("halting", "stopping "+role.Unit())
-		var stopped k3s.Stopped
-		err := e.Call(step.CallGuest, []string{"stop", role.Unit()}, func() (int, error) {
-			res, err := sh.Run(ctx, k3s.StopScript(role), nil)
-			stopped = k3s.ParseStopped(res.Stdout, false)
-			return res.Exit, err
-		})
+		stopped, err := stopUnit(ctx, sh, role, e)
 		switch {
 		case err != nil:
 			return nil, err
@@ -72,6 +67,16 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			left[0].Unit(), remediation.InGuest(req.GetStep().GetGuest(), "to see why", "sudo systemctl status "+left[0].Unit()))
 	}
 	return step.Done(true, "stopped and disabled k3s"), nil
+}
+
+// stopUnit stops and disables the unit of a role.
+func stopUnit(ctx context.Context, sh *guest.Shell, role k3s.Role, e step.Emit) (stopped k3s.Stopped, err error) {
+	err = e.Call(step.CallGuest, []string{"stop", role.Unit()}, func() (int, error) {
+		res, err := sh.Run(ctx, k3s.StopScript(role), nil)
+		stopped = k3s.ParseStopped(res.Stdout, false)
+		return res.Exit, err
+	})
+	return stopped, err
 }
 
 // notHalted returns the roles whose unit runs, or would start at the next boot.

@@ -238,7 +238,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		{p.Version.Known, p.Version.Reason},
 	} {
 		if !r.known {
-			return false, errdefs.Errorf(errdefs.ErrUnavailable, "cannot determine whether k3s is installed: %s", r.reason)
+			return false, errdefs.Unknownf("cannot determine whether k3s is installed: %s", r.reason)
 		}
 	}
 

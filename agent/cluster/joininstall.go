@@ -14,7 +14,6 @@ import (
 	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 )
@@ -141,29 +140,26 @@ func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
 }
 
 // giveUp stops the k3s unit after a failed join, and returns the failure. It leaves an etcd voter
-// running, because the cluster would lose that vote. If the agent is shutting down, it stops
-// nothing: the next run continues the join.
+// running, because the cluster would lose that vote.
 func (j *joining) giveUp(ctx context.Context, cause error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), action.Slack)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
 	defer cancel()
 
-	_ = j.connect(ctx)
+	voter, known := j.votes(ctx)
 	if j.blind() {
 		return fmt.Errorf("%w; k3s is left running, because this server may count towards the etcd quorum", cause)
 	}
-	voter, known := j.votes(ctx)
 	if voter {
 		return fmt.Errorf("%w; k3s is left running, because this server counts towards the etcd quorum", cause)
 	}
 
 	var stopped k3s.Stopped
-	err := j.e.Call(step.CallGuest, []string{"stop", j.role.Unit()}, func() (int, error) {
-		res, err := j.sh.Run(ctx, k3s.StopScript(j.role), nil)
-		stopped = k3s.ParseStopped(res.Stdout, false)
-		return res.Exit, err
+	err := j.persist(ctx, func(ctx context.Context) (err error) {
+		stopped, err = stopUnit(ctx, j.sh, j.role, j.e)
+		return err
 	})
 	switch {
 	case err != nil:

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -21,15 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-)
-
-// Timeouts of requests to the cluster.
-const (
-	// If the server held the lease kube-system/k3s, its Node is deleted only after another server
-	// takes the lease. That was seen to take up to 46 s.
-	deleteNodeLimit = 2 * time.Minute
-	// etcd counts a member towards the quorum of a removal only after 5 s of connection.
-	settleLimit = 15 * time.Second
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // runOnNode runs a script that changes a Node.
@@ -93,7 +84,7 @@ type membership struct {
 // returns ErrRefused, so that the controller plans again.
 func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err error) {
 	if !fact.IsYes(v.GetKnown()) {
-		return b, errdefs.Errorf(errdefs.ErrUnavailable, "cannot list the etcd members, so none was removed: %s", v.GetKnown().GetReason())
+		return b, errdefs.Unknownf("cannot list the etcd members, so none was removed: %s", v.GetKnown().GetReason())
 	}
 
 	for _, m := range v.GetMembers() {
@@ -123,6 +114,17 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 	return b, nil
 }
 
+// doubtIfSilent returns a refusal for a lack of votes, or unknown while a member that stays has not answered in time. The
+// member that leaves is not waited for, because its vote does not count either way.
+func doubtIfSilent(v *homelabv1.EtcdView, leaving *homelabv1.EtcdMember, refusal error) error {
+	for _, m := range v.GetMembers() {
+		if m != leaving && m.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_NO_ANSWER {
+			return errdefs.Unknownf("%s: %s; %v", m.GetName(), m.GetHealthy().GetReason(), remediation.K3sMembers.See())
+		}
+	}
+	return refusal
+}
+
 // checkStop decides whether a server may be stopped to remove it from the cluster. It does no I/O.
 func checkStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
 	b, err := findMembership(v, ref)
@@ -136,10 +138,13 @@ func checkStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact 
 	}
 
 	ok, why := k3s.CanStop(b.voters, b.healthy, fact.IsYes(b.leaving.GetHealthy()))
-	if !ok {
-		return fact.No(why)
+	if ok {
+		return fact.Yes(why)
 	}
-	return fact.Yes(why)
+	if doubt := doubtIfSilent(v, b.leaving, nil); doubt != nil {
+		return fact.Unknown(remediation.TextOf(doubt).Fact())
+	}
+	return fact.No(why)
 }
 
 // MayStop reports whether a server may be stopped to remove it from the cluster. It reads etcd's
@@ -164,6 +169,10 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	goes = b.leaving
 	voters := b.voters
 	healthy := b.healthy
+	lacksVotes := func(why string) error {
+		return doubtIfSilent(v, goes, errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, remediation.K3sMembers.See()))
+	}
+
 	switch {
 	case goes != nil && goes.GetId() == v.GetSelfId():
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())
@@ -173,17 +182,15 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	case goes != nil && !goes.GetLearner():
 		ok, why := k3s.CanLose(voters, healthy, false)
 		if !ok {
-			return nil, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, remediation.K3sMembers.See())
+			return nil, "", lacksVotes(why)
 		}
 		reason = why
 	case k3s.Tolerance(voters, healthy) < 0:
-		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd has no quorum (%d members, %d healthy, %d needed); %v",
-			voters, healthy, k3s.Quorum(voters), remediation.K3sMembers.See())
+		return nil, "", lacksVotes(fmt.Sprintf("etcd has no quorum (%d members, %d healthy, %d needed)", voters, healthy, k3s.Quorum(voters)))
 	}
 
 	if healthy < int(ref.GetNeeded()) {
-		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "without node %s, too few etcd members are healthy (%d healthy, %d needed); %v",
-			ref.GetNode(), healthy, ref.GetNeeded(), remediation.K3sMembers.See())
+		return nil, "", lacksVotes(fmt.Sprintf("without node %s, too few etcd members are healthy (%d healthy, %d needed)", ref.GetNode(), healthy, ref.GetNeeded()))
 	}
 	return goes, reason, nil
 }
@@ -236,11 +243,11 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 
 	if node != nil {
 		e.Progress("leaving", "deleting Node object "+node.Name)
-		// The finalizer may finish after kubectl's timeout, so check the Node instead of the exit
-		// code.
-		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
+		// If the server held the lease kube-system/k3s, its Node is deleted only after another server takes the lease. That was
+		// seen to take up to 46 s. The finalizer may finish after kubectl's timeout, so check the Node instead of the exit code.
+		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, wait.Patience))
 		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "cannot confirm that Node object %s was deleted (%v); %v",
+			return nil, errdefs.Unknownf("cannot confirm that Node object %s was deleted (%v); %v",
 				node.Name, cmp.Or(err, lookErr, errStillThere), remediation.K3sStatus.See())
 		}
 		removed = append(removed, "Node object "+node.Name)
@@ -290,12 +297,12 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 	return what, err
 }
 
-// whenSettled repeats a removal that etcd refuses as unhealthy. It does so for some seconds after a server has started,
+// whenSettled repeats a removal that etcd refuses as unhealthy. It does so for 5 s after a server has connected,
 // although all servers answer.
 func whenSettled(ctx context.Context, e step.Emit, remove func() error) error {
 	var err error
 	return e.Wait(ctx, step.Waiting{
-		Phase: "leaving", Limit: settleLimit,
+		Phase: "leaving", Limit: wait.Patience,
 		Check: func(context.Context) (bool, string, error) {
 			if err = remove(); errors.Is(err, rpctypes.ErrUnhealthy) {
 				return false, "waiting for etcd to allow the removal (a server may have just started)", nil
@@ -310,7 +317,7 @@ func whenSettled(ctx context.Context, e step.Emit, remove func() error) error {
 // healthy voters. self is nil if the server is no longer a member. It does no I/O.
 func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, err error) {
 	if !fact.IsYes(v.GetKnown()) {
-		return nil, nil, errdefs.Errorf(errdefs.ErrUnavailable, "cannot list the etcd members, so none was removed: %s", v.GetKnown().GetReason())
+		return nil, nil, errdefs.Unknownf("cannot list the etcd members, so none was removed: %s", v.GetKnown().GetReason())
 	}
 
 	for _, m := range v.GetMembers() {
@@ -318,7 +325,8 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 		case m.GetId() == v.GetSelfId():
 			self = m
 		case other != nil || m.GetLearner() || !fact.IsYes(m.GetHealthy()):
-			return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", remediation.K3sMembers.See().FollowedBy(remediation.Manual("then run the same command again")))
+			advice := remediation.K3sMembers.See().FollowedBy(remediation.Manual("then run the same command again"))
+			return nil, nil, doubtIfSilent(v, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", advice))
 		default:
 			other = m
 		}
@@ -385,7 +393,7 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 		v := m.view(ctx)
 		there := slices.ContainsFunc(v.GetMembers(), func(one *homelabv1.EtcdMember) bool { return one.GetId() == goes.GetId() })
 		if !fact.IsYes(v.GetKnown()) || there {
-			return "", errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member %s: %w; %v", orUnnamed(goes), err, remediation.K3sMembers.See())
+			return "", errdefs.Unknownf("etcd did not remove member %s: %w; %v", orUnnamed(goes), err, remediation.K3sMembers.See())
 		}
 	}
 	return fmt.Sprintf("etcd member %s%s", orUnnamed(goes), reason), nil

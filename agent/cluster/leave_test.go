@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // TestJudgeLeave: judged on values alone.
@@ -218,7 +219,7 @@ func TestARemovalWaitsUntilEtcdHasSettled(t *testing.T) {
 		want         string
 	}{
 		"settles":       {refusal: unhealthy, lasts: 5 * time.Second, waits: 5 * time.Second, want: ""},
-		"never settles": {refusal: unhealthy, lasts: time.Hour, waits: settleLimit, want: unhealthy.Error()},
+		"never settles": {refusal: unhealthy, lasts: time.Hour, waits: wait.Patience, want: unhealthy.Error()},
 		"another error": {refusal: other, lasts: 5 * time.Second, waits: 0, want: other.Error()},
 	} {
 		synctest.Test(t, func(t *testing.T) {

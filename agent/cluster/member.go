@@ -36,7 +36,7 @@ type memberCheck struct {
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
 	// process whose etcd member votes counts as healthy.
 	restartedAt time.Time
-	// silent is true if the API or etcd did not answer at the last check, so that the member's health is unknown.
+	// silent is true if the guest, its kubelet, the API or etcd did not answer at the last check, so that the member's health is unknown.
 	silent bool
 	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time
@@ -61,6 +61,9 @@ func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, e
 	m, err := openEtcd(ctx, c.sh)
 	if errors.Is(err, k3s.ErrSQLite) {
 		return "", nil
+	}
+	if errdefs.IsUnknown(err) {
+		return "", err
 	}
 	if err != nil {
 		return err.Error(), nil
@@ -111,8 +114,10 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 	c.version = nodes[i].Version
 	switch n := nodes[i]; {
 	case !n.Works(c.mayLackCNI()):
+		c.silent = n.Silent
 		return "the node is not Ready: " + n.ReadyReason, nil
 	case unknown != nil:
+		c.silent = true
 		return "cannot determine when k3s started: " + unknown.Error(), nil //nolint:nilerr // the returned text reports the wait
 	case !c.reported(ctx, n, life):
 		return "the node status is stale: the kubelet has not reported since k3s started", nil
@@ -158,8 +163,8 @@ func (c *memberCheck) newProcess(ctx context.Context) (missing string, err error
 func (c *memberCheck) reported(ctx context.Context, n k3s.Node, life k3s.Process) bool {
 	if !life.Reported(n) && life.Active {
 		began := time.Now()
-		res, _ := c.sh.Run(ctx, k3s.LeaseScript(c.role, n.Name), nil)
-		c.silent = res.Exit != 0
+		res, err := c.sh.Run(ctx, k3s.LeaseScript(c.role, n.Name), nil)
+		c.silent = err != nil || res.Exit != 0
 		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // an unreadable lease proves nothing
 		life.Now = life.Now.Add(time.Since(began))
 	}
@@ -201,6 +206,12 @@ func (c *memberCheck) await(ctx context.Context, limit time.Duration, patient bo
 		Check: func(ctx context.Context) (bool, string, error) {
 			missing, err := c.missing(ctx, again)
 			again = true
+			if errdefs.IsUnknown(err) {
+				missing = err.Error()
+				if err = c.connect(ctx); err == nil || errdefs.IsUnknown(err) {
+					return false, missing, nil
+				}
+			}
 			if missing != "" && c.starts > crashes && !patient {
 				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errKeepsEnding, c.whyEnded(ctx))
 			}

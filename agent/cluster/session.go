@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // session is one step's shell in a guest, and the events that the step sends about it.
@@ -38,6 +39,30 @@ func (s *session) connect(ctx context.Context) error {
 	s.close()
 	s.sh = sh
 	return nil
+}
+
+// persist connects and calls do, and repeats both while the result is unknown. It is for a rollback, which the controller does
+// not repeat.
+func (s *session) persist(ctx context.Context, do func(context.Context) error) error {
+	return s.e.Wait(ctx, step.Waiting{
+		Phase: s.phase, Limit: wait.Patience, Overdue: errors.New,
+		Check: func(context.Context) (bool, string, error) { // the limit must not cut a rollback off
+			err := s.connect(ctx)
+			if err == nil {
+				err = do(ctx)
+			}
+			if errdefs.IsUnknown(err) {
+				return false, err.Error(), nil
+			}
+			return true, "", err
+		},
+	})
+}
+
+// needsRollback reports whether a step has failed for good. After an unknown result, or when the agent shuts down, the next
+// attempt finishes the step.
+func needsRollback(ctx context.Context, cause error) bool {
+	return !errdefs.IsUnknown(cause) && !errors.Is(ctx.Err(), context.Canceled)
 }
 
 func (s *session) close() {
@@ -66,7 +91,7 @@ func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
 func (s *session) readInstallation(ctx context.Context) (*k3s.Installation, error) {
 	p, err := s.runProbe(ctx, k3s.InAdopted+k3s.K3sScript)
 	if err == nil && p.Installation == nil && !p.Version.Known {
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "k3s cannot be checked: %s", p.Version.Reason)
+		err = errdefs.Unknownf("k3s cannot be checked: %s", p.Version.Reason)
 	}
 	return p.Installation, err
 }

@@ -79,7 +79,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	err = e.Call(step.CallEtcd, []string{"snapshot", snap.GetName() + ".db"}, func() (int, error) {
 		from, err := m.client.Snapshot(ctx)
 		if err != nil {
-			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not take a snapshot: %w", err)
+			return 0, errdefs.Unknownf("etcd did not take a snapshot: %w", err)
 		}
 		defer from.Close()
 		return 0, s.Snapshots.store(snap, from, tokens, int(req.GetKeepSnapshots()))

@@ -9,17 +9,13 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // soakCheckLimit is the timeout of one health check during a soak.
 const soakCheckLimit = 10 * time.Second
-
-// soakSlack is how much longer than its soak time a soak may take, while the cluster is silent or the guest recovers.
-const soakSlack = action.Slack * 3 / 4
 
 // soak verifies that a guest stays healthy for the whole soak time. It fails early if the guest
 // becomes unhealthy, so that the run does not touch the next guest.
@@ -37,13 +33,17 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 }
 
 // soak waits until the guest has been continuously healthy for need. grace is Steps.SoakGrace. Time in which the
-// cluster does not answer counts neither for the guest nor against it.
+// guest or the cluster does not answer counts neither for the guest nor against it.
 func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error {
 	var healthySince, unhealthySince, checked time.Time
 	c.started = time.Time{}
 	c.starts = 0
-	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + soakSlack, Check: func(ctx context.Context) (bool, string, error) {
+	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + wait.Patience, Check: func(ctx context.Context) (bool, string, error) {
 		why, err := c.unhealthy(ctx)
+		if errors.Is(err, errdefs.ErrUnavailable) {
+			c.silent = errdefs.IsUnknown(err)
+			why, err = err.Error(), nil
+		}
 		now := time.Now()
 		sinceCheck := now.Sub(checked)
 		checked = now
@@ -65,6 +65,7 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 			if !healthySince.IsZero() {
 				healthySince = healthySince.Add(sinceCheck)
 			}
+			unhealthySince = time.Time{}
 		case unhealthySince.IsZero():
 			healthySince = time.Time{}
 			unhealthySince = now
@@ -77,8 +78,8 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 	}})
 }
 
-// unhealthy returns why the guest is unhealthy, or "" if it is healthy. A guest that cannot be
-// checked counts as unhealthy, so the next guest waits. An error means that waiting will not help.
+// unhealthy returns why the guest is unhealthy, or "" if it is healthy. An error other than
+// ErrUnavailable means that waiting will not help.
 func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, soakCheckLimit)
 	defer cancel()
@@ -86,11 +87,11 @@ func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 	c.silent = false
 	vm, err := c.guests.VMNow(ctx, c.want.GetIdentity())
 	switch {
-	case errors.Is(err, errdefs.ErrUnavailable):
-		return err.Error(), nil
+	case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
+		return "", errdefs.Unknownf("%w", err)
 	case err != nil:
 		return "", err
-	case vm.GetPower() != homelabv1.Power_POWER_RUNNING:
+	case guest.IsOff(vm):
 		return "VM " + fmt.Sprint(vm.GetVmid()) + " is " + guest.PowerText(vm), nil
 	}
 
@@ -101,16 +102,12 @@ func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 	}
 	if broken {
 		if err := c.connect(ctx); err != nil {
-			return err.Error(), nil
+			return "", errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 		}
 	}
 
 	if c.role == "" {
 		return "", nil
 	}
-	missing, err := c.missing(ctx, false)
-	if errors.Is(err, errdefs.ErrUnavailable) {
-		return err.Error(), nil
-	}
-	return missing, err
+	return c.missing(ctx, false)
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // takeover moves the k3s that another tool has installed in one guest to homelab's layout. The guest itself records how
@@ -77,7 +77,7 @@ func (u *k3sUnit) checkTakeover(ctx context.Context, p k3s.Probe, caHash string)
 	found := p.Installation.Description()
 	switch {
 	case !p.Version.Known:
-		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s cannot be checked: %s", p.Version.Reason)
+		return errdefs.Unknownf("k3s cannot be checked: %s", p.Version.Reason)
 	case u.blind():
 		return errdefs.Errorf(errdefs.ErrUnavailable, "a server cannot be checked without SSH: %w", u.sh.SSHError())
 	case found == nil:
@@ -155,21 +155,19 @@ func (t *takeover) replace(ctx context.Context, req *agentv1.RunRequest, grace t
 	return t.health.soak(ctx, req.GetSoak().AsDuration(), grace)
 }
 
-// revert puts the old installation back, and returns the failure. An agent that is shutting down leaves the takeover to
-// the next run.
+// revert puts the old installation back, and returns the failure.
 func (t *takeover) revert(ctx context.Context, cause error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if !needsRollback(ctx, cause) {
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
 	defer cancel()
-	_ = t.connect(ctx)
 
 	t.progress("rolling back to the old unit")
-	if err := t.runStage(ctx, k3s.UndoTakeover); err != nil {
+	if err := t.persist(ctx, func(ctx context.Context) error { return t.runStage(ctx, k3s.UndoTakeover) }); err != nil {
 		return fmt.Errorf("%w\nthe rollback failed too, and the old files are in %s: %w", cause, k3s.OriginalDir, err)
 	}
-	if err := t.health.await(ctx, revertLimit/2, false); err != nil {
+	if err := t.health.await(ctx, wait.Patience, false); err != nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, but the node is not healthy with its old unit either: %w", cause, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, and the node is healthy with its old unit", cause)

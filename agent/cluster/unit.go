@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // k3sUnit is the k3s service of one role in a guest.
@@ -76,31 +76,29 @@ func (u *k3sUnit) where() k3s.FailureContext {
 // blind reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.
 func (u *k3sUnit) blind() bool { return u.role == k3s.Server && u.sh.Conn() == nil }
 
-// votes reports whether the server's etcd member is a voter. known is false if etcd does not
-// answer.
+// votes reports whether the server's etcd member is a voter. known is false if etcd is not running, has no leader, or stays silent.
 func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
-	if u.role != k3s.Server || u.sh.Conn() == nil {
+	if u.role != k3s.Server {
 		return false, false
 	}
 
-	m, err := openEtcd(ctx, u.sh)
+	err := u.persist(ctx, func(ctx context.Context) error {
+		m, err := openEtcd(ctx, u.sh)
+		if err != nil {
+			return err
+		}
+		defer m.close()
+
+		wait.Until(ctx, step.FirstPoll, etcdLimit, func() bool { // etcd may be restarting, and a voter must not be stopped
+			voter, err = m.self(ctx)
+			return err == nil
+		})
+		return err
+	})
 	if errors.Is(err, k3s.ErrSQLite) {
 		return true, true // the cluster depends on this server as on its only voter
 	}
-	if err != nil {
-		return false, false
-	}
-	defer m.close()
-
-	// Retry, because etcd may be restarting and a voter must not be stopped.
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
-	defer cancel()
-	for {
-		voter, err = m.self(ctx)
-		if err == nil || !sleep.For(ctx, step.FirstPoll) {
-			return voter, err == nil
-		}
-	}
+	return voter, err == nil
 }
 
 // caHash returns the SHA-256 of this member's copy of the cluster's CA.

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // update brings a member's k3s to the wanted version and settings. It keeps the previous
@@ -263,37 +264,51 @@ func (u *k3sUpdate) restartFull(ctx context.Context) error {
 	return u.health.await(ctx, u.installer.timeForChecks(), false)
 }
 
-// revertLimit is the timeout for rolling back an update.
-const revertLimit = 3 * time.Minute
+// revertLimit is the timeout for rolling back a step: to connect, to run the script, and for the node to recover.
+const revertLimit = 3 * wait.Patience
 
 // revert rolls k3s back after a failed update, and returns the failure. It keeps the new binary if
 // that release has a different data format, because it may already have converted the data.
 func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if !needsRollback(ctx, cause) {
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
 	defer cancel()
-	_ = u.connect(ctx)
-
-	had, err1 := versionOf(ctx, u.sh, k3s.KeptVersionScript)
-	has, err2 := versionOf(ctx, u.sh, k3s.VersionScript)
-	sameData := err2 == nil && had.SameData(has)
-	// A binary that cannot even print its version has not touched the data.
-	release := err1 == nil && (sameData || errors.Is(err2, errNoVersion))
-	back := "k3s was rolled back to its previous version and settings"
-	u.k3s.Version = had.String()
-	if !release {
-		back = "the settings were rolled back (not the version, because the new k3s may have converted its data)"
-		u.k3s.Version = ""
-	}
 
 	u.progress("rolling back k3s")
-	if err := u.run(ctx, "revert", k3s.RevertScript(u.role, release)); err != nil {
+	err := u.persist(ctx, u.chooseRollbackVersion)
+	release := u.k3s.GetVersion() != ""
+	if err == nil {
+		err = u.persist(ctx, func(ctx context.Context) error { return u.run(ctx, "revert", k3s.RevertScript(u.role, release)) })
+	}
+	if err != nil {
 		return fmt.Errorf("%w\nthe rollback of k3s failed too: %w", cause, err)
 	}
-	if err := u.health.await(ctx, revertLimit/2, false); err != nil {
+
+	back := "k3s was rolled back to its previous version and settings"
+	if !release {
+		back = "the settings were rolled back (not the version, because the new k3s may have converted its data)"
+	}
+	if err := u.health.await(ctx, wait.Patience, false); err != nil {
 		return fmt.Errorf("%w\n%s, but the node is still unhealthy: %w", cause, back, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\n%s, and the node is healthy", cause, back)
+}
+
+// chooseRollbackVersion sets the wanted version to the previous one, or to "" if the binary must stay.
+func (u *k3sUpdate) chooseRollbackVersion(ctx context.Context) error {
+	had, hadErr := versionOf(ctx, u.sh, k3s.KeptVersionScript)
+	has, hasErr := versionOf(ctx, u.sh, k3s.VersionScript)
+	if err := errors.Join(hadErr, hasErr); errdefs.IsUnknown(err) {
+		return err
+	}
+
+	u.k3s.Version = ""
+	sameData := hasErr == nil && had.SameData(has)
+	neverRan := errors.Is(hasErr, errNoVersion) // a binary that cannot print its version has not touched the data
+	if hadErr == nil && (sameData || neverRan) {
+		u.k3s.Version = had.String()
+	}
+	return nil
 }

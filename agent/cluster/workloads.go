@@ -148,5 +148,5 @@ func readOwner(ctx context.Context, sh *guest.Shell, id workload.ID) (owner work
 }
 
 func errNoAnswer(err error) error {
-	return errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not respond: %w", err)
+	return errdefs.Unknownf("the k3s API does not respond: %w", err)
 }

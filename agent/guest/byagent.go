@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -54,6 +55,9 @@ func (s *Shell) runByAgent(ctx context.Context, argv []string, stdin io.Reader) 
 	if err != nil {
 		if blocked.MatchString(err.Error()) {
 			return Result{}, errdefs.Errorf(errdefs.ErrUnsupported, "%s", ExecBlocked)
+		}
+		if errors.Is(err, errdefs.ErrUnavailable) {
+			return Result{}, errdefs.Unknownf("%w", err)
 		}
 		return Result{}, err
 	}

@@ -5,13 +5,17 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/homeiac/homelab/agent/step"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // Finder finds the VMs of guests on this host, and opens shells in the guests.
@@ -92,26 +96,50 @@ func (f *Finder) find(ctx context.Context, vmid int32, fresh bool) (*homelabv1.V
 }
 
 // Open opens a shell in a guest that runs on this host. It returns ErrDenied if another machine
-// answers.
+// answers. Within a step, the shell waits for a guest that stalls.
 func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, error) {
 	vm, err := f.VM(ctx, want.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
 	if IsOff(vm) {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %s is %s; %v",
-			want.GetIdentity().GetGuest(), PowerText(vm), remediation.Start.To("to start it", want.GetIdentity().GetGuest()))
+		return nil, offError(want.GetIdentity(), vm)
 	}
 
 	t, err := f.Target(want, vm)
 	if err != nil {
 		return nil, err
 	}
+	if step.IsIn(ctx) {
+		t.HandshakeTimeout = SlowHandshakeTimeout
+		t.OnSilence = func(silence time.Duration) error { return f.checkSilence(ctx, want.GetIdentity(), silence) }
+	}
+
 	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Identity{Hostname: Hostname(want), MachineID: want.GetMachineId()})
 	if err != nil {
 		return nil, fmt.Errorf("guest %s: %w", want.GetIdentity().GetGuest(), err)
 	}
 	return sh, nil
+}
+
+// checkSilence returns an error if a step must stop waiting for its command in a guest. A command that is given up may go on
+// in the guest, beside the next attempt.
+func (f *Finder) checkSilence(ctx context.Context, id *homelabv1.Identity, silence time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askLimit) // a shell outlasts the context of Open
+	defer cancel()
+
+	if vm, err := f.VM(ctx, id); err == nil && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
+		return offError(id, vm)
+	}
+	if silence >= wait.Patience {
+		return step.Overduef("guest %s has not responded for %s", id.GetGuest(), human.Span(wait.Patience))
+	}
+	step.ReportWait(ctx, "waiting for "+id.GetGuest()+" to respond")
+	return nil
+}
+
+func offError(id *homelabv1.Identity, vm *homelabv1.VirtualMachine) error {
+	return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s is %s; %v", id.GetGuest(), PowerText(vm), remediation.Start.To("to start it", id.GetGuest()))
 }
 
 // Agent returns the VM's guest agent, or nil if it has not answered the driver's ping. Each command

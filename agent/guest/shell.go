@@ -202,8 +202,16 @@ func (r Result) Check(what string) error {
 	if len(bytes.TrimSpace(text)) == 0 {
 		text = r.Stdout
 	}
-	return fmt.Errorf("%s: exit %d: %s", what, r.Exit, Tail(text, 3))
+
+	err := fmt.Errorf("%s: exit %d: %s", what, r.Exit, Tail(text, 3))
+	if r.Exit == timeoutExit {
+		return errdefs.Unknownf("%w", err)
+	}
+	return err
 }
+
+// timeoutExit is the exit code of the program timeout.
+const timeoutExit = 124
 
 // longLine is the maximum length of one line in an error, in bytes.
 const longLine = 1000

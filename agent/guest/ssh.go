@@ -67,12 +67,18 @@ func (e *SSHError) Error() string {
 }
 
 // Unwrap returns the error kind and the cause. The kind is ErrDenied for a wrong host key, and
-// ErrUnavailable for all other failures, which may be temporary.
+// ErrUnavailable for all other failures, which may be temporary. Without an answer, the result is unknown.
 func (e *SSHError) Unwrap() []error {
-	kind := errdefs.ErrUnavailable
-	if e.Why == WrongHostKey {
+	var kind error
+	switch e.Why {
+	case WrongHostKey:
 		kind = errdefs.ErrDenied
+	case Filtered, Unreachable, Timeout, Broken:
+		kind = errdefs.Unknownf("%s", e.Why)
+	default:
+		kind = errdefs.ErrUnavailable
 	}
+
 	if e.Err == nil {
 		return []error{kind}
 	}
@@ -91,6 +97,8 @@ type Target struct {
 	Key ssh.Signer
 	// HandshakeTimeout is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
 	HandshakeTimeout time.Duration
+	// OnSilence is that of sshexec.Command, for each command on the connection.
+	OnSilence func(time.Duration) error
 	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -99,13 +107,16 @@ type Target struct {
 const (
 	connectTimeout   = 3 * time.Second
 	handshakeTimeout = 5 * time.Second
+	// SlowHandshakeTimeout is for steps, which wait for a slow guest anyway.
+	SlowHandshakeTimeout = 20 * time.Second
 )
 
 // Conn is an SSH connection to a guest whose host key was verified. It is safe for concurrent use.
 type Conn struct {
-	client  *ssh.Client
-	address string
-	user    string
+	client    *ssh.Client
+	address   string
+	user      string
+	onSilence func(time.Duration) error
 }
 
 // Dial tries the addresses in order, and returns the first successful login. If all fail, it
@@ -197,7 +208,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 		_ = raw.Close()
 		return nil, &SSHError{Why: whyNoHandshake(shake, err), Address: address, Err: shorter(err, patience)}
 	}
-	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User}, nil
+	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, onSilence: t.OnSilence}, nil
 }
 
 // keyAlgorithms returns the signature algorithms for a key type.
@@ -301,7 +312,7 @@ func (c *Conn) DialContext(ctx context.Context, network, address string) (net.Co
 // guest.
 func (c *Conn) Exec(ctx context.Context, command string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
 	at := "ssh at " + c.address
-	return sshexec.Run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr}, sshexec.ErrorTexts{
+	return sshexec.Run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr, OnSilence: c.onSilence}, sshexec.ErrorTexts{
 		StartTimeout: at + ": timed out starting the command", StartFailed: at,
 		Timeout: at + ": the command timed out", Disconnected: at + ": the connection was lost before the command ended",
 	})

@@ -48,7 +48,7 @@ func UsableStorage(o *homelabv1.Observation, name, content string) (*homelabv1.S
 		case fact.IsNo(st.GetActive()):
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "storage %s is not active: %s", name, st.GetActive().GetReason())
 		case !fact.IsYes(st.GetActive()):
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s may not be active: %s", name, st.GetActive().GetReason())
+			return nil, errdefs.Unknownf("storage %s may not be active: %s", name, st.GetActive().GetReason())
 		case content != "" && !slices.Contains(st.GetContent(), content):
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "storage %s does not allow the content type %s, only %s (pvesm set %s --content ...)",
 				name, content, strings.Join(st.GetContent(), ", "), name)

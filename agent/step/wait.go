@@ -9,6 +9,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // sayEvery is the maximum interval between the progress events of a wait.
@@ -50,42 +51,41 @@ func (e Emit) Wait(ctx context.Context, w Waiting) error {
 	ctx, cancel := context.WithDeadline(ctx, began.Add(w.Limit))
 	defer cancel()
 
-	pause := FirstPoll
+	var pause time.Duration
 	var said string
 	var saidAt time.Time
-	for {
+	var result error
+	poll := wait.Poll{Interval: func() time.Duration { return pause }, Limit: wait.Forever, Wake: w.Wake}
+	ended := poll.Until(ctx, func() bool {
 		done, text, err := w.Check(ctx)
 		over := ctx.Err() != nil || time.Since(began) >= w.Limit // a connection may notice the deadline before ctx does
 		if done || (err != nil && !over) {
-			return err
-		}
-		if over {
-			return w.end(ctx, began, said)
+			result = err
+			return true
 		}
 
-		if text != said || time.Since(saidAt)+pause > sayEvery {
+		pause = w.nextPause(pause)
+		if isNews := text != said || time.Since(saidAt)+pause > sayEvery; isNews && !over {
 			e(&homelabv1.Event{
 				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: w.Phase, Text: text, Limit: durationpb.New(w.Before + w.Limit),
 			})
 			said = text
 			saidAt = time.Now()
 		}
+		return false
+	})
 
-		if w.Soon != nil && w.Soon() {
-			pause = FirstPoll
-		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-		case <-w.Wake:
-		case <-timer.C:
-		}
-		timer.Stop()
-		if ctx.Err() != nil {
-			return w.end(ctx, began, said)
-		}
-		pause = min(pause*3/2, cmp.Or(w.Pause, lastPoll))
+	if !ended {
+		return w.end(ctx, began, said)
 	}
+	return result
+}
+
+func (w Waiting) nextPause(last time.Duration) time.Duration {
+	if last == 0 || (w.Soon != nil && w.Soon()) {
+		return FirstPoll
+	}
+	return min(last*3/2, cmp.Or(w.Pause, lastPoll))
 }
 
 // end returns the error for a wait that timed out or was canceled.

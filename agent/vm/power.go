@@ -95,7 +95,7 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s", id.GetVmid(), guest.PowerText(vm))
+		return nil, errdefs.Unknownf("VM %d is %s", id.GetVmid(), guest.PowerText(vm))
 	}
 	return step.Done(true, "started VM %d", id.GetVmid()), s.closeIntentIfRunning(id)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // reachLimit is the timeout for opening a shell in a guest before its VM is stopped.
@@ -83,7 +84,21 @@ func (s *power) shutDown(ctx context.Context, want *homelabv1.GuestWant, vm *hom
 	limit := action.ShutdownLimit(vm.GetHardware().GetStartup())
 	short, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	_, err := step.ChangeVM(short, s.driver.Stop, &driverv1.StopRequest{Identity: want.GetIdentity(), Deadline: step.Remaining(short)}, e)
+
+	// qm fails at once for a QEMU that stalls. That is no reason to cut the power.
+	var err error
+	answers := false
+	wait.Until(short, step.ShortPoll, wait.Patience, func() bool {
+		_, err = step.ChangeVM(short, s.driver.Stop, &driverv1.StopRequest{Identity: want.GetIdentity(), Deadline: step.Remaining(short)}, e)
+		if answers || !errors.Is(err, errdefs.ErrUnavailable) {
+			return true
+		}
+		now, _ := s.guests.VMNow(short, want.GetIdentity())
+		answers = now.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
+		e.Progress("stopping", "waiting for QEMU to accept the shutdown")
+		return false
+	})
+
 	if err == nil || errors.Is(err, errdefs.ErrRefused) || ctx.Err() != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // Subject is the kind of object that a step acts on.
@@ -290,7 +291,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_SOAK, Info{
 		Mark: "~", Minor: true, Routine: true, Sentence: "check that %s stays healthy", Phase: "soaking", ContinuingPhase: "running", Done: "stayed healthy", Sum: "health of %s to monitor",
-		OnlyWaits: true, Limit: Slack,
+		OnlyWaits: true, Limit: wait.Patience + Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_AWAIT, Info{

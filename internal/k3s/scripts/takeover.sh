@@ -49,6 +49,9 @@ if [ "$stage" = save ]; then
 	exit 0
 fi
 
+# A rollback is repeated if its reply was lost.
+[ "$stage" != revert ] || [ -e $original/moving ] || exit 0
+
 old_unit=$(cat $original/moving)
 case $stage in
 place)

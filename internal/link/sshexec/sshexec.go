@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 const (
@@ -30,6 +31,9 @@ type Command struct {
 	Line           string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	// OnSilence is called repeatedly while the machine does not answer, with the time so far. Its error closes the
+	// connection, and becomes the result of Run. By default, the connection is closed after keepaliveTimeout.
+	OnSilence func(time.Duration) error
 }
 
 // ErrorTexts holds the prefixes that Run puts before the cause in its errors.
@@ -47,6 +51,27 @@ type ErrorTexts struct {
 // closes the session, and closes the connection too if the remote side does not respond. Processes
 // that the command started may keep running.
 func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (exit int, err error) {
+	if c.OnSilence == nil {
+		c.OnSilence = func(silence time.Duration) error {
+			if silence < keepaliveTimeout {
+				return nil
+			}
+			return unavailable(say.Disconnected, errSilent)
+		}
+	}
+
+	watch, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	go keepalive(watch, client, c.OnSilence, end)
+
+	exit, err = runSession(watch, client, c, say)
+	if err != nil && ctx.Err() == nil && watch.Err() != nil {
+		return 0, context.Cause(watch)
+	}
+	return exit, err
+}
+
+func runSession(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (exit int, err error) {
 	session, err := openSession(ctx, client)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -69,7 +94,6 @@ func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (ex
 		}
 	})
 	defer stop()
-	go keepalive(client, done)
 
 	if err = session.Start(c.Line); err == nil {
 		// Wait returns io.EOF if the command succeeded before all its input was sent. A lost connection gives another error.
@@ -114,7 +138,7 @@ func openSession(ctx context.Context, client *ssh.Client) (*ssh.Session, error) 
 }
 
 func unavailable(what string, err error) error {
-	return errdefs.Errorf(errdefs.ErrUnavailable, "%s: %w", what, Cause(err))
+	return errdefs.Unknownf("%s: %w", what, Cause(err))
 }
 
 // errSilent explains why this side closed a connection.
@@ -129,23 +153,21 @@ func Cause(err error) error {
 	return err
 }
 
-// keepalive pings sshd while a command runs. A machine that hangs or has lost its power would
-// otherwise block us for minutes.
-func keepalive(client *ssh.Client, done <-chan struct{}) {
-	tick := time.NewTicker(keepaliveInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-done:
-			return
-		case <-tick.C:
-		}
+// keepalive pings sshd until ctx ends, because a machine that hangs or has lost its power does not close its connections.
+func keepalive(ctx context.Context, client *ssh.Client, onSilence func(time.Duration) error, giveUp func(error)) {
+	for sleep.For(ctx, keepaliveInterval) {
+		sent := time.Now()
+		unanswered, answered := context.WithCancel(ctx)
+		go func() {
+			defer answered()
+			_, _, _ = client.SendRequest("keepalive@openssh.com", true, nil) // the command notices a lost connection
+		}()
 
-		dead := time.AfterFunc(keepaliveTimeout, func() { _ = client.Close() })
-		_, _, err := client.SendRequest("keepalive@openssh.com", true, nil)
-		dead.Stop()
-		if err != nil {
-			return
+		for sleep.For(unanswered, keepaliveTimeout/3) {
+			if err := onSilence(time.Since(sent)); err != nil {
+				giveUp(err)
+				_ = client.Close()
+			}
 		}
 	}
 }
