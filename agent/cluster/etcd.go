@@ -93,21 +93,13 @@ func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "etcd's CA file holds no certificate")
 	}
 
-	tunnel := func(ctx context.Context, address string) (net.Conn, error) {
-		return conn.DialContext(ctx, "tcp", address)
-	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + localEtcd},
 		TLS:       &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool, Certificates: []tls.Certificate{pair}},
 		Logger:    zap.NewNop(),
 		// By default, the client retries a member that is down 100 times, until the deadline.
 		MaxUnaryRetries: 1,
-		DialOptions: []grpc.DialOption{
-			grpc.WithNoProxy(),
-			grpc.WithConnectParams(redial),
-			grpc.WithChainUnaryInterceptor(failFast),
-			grpc.WithContextDialer(tunnel),
-		},
+		DialOptions:     append(conn.TunnelOptions(), grpc.WithConnectParams(redial), grpc.WithChainUnaryInterceptor(failFast)),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("etcd: %w", err)

@@ -27,6 +27,8 @@ type Finder struct {
 	}
 	Keys    *Keys
 	SSHPort int // the guests' SSH port
+	// Interceptor is nil outside tests.
+	Interceptor Interceptor
 }
 
 // Target returns a guest's SSH addresses and expected host keys. The keys are those that the controller has recorded,
@@ -34,7 +36,10 @@ type Finder struct {
 func (f *Finder) Target(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine) (Target, error) {
 	t := Target{
 		User: want.GetUser(), Addresses: CandidateAddresses(want, vm.GetAddresses()), Port: f.SSHPort,
-		HostKeys: slices.Clone(want.GetHostKeys()), Key: f.Keys.Agent(),
+		HostKeys: slices.Clone(want.GetHostKeys()), Key: f.Keys.Agent(), interceptor: f.Interceptor,
+	}
+	if f.Interceptor != nil {
+		t.Dial = f.Interceptor.Dial
 	}
 
 	id := want.GetIdentity()

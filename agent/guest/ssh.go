@@ -101,6 +101,8 @@ type Target struct {
 	OnSilence func(time.Duration) error
 	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
+	interceptor Interceptor
 }
 
 // Timeouts of one connection attempt.
@@ -113,10 +115,11 @@ const (
 
 // Conn is an SSH connection to a guest whose host key was verified. It is safe for concurrent use.
 type Conn struct {
-	client    *ssh.Client
-	address   string
-	user      string
-	onSilence func(time.Duration) error
+	interceptor Interceptor
+	client      *ssh.Client
+	address     string
+	user        string
+	onSilence   func(time.Duration) error
 }
 
 // Dial tries the addresses in order, and returns the first successful login. If all fail, it
@@ -208,7 +211,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 		_ = raw.Close()
 		return nil, &SSHError{Why: whyNoHandshake(shake, err), Address: address, Err: shorter(err, patience)}
 	}
-	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, onSilence: t.OnSilence}, nil
+	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, interceptor: t.interceptor, onSilence: t.OnSilence}, nil
 }
 
 // keyAlgorithms returns the signature algorithms for a key type.
@@ -311,8 +314,13 @@ func (c *Conn) DialContext(ctx context.Context, network, address string) (net.Co
 // closes the connection unless the guest responds at once. The command may keep running in the
 // guest.
 func (c *Conn) Exec(ctx context.Context, command string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
+	run := sshexec.Run
+	if c.interceptor != nil {
+		run = c.interceptor.Run
+	}
+
 	at := "ssh at " + c.address
-	return sshexec.Run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr, OnSilence: c.onSilence}, sshexec.ErrorTexts{
+	return run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr, OnSilence: c.onSilence}, sshexec.ErrorTexts{
 		StartTimeout: at + ": timed out starting the command", StartFailed: at,
 		Timeout: at + ": the command timed out", Disconnected: at + ": the connection was lost before the command ended",
 	})
