@@ -41,6 +41,7 @@ type k3sGuest struct {
 
 	mu       sync.Mutex
 	files    map[string]string
+	staged   []byte // the content of the next file
 	unit     string // of k3s: "" no such unit
 	agent    bool   // it is an agent's
 	version  string
@@ -77,10 +78,13 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		g.pki.Files(c.Stdout)
 	case script == k3s.EtcdFilesScript:
 		_, _ = io.WriteString(c.Stdout, "@@hl begin ca\ncat: no such file\n@@hl end ca 1\n")
+	case strings.HasSuffix(script, ".hl-new'\n"):
+		g.staged, _ = io.ReadAll(c.Stdin)
 	case renamed.MatchString(script):
 		data, _ := io.ReadAll(c.Stdin)
 		file := renamed.FindStringSubmatch(script)[1]
-		g.files[file] = string(data)
+		g.files[file] = string(g.staged) + string(data)
+		g.staged = nil
 		g.scripts = append(g.scripts, "write "+file)
 	case script == "cat "+markerPath+" 2>/dev/null || :":
 		_, _ = io.WriteString(c.Stdout, g.files[markerPath])

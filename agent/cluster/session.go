@@ -144,7 +144,12 @@ func (s *session) write(ctx context.Context, verb, file string, mode uint32, con
 		if s.sh.Conn() == nil {
 			return s.writePieces(ctx, file, mode, content)
 		}
-		return s.feed(ctx, "write "+file, k3s.WriteFileScript(file, mode), content)
+
+		// To the guest, a lost connection looks like the end of the input. So only a second command replaces the file.
+		if exit, err := s.feed(ctx, "write "+file, k3s.WritePieceScript(file, true), content); err != nil {
+			return exit, err
+		}
+		return s.feed(ctx, "write "+file, k3s.PlaceFileScript(file, mode), nil)
 	})
 }
 

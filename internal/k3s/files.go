@@ -153,6 +153,7 @@ const filesList = "/var/lib/hl/k3s-files"
 // the Spec. It empties a manifest instead of removing it, because k3s deletes a manifest's objects
 // only when the file is empty, not when it is gone. It reads the Spec's paths from standard input,
 // because they may be too many for a command line.
-//
+var FilesScript = readInput + filesSh
+
 //go:embed scripts/files.sh
-var FilesScript string
+var filesSh string

@@ -25,7 +25,7 @@ func RestoreCheckScript(id string) string {
 // reset while that is there, so the script removes it. It disables etcd-s3, or k3s would look for
 // the file in the bucket. The script reads Installation.ExportedEnv from standard input, because it runs outside the unit.
 func RestoreScript(id string) string {
-	return `eval "$(cat)"` + "\n" + scriptEnv + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
+	return readInput + `eval "$input"` + "\n" + scriptEnv + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
 }
 
 //go:embed scripts/restore.sh

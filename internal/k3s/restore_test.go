@@ -17,7 +17,7 @@ func TestOnlyAResetThatSucceedsCountsAsARestore(t *testing.T) {
 		{k3s: reply{out: done, exit: 1}},
 		{k3s: reply{out: "level=error msg=Shutdown request received"}},
 	} {
-		g := &guest{
+		g := &guest{stdin: EndOfInput,
 			files:    map[string]string{flag: ""}, // of an attempt that failed
 			commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "sync": {}, "k3s": c.k3s},
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 // WriteFileScript writes standard input to a file atomically, through a temporary file. It creates
-// the folder. Only root can read the file until its mode is set.
+// the folder. Only root can read the file until its mode is set. It cannot detect an input that was cut off.
 func WriteFileScript(file string, mode uint32) string {
 	beside := quote(file + ".hl-new")
 	return fmt.Sprintf(`export LC_ALL=C
@@ -24,9 +24,8 @@ cat >%s && chmod %04o %s && mv -f %s %s
 `, quote(path.Dir(file)), beside, mode, beside, beside, quote(file))
 }
 
-// WritePieceScript appends standard input to a temporary file that only root can read. It is for
-// connections that can send only small chunks. The first piece truncates the file, and
-// PlaceFileScript completes it.
+// WritePieceScript appends standard input to a temporary file that only root can read. The first piece
+// truncates the file, and PlaceFileScript completes it.
 func WritePieceScript(file string, first bool) string {
 	to := ">>"
 	if first {
@@ -40,6 +39,14 @@ func PlaceFileScript(file string, mode uint32) string {
 	beside := quote(file + ".hl-new")
 	return fmt.Sprintf("export LC_ALL=C\nchmod %04o %s && mv -f %s %s\n", mode, beside, beside, quote(file))
 }
+
+// EndOfInput must end the input of FilesScript and RestoreScript. Without it they do nothing, because the connection was lost.
+const EndOfInput = "@@hl-end"
+
+// readInput sets the variable input to all that precedes EndOfInput.
+const readInput = `input=$(cat)
+case $input in *@@hl-end) input=${input%@@hl-end} ;; *) exit 1 ;; esac
+`
 
 // ReadFileScript prints a file.
 func ReadFileScript(file string) string {

@@ -98,7 +98,7 @@ func TestRegistryLoginOutlivesASpecWithoutOne(t *testing.T) {
 
 func TestResetGetsTheVariablesOfTheUnit(t *testing.T) {
 	in := installed(t, "server k3s", serverUnit+"server", map[string]string{"/etc/default/k3s": `K3S_NODE_NAME="it's $mine"`})
-	g := &guest{stdin: in.ExportedEnv().Reveal(), commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "k3s": {}}}
+	g := &guest{stdin: in.ExportedEnv().Reveal() + EndOfInput, commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "k3s": {}}}
 	g.run(t, "(\n"+RestoreScript("r1")+") || true\n")
 	if want := "K3S_NODE_NAME=it's $mine"; !slices.Contains(g.env, want) {
 		t.Errorf("environment = %q, want %q in it", g.env, want)

@@ -1,7 +1,7 @@
-# Standard input has the paths of the files that the Spec has now.
+# The variable input has the paths of the files that the Spec has now.
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-# shellcheck disable=SC2046 # the paths have no spaces
-set -- $(cat)
+# shellcheck disable=SC2086,SC2154 # the paths have no spaces, and readInput sets input
+set -- $input
 list=/var/lib/hl/k3s-files kernel=/etc/sysctl.d/90-hl-k3s.conf
 old=$(cat $list 2>/dev/null) || :
 [ -n "$old$*" ] || exit 0
