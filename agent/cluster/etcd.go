@@ -36,8 +36,11 @@ import (
 const etcdLimit = 3 * time.Second
 
 // peerLimit is the timeout of a status call to another member, which may be powered off. A busy member
-// can take longer, so a step that needs that member's vote asks again (see doubtIfSilent).
+// can take longer, so a step that needs that member's vote asks again (see viewFor).
 const peerLimit = time.Second
+
+// slowMemberTime is added to those timeouts when a decision depends on a member that was late.
+const slowMemberTime = 4 * time.Second
 
 // localEtcd is etcd's client address as seen from inside a k3s server.
 var localEtcd = etcdAt("127.0.0.1")
@@ -48,8 +51,9 @@ func etcdAt(host string) string { return net.JoinHostPort(host, strconv.Itoa(k3s
 // etcdMember is a client for the etcd member of one k3s server. It connects through SSH, with the
 // certificates from that server. The agent keeps the private key only in memory.
 type etcdMember struct {
-	client *clientv3.Client
-	name   string // name of this server's member; empty if unknown
+	client    *clientv3.Client
+	name      string        // name of this server's member; empty if unknown
+	extraTime time.Duration // 0 or slowMemberTime
 }
 
 // openMember opens a shell in a server, and a client of its etcd member through that shell.
@@ -108,7 +112,7 @@ func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 }
 
 // redial sets how quickly a long-lived client reconnects to a member that was down.
-var redial = grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: step.FirstPoll, Multiplier: 1, MaxDelay: step.FirstPoll}, MinConnectTimeout: etcdLimit}
+var redial = grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: step.FirstPoll, Multiplier: 1, MaxDelay: step.FirstPoll}, MinConnectTimeout: etcdLimit + slowMemberTime}
 
 // failFast makes status, member list and promote calls fail as soon as the connection fails. By
 // default the client redials until the deadline and then reports only a timeout, although a refused
@@ -176,7 +180,7 @@ func (m *etcdMember) promote(ctx context.Context, id uint64, through string, e s
 
 // members lists the etcd members. It needs a quorum.
 func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, etcdLimit+m.extraTime)
 	defer cancel()
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
@@ -242,7 +246,7 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 	if m.name != "" && member.Name == m.name {
 		limit = etcdLimit
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit+m.extraTime)
 	defer cancel()
 
 	var last error
@@ -269,7 +273,8 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 	return memberStatus{healthy: healthy}
 }
 
-// isRefusal reports whether a call has failed because nothing listens at etcd's address. sshd reports that only as a text.
+// isRefusal reports whether a call has failed because nothing listens at etcd's address. OpenSSH reports that only as the
+// text of strerror.
 func isRefusal(err error) bool {
 	return strings.Contains(strings.ToLower(err.Error()), "connection refused")
 }
@@ -364,6 +369,16 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	slices.Sort(v.GetAlarms())
 	v.Alarms = slices.Compact(v.GetAlarms())
 	return v
+}
+
+// viewFor returns a view for a decision. It asks again with longer timeouts only if the first view leaves that decision open,
+// so that nothing waits for a member whose vote is not needed.
+func (m *etcdMember) viewFor(ctx context.Context, isOpen func(*homelabv1.EtcdView) bool) *homelabv1.EtcdView {
+	if v := m.view(ctx); !isOpen(v) {
+		return v
+	}
+	m.extraTime = slowMemberTime
+	return m.view(ctx)
 }
 
 // fillQuota takes a member's quota from the config.yaml of its k3s, if etcd did not tell it, as before etcd 3.6. It

@@ -155,7 +155,15 @@ func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, membe
 		return nil, err
 	}
 	defer sh.Close()
-	return checkStop(etcdView(ctx, sh), member), nil
+
+	m, err := openEtcd(ctx, sh)
+	if err != nil {
+		return fact.Unknown(err.Error()), nil //nolint:nilerr // the fact reports it
+	}
+	defer m.close()
+
+	v := m.viewFor(ctx, func(v *homelabv1.EtcdView) bool { return fact.IsUnknown(checkStop(v, member)) })
+	return checkStop(v, member), nil
 }
 
 // judgeLeave returns the member to remove from etcd (nil if there is none), or an error if the
@@ -283,8 +291,12 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 		return "", nil
 	}
 
+	isOpen := func(v *homelabv1.EtcdView) bool {
+		_, _, err := judgeLeave(v, ref)
+		return errdefs.IsUnknown(err)
+	}
 	err = whenSettled(ctx, e, func() error {
-		goes, reason, err := judgeLeave(m.view(ctx), ref)
+		goes, reason, err := judgeLeave(m.viewFor(ctx, isOpen), ref)
 		if err != nil || goes == nil {
 			return err
 		}
@@ -342,12 +354,18 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 // alone would have no quorum to do it. The caller must stop k3s right afterwards; otherwise k3s
 // hangs until it is restarted.
 func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
+	// After an earlier attempt, this server's etcd no longer answers.
+	if res, err := sh.Run(ctx, k3s.WasRemovedScript, nil); err != nil || res.Exit == 0 {
+		return err
+	}
+
 	m, err := openEtcd(ctx, sh)
 	if err != nil {
 		return err
 	}
 	defer m.close()
 
+	m.extraTime = slowMemberTime // both votes are needed
 	self, other, err := judgeLeaveFirst(m.view(ctx))
 	if err != nil || self == nil {
 		return err

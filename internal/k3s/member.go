@@ -37,6 +37,9 @@ func OwnNodesScript(r Role, name string, wait bool) string {
 	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
 }
 
+// WasRemovedScript succeeds if etcd has removed this server's member since k3s started.
+const WasRemovedScript = "test -e " + serverDir + "db/etcd/tombstone"
+
 // HasFlannelScript succeeds if flannel has run since the guest booted.
 const HasFlannelScript = "test -e /run/flannel/subnet.env"
 
