@@ -89,6 +89,7 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 	case script == "cat "+markerPath+" 2>/dev/null || :":
 		_, _ = io.WriteString(c.Stdout, g.files[markerPath])
 	case script == k3s.FilesScript, script == k3s.KeptInstallationScript, script == k3s.HasStartHooksScript(k3s.Server), script == k3s.HasStartHooksScript(k3s.Agent):
+	case script == k3s.MarkRejoinedScript:
 	case script == k3s.ManifestsScript:
 		fmt.Fprintf(c.Stdout, "\n@@hl file %s\n%s", manifestPath, g.files[manifestPath])
 	case script == k3s.UnprotectScript:

@@ -146,11 +146,11 @@ type success struct {
 	result *agentv1.StepResult
 }
 
-// findSucceeded returns the result of an earlier attempt at r, or nil. A second reset or restart would interrupt the guest again.
-func (s *runningSteps) findSucceeded(key string, r *runningStep) *agentv1.StepResult {
+// findSucceeded returns the result of an earlier attempt at a step, or nil. A second reset or restart would interrupt the guest again.
+func (s *runningSteps) findSucceeded(req *agentv1.RunRequest) *agentv1.StepResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if last := s.succeeded[key]; last.run == r.run && last.step == r.step.GetId() {
+	if last := s.succeeded[stepKey(req)]; last.run == req.GetFence().GetRun() && last.step == req.GetStep().GetId() {
 		return last.result
 	}
 	return nil

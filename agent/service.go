@@ -128,11 +128,12 @@ func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*running
 	r := &runningStep{
 		step: req.GetStep(), run: req.GetFence().GetRun(), limit: action.Deadline(req), span: tracing.From(call),
 		handle: func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
+			// The step has its key by now, so an earlier attempt has ended.
+			if earlier := s.running.findSucceeded(req); earlier != nil && req.GetRepeats() {
+				return earlier, nil
+			}
 			return s.handle(call, ctx, req, e)
 		},
-	}
-	if earlier := s.running.findSucceeded(stepKey(req), r); earlier != nil && req.GetRepeats() {
-		r.handle = func(context.Context, step.Emit) (*agentv1.StepResult, error) { return earlier, nil }
 	}
 	return r, s.running.begin(call, stepKey(req), r)
 }

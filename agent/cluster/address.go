@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/homeiac/homelab/agent/step"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -41,6 +42,9 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	j.moved = lost != ""
 	if !j.moved { // a connected member needs the new server address only at its next start
 		missing, err := j.health.missing(ctx, false)
+		if errdefs.IsUnknown(err) {
+			return err
+		}
 		j.moved = err != nil || missing != ""
 	}
 	if err := j.hostReady(); err != nil {

@@ -48,15 +48,16 @@ func (i *installer) timeForChecks() time.Duration { return max(time.Until(i.unti
 func (i *installer) reserve() time.Duration { return min(10*time.Second, action.JoinTimeout(i.want)/5) }
 
 // copyFiles copies the k3s binary and images into the guest: those of the host's release, and those that the Spec names.
+// The binary is last, because a repeated update copies nothing once the binary has the wanted version.
 func (i *installer) copyFiles(ctx context.Context) error {
+	images := i.k3s.GetImages()
+	if err := i.copyFile(ctx, "images", images, path.Join(k3s.ImagesDir, path.Base(images)), 0o644); err != nil {
+		return err
+	}
 	if err := i.release.supply(ctx, i.release.placeFile); err != nil {
 		return err
 	}
-	if err := i.copyFile(ctx, "binary", i.k3s.GetBinary(), k3s.BinaryPath, 0o755); err != nil {
-		return err
-	}
-	images := i.k3s.GetImages()
-	return i.copyFile(ctx, "images", images, path.Join(k3s.ImagesDir, path.Base(images)), 0o644)
+	return i.copyFile(ctx, "binary", i.k3s.GetBinary(), k3s.BinaryPath, 0o755)
 }
 
 // extraFiles writes the files that k3s reads besides config.yaml, and removes those that only an

@@ -112,6 +112,9 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		}
 	}
 	if !j.marker.joined && !j.returning {
+		if _, err := j.feed(ctx, "finish the join", k3s.MarkRejoinedScript, nil); err != nil {
+			return nil, err
+		}
 		if err := j.marker.write(ctx, asMember); err != nil {
 			return nil, err
 		}
@@ -161,10 +164,7 @@ func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if err := j.awaitMember(ctx, j.installer.timeForChecks()); err != nil {
 		return j.giveUp(ctx, err)
 	}
-	if !j.installer.kept {
-		return nil
-	}
-	return j.run(ctx, "config", k3s.MarkRejoinedScript)
+	return nil
 }
 
 func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*joining, error) {
@@ -270,6 +270,9 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	j.health.keepsVersion = j.marker.joined
 	if !j.marker.began && j.k3s.GetCaHash() != "" {
 		got, err := j.caHash(ctx)
+		if errdefs.IsUnknown(err) {
+			return false, err
+		}
 		j.marker.began = err == nil && got == j.k3s.GetCaHash()
 		was = j.marker.began && (word == "" || p.Installation.Foreign()) // the guest joined before we adopted it
 	}
@@ -292,7 +295,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		switch {
 		case errors.Is(err, errdefs.ErrRefused) && j.role == k3s.Agent && j.marker.began && !j.marker.joined:
 			return false, nil // an old system disk with an older k3s was restored
-		case err != nil && !errors.Is(err, errdefs.ErrUnavailable):
+		case errdefs.IsUnknown(err), err != nil && !errors.Is(err, errdefs.ErrUnavailable):
 			return false, err
 		case err == nil && missing == "":
 			return true, j.checkCluster(ctx, j.k3s.GetCaHash())

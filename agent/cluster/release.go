@@ -76,17 +76,24 @@ func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 // supply does one thing to each file of the host's release. If that fails for the binary, the install script will
 // download it. Images that the Spec asks for must arrive, because a guest without internet cannot run k3s without them.
 func (r *releaseCopier) supply(ctx context.Context, do func(context.Context, releaseFile) error) error {
-	binary := r.binary()
-	err := do(ctx, binary)
-	r.supplied = err == nil && binary.sha256 != ""
-	if err != nil && ctx.Err() == nil {
-		r.e.Warnf("%s downloads k3s directly, because copying it from the host failed: %v", r.guestName(), err)
-	}
 	if err := do(ctx, r.images()); err != nil {
 		return fmt.Errorf("the images of k3s (k3s.source.images): %w", err)
 	}
 	if err := r.offerImages(ctx, do); err != nil && ctx.Err() == nil {
+		if errdefs.IsUnknown(err) {
+			return err
+		}
 		r.e.Warnf("%s pulls the k3s container images directly: %v", r.guestName(), err)
+	}
+
+	binary := r.binary()
+	err := do(ctx, binary)
+	if errdefs.IsUnknown(err) {
+		return err
+	}
+	r.supplied = err == nil && binary.sha256 != ""
+	if err != nil && ctx.Err() == nil {
+		r.e.Warnf("%s downloads k3s directly, because copying it from the host failed: %v", r.guestName(), err)
 	}
 	return ctx.Err()
 }
@@ -146,9 +153,10 @@ func (r *releaseCopier) stageFile(ctx context.Context, f releaseFile) error {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "the copy of %s in the guest has the wrong checksum", path.Base(f.path))
 	}
 	if err != nil {
-		_, _ = r.sh.Run(ctx, k3s.UnstageScript(f.path), nil) // otherwise the next copy replaces it
+		_, lost := r.sh.Run(ctx, k3s.UnstageScript(f.path), nil)
+		return cmp.Or(lost, err) // without a connection, the checksum is unknown
 	}
-	return err
+	return nil
 }
 
 // isStaged reports whether the guest has a staged copy of the file with the right checksum.

@@ -133,7 +133,7 @@ var errNoVersion = errors.New("k3s does not report its version")
 func versionOf(ctx context.Context, sh *guest.Shell, script string) (k3s.Version, error) {
 	res, err := sh.Run(ctx, script, nil)
 	if err == nil && res.Exit == 124 {
-		err = context.DeadlineExceeded
+		err = errdefs.Unknownf("k3s --version: %w", context.DeadlineExceeded)
 	}
 	if err != nil {
 		return k3s.Version{}, err

@@ -164,7 +164,7 @@ func (t *takeover) revert(ctx context.Context, cause error) error {
 	defer cancel()
 
 	t.progress("rolling back to the old unit")
-	if err := t.persist(ctx, func(ctx context.Context) error { return t.runStage(ctx, k3s.UndoTakeover) }); err != nil {
+	if err := t.runPersistently(ctx, "revert", k3s.UndoTakeover.Script(t.role)); err != nil {
 		return fmt.Errorf("%w\nthe rollback failed too, and the old files are in %s: %w", cause, k3s.OriginalDir, err)
 	}
 	if err := t.health.await(ctx, wait.Patience, false); err != nil {

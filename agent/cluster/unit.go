@@ -33,6 +33,11 @@ func (u *k3sUnit) run(ctx context.Context, verb, script string) error {
 	return change(ctx, u.sh, u.e, script, verb+" "+u.role.Unit(), verb, u.role.Unit())
 }
 
+// runPersistently is run for a script that is repeated until the guest answers.
+func (u *k3sUnit) runPersistently(ctx context.Context, verb, script string) error {
+	return u.persist(ctx, func(ctx context.Context) error { return u.run(ctx, verb, script) })
+}
+
 // process reads the state of the guest's k3s process.
 func (u *k3sUnit) process(ctx context.Context) (k3s.Process, error) {
 	res, err := u.sh.Run(ctx, k3s.ProcessScript(u.role), nil)

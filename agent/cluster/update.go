@@ -44,6 +44,9 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err != nil {
 		return nil, err
 	}
+	if _, err := leftovers(p); err != nil { // a check has timed out
+		return nil, err
+	}
 	if !p.ServerData.Value && !p.AgentData.Value {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "k3s is not installed, so it cannot be updated; %v", remediation.Join.To("to join the guest to the cluster", u.guestName()))
 	}
@@ -72,7 +75,12 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if !u.begun && !u.differs {
-		if missing, err := u.health.missing(ctx, false); err == nil && missing == "" {
+		switch missing, err := u.health.missing(ctx, false); {
+		case errdefs.IsUnknown(err):
+			return nil, err
+		case u.health.silent && !u.ended(ctx):
+			return nil, errdefs.Unknownf("%s", missing)
+		case err == nil && missing == "":
 			return step.Done(false, "runs k3s %s with these settings", u.k3s.GetVersion()), nil
 		}
 	}
@@ -93,7 +101,9 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 		return nil, err
 	}
 	guest.AddStartHooks(ctx, u.sh, "", u.e)
-	u.health.hadCNI = u.runsOwnCNI(ctx)
+	if u.health.hadCNI, err = u.runsOwnCNI(ctx); err != nil {
+		return nil, err
+	}
 	if !u.begun {
 		if err := u.run(ctx, "keep", k3s.SaveRollbackScript(u.role)); err != nil {
 			return nil, err
@@ -109,7 +119,8 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 		return nil, u.revert(ctx, err)
 	}
 
-	if err := u.run(ctx, "forget", k3s.DropRollbackScript); err != nil {
+	// A repeated step would restart k3s again.
+	if err := u.runPersistently(ctx, "forget", k3s.DropRollbackScript); err != nil {
 		return nil, err
 	}
 	if req.GetStep().GetEtcdFull() {
@@ -122,15 +133,15 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 
 // runsOwnCNI reports whether the Node is Ready through the user's CNI. A Node that still runs flannel
 // loses that at its restart.
-func (u *k3sUpdate) runsOwnCNI(ctx context.Context) bool {
+func (u *k3sUpdate) runsOwnCNI(ctx context.Context) (bool, error) {
 	if !u.want.GetOwnCni() {
-		return false
+		return false, nil
 	}
 	if res, err := u.sh.Run(ctx, k3s.HasFlannelScript, nil); err != nil || res.Exit == 0 {
-		return false
+		return false, err
 	}
 	missing, err := u.health.node(ctx, false)
-	return err == nil && missing == "" && !u.health.lacksCNI
+	return missing == "" && !u.health.lacksCNI, err
 }
 
 // relabel changes the labels in config.yaml. A separate step applies them to the Node.
@@ -280,7 +291,7 @@ func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 	err := u.persist(ctx, u.chooseRollbackVersion)
 	release := u.k3s.GetVersion() != ""
 	if err == nil {
-		err = u.persist(ctx, func(ctx context.Context) error { return u.run(ctx, "revert", k3s.RevertScript(u.role, release)) })
+		err = u.runPersistently(ctx, "revert", k3s.RevertScript(u.role, release))
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nthe rollback of k3s failed too: %w", cause, err)
