@@ -26,7 +26,12 @@ const (
 
 // serverState is the database and the keys, relative to serverDir. The database is last, because a probe sees by it that a
 // server has data.
-const serverState = "agent-token node-token token cred tls db/reset-flag db/state.db* db/etcd*"
+const serverState = "agent-token node-token token cred tls db/reset-flag " +
+	"db/state.db.migrated db/state.db-journal db/state.db-shm db/state.db-wal db/state.db " +
+	"db/etcd-tmp db/etcd-old-" + unixTime + " db/etcd-backup-" + unixTime + " db/etcd"
+
+// unixTime matches the suffix of a folder that k3s has set aside. A user's copy with a date does not match.
+const unixTime = "[12][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]"
 
 // stateFiles lacks AgentData, which is removed last, and the Spec's manifests, which filesList names.
 var stateFiles = slices.Concat(

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -102,5 +103,20 @@ func TestResetGetsTheVariablesOfTheUnit(t *testing.T) {
 	g.run(t, "(\n"+RestoreScript("r1")+") || true\n")
 	if want := "K3S_NODE_NAME=it's $mine"; !slices.Contains(g.env, want) {
 		t.Errorf("environment = %q, want %q in it", g.env, want)
+	}
+}
+
+func TestStateExcludesAUsersCopyOfTheDatabase(t *testing.T) {
+	for name, want := range map[string]bool{
+		"etcd": true, "etcd-old-1767225600": true, "state.db": true, "state.db-wal": true,
+		"etcd.bak": false, "etcd-old": false, "etcd-backup-20260101": false, "state.db.bak": false,
+	} {
+		got := slices.ContainsFunc(stateFiles, func(pattern string) bool {
+			matches, _ := path.Match(pattern, serverDir+"db/"+name)
+			return matches
+		})
+		if got != want {
+			t.Errorf("db/%s is state = %t, want %t", name, got, want)
+		}
 	}
 }
