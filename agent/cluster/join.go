@@ -141,6 +141,10 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 
 // becomeMember removes an older k3s, installs the wanted one, and waits until the guest is a healthy member.
 func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
+	if j.blind() && errdefs.IsUnknown(j.sh.SSHError()) {
+		return fmt.Errorf("a server cannot join without SSH: %w", j.sh.SSHError())
+	}
+
 	j.health.keepsVersion = false
 	if err := j.hostReady(); err != nil {
 		return err

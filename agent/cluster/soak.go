@@ -95,7 +95,7 @@ func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 		return "VM " + fmt.Sprint(vm.GetVmid()) + " is " + guest.PowerText(vm), nil
 	}
 
-	broken := c.sh == nil
+	broken := c.sh == nil || c.blind() // SSH may only have been late
 	if !broken {
 		_, err := c.sh.Run(ctx, ":", nil)
 		broken = err != nil
