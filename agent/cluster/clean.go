@@ -205,11 +205,14 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 			remediation.InGuest(s.guestName(), "to see the data", "sudo ls /var/lib/rancher/k3s"))
 	}
 
+	// The script of one role may fail while that of the other works. The last one decides, and the result is verified below.
+	var err error
 	for _, role := range roles {
 		s.progress("removing k3s with " + role.Uninstall())
-		if err := runRemoval(ctx, s, role, k3s.CleanScript); err != nil {
-			return err
-		}
+		err = runRemoval(ctx, s, role, k3s.CleanScript)
+	}
+	if err != nil {
+		return err
 	}
 
 	// Remove our marker file too, or the next join would treat any k3s it finds as ours.
