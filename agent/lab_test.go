@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -65,7 +66,7 @@ func newLab(t *testing.T, hosts int) *lab {
 		t.Fatal(err)
 	}
 	l := &lab{t: t, dir: dir, subnet: loopbacktest.Network(t), run: 1}
-	l.settings()
+	l.settings(nil)
 	l.write("files/install.sh", labk3s.InstallScript)
 	l.write("files/k3s", labk3s.StandInBinary(release))
 	if err := disk.MakeGuestImage(filepath.Join(dir, "files", "lab.img"), 8<<20); err != nil {
@@ -93,12 +94,15 @@ func (l *lab) write(name string, data []byte) {
 }
 
 // settings writes lab.json. k3s never promotes a learner there: the agent must.
-func (l *lab) settings() {
+func (l *lab) settings(changes map[string]any) {
 	l.t.Helper()
-	data, err := json.Marshal(map[string]any{
+	all := map[string]any{
 		"subnet": l.subnet + ".0/24", "sshPort": 2222, "learnerTickMs": time.Hour.Milliseconds(),
 		"bootMs": 100, "cloudInitMs": 200, "k3sStartMs": 100,
-	})
+	}
+	maps.Copy(all, changes)
+
+	data, err := json.Marshal(all)
 	if err != nil {
 		l.t.Fatal(err)
 	}

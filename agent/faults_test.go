@@ -1,0 +1,216 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/homeiac/homelab/agent/step"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/sshexec"
+)
+
+// fault is what happens to one call.
+type fault string
+
+const (
+	stalledCall fault = "stall"       // the callee answers nothing for stallTime
+	failedCall  fault = "failed call" // the call does not arrive, and the connection survives
+	lostReply   fault = "lost reply"  // the work is done; a command also loses its connection
+	cutInput    fault = "cut input"   // the connection is lost in the middle of a command's input
+	// absorbedStall is a stall that the command waits out. It needs no run, because that would equal the undisturbed one.
+	absorbedStall fault = "absorbed stall"
+
+	stallTime = 30 * time.Second
+	// cutMark ends an input that was cut, so that a test can find where it went.
+	cutMark = "#cut-off"
+	// wholeGuest is the callee of dials and commands. Its stall also delays the etcd calls through the guest.
+	wholeGuest = "guest"
+)
+
+// point is one fault at one call. A call is known by its content and by the change before it, so polls are one call.
+type point struct {
+	fault fault
+	call  string
+}
+
+// injector is a guest.Interceptor that lists the points of a step, and injects the fault of one. Its delays are virtual:
+// a call times out at once if its deadline comes before its answer.
+type injector struct {
+	chosen point
+	// after, if set, is the change before which no points are listed.
+	after string
+	// latency delays every call to these etcd addresses.
+	latency map[string]time.Duration
+
+	mu            sync.Mutex
+	phase, change string // the step's latest
+	seen          []point
+	injected      bool
+	stalled       string // a callee
+	stallEnd      time.Time
+	skipped       time.Duration // the virtual time so far
+}
+
+// follow notes how far the step has come.
+func (in *injector) follow(e *homelabv1.Event) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	if e.GetPhase() == "soaking" {
+		in.phase = "soak "
+	}
+	if c := e.GetCall(); c != nil && c.GetArgs()[0] != "promote" { // a promotion is polled
+		in.change = c.GetArgs()[0]
+		if in.change == in.after {
+			in.seen = nil
+		}
+		if c.GetProgram() == string(step.CallGuest) {
+			in.change += " " + path.Base(c.GetArgs()[1])
+		}
+	}
+}
+
+// begin lists a call with its possible faults, and returns the one to inject, if any.
+func (in *injector) begin(callee, content string, possible ...fault) (inject fault) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	for _, f := range possible {
+		p := point{f, fmt.Sprintf("%s (%safter %q)", content, in.phase, in.change)}
+		if !slices.Contains(in.seen, p) {
+			in.seen = append(in.seen, p)
+		}
+		if p == in.chosen && !in.injected {
+			in.injected = true
+			inject = f
+		}
+	}
+
+	if inject == stalledCall {
+		in.stalled = callee
+		in.stallEnd = time.Now().Add(in.skipped + stallTime)
+	}
+	return inject
+}
+
+// await skips the time until callee answers or ctx expires.
+func (in *injector) await(ctx context.Context, callee string) (delay time.Duration, timedOut bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	delay = in.latency[callee]
+	if in.stalled == callee || in.stalled == wholeGuest {
+		delay = max(delay, time.Until(in.stallEnd)-in.skipped)
+	}
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < delay {
+		delay = time.Until(deadline)
+		timedOut = true
+	}
+	in.skipped += delay
+	return delay, timedOut
+}
+
+// leftNoNewState reports whether the fault came before any change, or left the guest as a lost reply to the call before would.
+func (in *injector) leftNoNewState() bool {
+	didNothing := in.chosen.fault == failedCall || in.chosen.fault == cutInput
+	onlyRead := in.chosen.fault == lostReply && in.change == ""
+	return in.injected && (didNothing || onlyRead)
+}
+
+func (in *injector) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if in.begin(wholeGuest, "dial", stalledCall, failedCall) == failedCall {
+		return nil, syscall.ECONNRESET
+	}
+	if _, timedOut := in.await(ctx, wholeGuest); timedOut {
+		return nil, context.DeadlineExceeded
+	}
+	return new(net.Dialer).DialContext(ctx, network, address)
+}
+
+func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Command, say sshexec.ErrorTexts) (int, error) {
+	possible := []fault{failedCall, lostReply, stalledCall}
+	if c.Stdin != nil {
+		possible[0] = cutInput
+	}
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) > 2*stallTime && outlasts(c, stallTime) {
+		possible[2] = absorbedStall
+	}
+
+	inject := in.begin(wholeGuest, commandName(c.Line), possible...)
+	silence, timedOut := in.await(ctx, wholeGuest)
+
+	switch {
+	case inject == failedCall:
+		return 0, errdefs.Unknownf("%s: no session", say.StartFailed)
+	case inject == lostReply:
+		_, _ = sshexec.Run(ctx, client, sshexec.Command{Line: c.Line, Stdin: c.Stdin}, say)
+	case inject == cutInput:
+		input, _ := io.ReadAll(c.Stdin)
+		half := append(input[:len(input)/2], "\n"+cutMark+"\n"...)
+		_, _ = sshexec.Run(ctx, client, sshexec.Command{Line: c.Line, Stdin: bytes.NewReader(half)}, say)
+	case !timedOut && outlasts(c, silence):
+		return sshexec.Run(ctx, client, c, say)
+	}
+
+	_ = client.Close()
+	_ = client.Wait()
+	return sshexec.Run(ctx, client, c, say) // for the real error
+}
+
+// outlasts reports whether a command keeps its connection while the guest is silent.
+func outlasts(c sshexec.Command, silence time.Duration) bool {
+	return silence == 0 || (c.OnSilence != nil && c.OnSilence(silence) == nil)
+}
+
+var (
+	// varying matches what differs between two runs of a command: timeouts, versions and ids.
+	varying = regexp.MustCompile(`\d+`)
+	quoting = strings.NewReplacer(`'\''`, "", "' | sudo -n sh", "", "\n", " ", "\t", "")
+)
+
+// commandName returns a checksum of a command line, and its end.
+func commandName(line string) string {
+	sum := crc32.ChecksumIEEE([]byte(varying.ReplaceAllString(line, "")))
+	text := varying.ReplaceAllString(quoting.Replace(line), "N")
+	return fmt.Sprintf("command %08x %q", sum, text[max(0, len(text)-60):])
+}
+
+func (in *injector) DialOption() grpc.DialOption { return grpc.WithChainUnaryInterceptor(in.callEtcd) }
+
+func (in *injector) callEtcd(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	callee := path.Ext(cc.Target()) // such as .102:2379, which is the same in every lab
+	content := "etcd " + path.Base(method) + " at " + callee
+	if list, ok := req.(*etcdserverpb.MemberListRequest); ok && !list.GetLinearizable() {
+		content += ", local"
+	}
+
+	switch in.begin(callee, content, stalledCall, failedCall, lostReply) {
+	case failedCall:
+		return status.Error(codes.Unavailable, "connection reset")
+	case lostReply:
+		_ = invoke(ctx, method, req, reply, cc, opts...)
+		return status.Error(codes.Unavailable, "connection reset")
+	}
+	if _, timedOut := in.await(ctx, callee); timedOut {
+		return status.FromContextError(context.DeadlineExceeded).Err()
+	}
+	return invoke(ctx, method, req, reply, cc, opts...)
+}
