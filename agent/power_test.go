@@ -34,7 +34,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 	}{
 		{name: "well", power: homelabv1.Power_POWER_RUNNING, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
 		{name: "k3s does not stop", power: homelabv1.Power_POWER_RUNNING, busy: true, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
-		{name: "does not shut down", power: homelabv1.Power_POWER_RUNNING, hangs: true, stops: []string{"shutdown", "stop"}, quiet: 1, text: "powered off VM 201"},
+		{name: "does not shut down", power: homelabv1.Power_POWER_RUNNING, hangs: true, stops: []string{"shutdown", "shutdown", "stop"}, quiet: 1, text: "powered off VM 201"},
 		{name: "mute", power: homelabv1.Power_POWER_RUNNING, mute: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
 		{name: "mute, but its agent answers", power: homelabv1.Power_POWER_RUNNING, mute: true, agent: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
 		{name: "paused", power: homelabv1.Power_POWER_PAUSED, stops: []string{"stop"}, text: "powered off VM 201"},
@@ -157,28 +157,6 @@ func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
 		t.Errorf("forced, and nobody knows whether it has a process: got %v, want ErrUnavailable", err)
 	}
 	wantNone(t, "forced, and nobody knows whether it has a process: driver's stops", w.hyp.stops)
-}
-
-// TestAVMWhoseQEMUIsMuteIsStopped: only its power can be cut, when nobody in it
-// answers either.
-func TestAVMWhoseQEMUIsMuteIsStopped(t *testing.T) {
-	w := newWorld(t)
-	w.hyp.hangs = true
-	w.hyp.vms[201] = running(w)
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED
-	w.hyp.vms[201].Process = fact.Yes("")
-	w.guestOS(goodInside().answer).Stop()
-
-	_, err := w.do(w.request(stopStep))
-	if err != nil {
-		t.Fatalf("stop: %v", err)
-	}
-	if want := []string{"shutdown", "stop"}; !slices.Equal(w.hyp.stops, want) {
-		t.Errorf("driver's stops = %q, want %q", w.hyp.stops, want)
-	}
-	if got := w.hyp.vms[201].GetPower(); got != homelabv1.Power_POWER_STOPPED {
-		t.Errorf("VMs[201] power = %v, want stopped", got)
-	}
 }
 
 func TestResetAndResume(t *testing.T) {

@@ -116,3 +116,18 @@ func TestErrorfKeepsTheCause(t *testing.T) {
 		t.Errorf("text %q, want %q", got, want)
 	}
 }
+
+func TestUnknownResultSurvivesTheWire(t *testing.T) {
+	unknown := errdefs.Unknownf("ssh: %w", context.DeadlineExceeded)
+	for sent, want := range map[error]bool{
+		unknown:                         true,
+		fmt.Errorf("join: %w", unknown): true,
+		errdefs.Errorf(errdefs.ErrRefused, "rolled back: %w", unknown): false,
+		errdefs.Errorf(errdefs.ErrUnavailable, "connection refused"):   false,
+	} {
+		got := rpc.FromStatus(rpc.ToStatus(sent))
+		if errdefs.IsUnknown(got) != want || got.Error() != sent.Error() {
+			t.Errorf("got %q with unknown = %t, want %q with %t", got, errdefs.IsUnknown(got), sent, want)
+		}
+	}
+}

@@ -127,7 +127,8 @@ func TestRunReturnsWithinItsTimeouts(t *testing.T) {
 		word           string
 		closed         bool
 	}{
-		"a machine that hangs begins nothing":   {before: true, limit: time.Minute, takes: time.Minute, word: "slow", closed: true},
+		"a machine that hangs begins nothing":   {before: true, limit: time.Second, takes: time.Second, word: "slow", closed: true},
+		"and is given up before the deadline":   {before: true, limit: time.Hour, takes: keepaliveInterval + keepaliveTimeout, word: "lost", closed: true},
 		"a command that does not end":           {limit: time.Minute, takes: time.Minute, word: "late"},
 		"a machine that hangs while it runs it": {during: true, limit: time.Hour, takes: keepaliveInterval + keepaliveTimeout, word: "lost", closed: true},
 		"and does not let go":                   {during: true, limit: 12 * time.Second, takes: 12*time.Second + closeTimeout, word: "late", closed: true},

@@ -1,0 +1,35 @@
+package agent
+
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+func TestForeignInstallationIsNotUpdatedOrMovedPastAnObstacle(t *testing.T) {
+	t.Parallel()
+	l := newQuickLab(t, 1)
+	l.installForeign()
+	l.mustHold(1, "echo 'https-listen-port: 7443' >"+k3s.ConfigPath)
+
+	s, err := l.try(1, updateStep, l.asServer)
+	wantError(t, "update", err, errdefs.ErrRefused, "another tool has installed k3s")
+	wantNone(t, "update: calls", s.calls())
+
+	s, err = l.try(1, takeoverStep, l.asServer)
+	wantError(t, "takeover", err, errdefs.ErrRefused, "cannot be taken over: https-listen-port")
+	wantNone(t, "takeover: calls", s.calls())
+}
+
+func TestCleanRunsTheUninstallScriptsOfBothRoles(t *testing.T) {
+	t.Parallel()
+	l := newQuickLab(t, 1)
+	l.mustHold(1,
+		`printf '#!/bin/sh\nrm $0; exit 1\n' >`+k3s.Server.Uninstall(),
+		`printf '#!/bin/sh\nrm $0\n' >`+k3s.Agent.Uninstall(),
+		"chmod 755 /usr/local/bin/*-uninstall.sh")
+
+	l.do(1, cleanStep)
+	l.mustHold(1, "test ! -e "+k3s.Agent.Uninstall())
+}

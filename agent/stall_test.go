@@ -1,0 +1,93 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
+	w := newWorld(t)
+	w.hyp.vms[201] = running(w)
+	first := w.must(resetStep)
+
+	for _, tc := range []struct {
+		name    string
+		run     int64
+		repeats bool
+		resets  int
+	}{
+		{"repetition", 1, true, 0},
+		{"new request", 1, false, 1},
+		{"repetition in another run", 2, true, 1},
+	} {
+		w.run = tc.run
+		req := w.request(resetStep)
+		req.Repeats = tc.repeats
+
+		s, err := w.do(req)
+		if err != nil || len(s.calls()) != tc.resets || s.result.GetText() != first.result.GetText() {
+			t.Errorf("%s: got %v, %v and the calls %q, want the same result and %d resets", tc.name, s.result, err, s.calls(), tc.resets)
+		}
+	}
+}
+
+func TestStopCutsThePowerOnlyIfQEMUStaysSilent(t *testing.T) {
+	for silence, cutsPower := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			vm := running(w)
+			vm.Power = homelabv1.Power_POWER_UNSPECIFIED
+			vm.Process = fact.Yes("")
+			w.hyp.vms[201] = vm
+
+			began := time.Now()
+			w.hyp.at = func(string) error {
+				w.hyp.hangs = time.Since(began) < silence
+				return nil
+			}
+			w.must(stopStep)
+
+			if got := slices.Contains(w.hyp.stops, "stop"); got != cutsPower || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
+				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", silence, got, vm.GetPower(), cutsPower)
+			}
+		})
+	}
+}
+
+func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
+	t.Parallel()
+	const staying, leaving = ".102:2379", ".103:2379"
+	l := newQuickLab(t, 3)
+	through := l.startCluster()
+
+	for _, tc := range []struct {
+		latency map[string]time.Duration
+		limit   time.Duration
+	}{
+		{map[string]time.Duration{leaving: time.Hour}, 3 * time.Second},
+		{map[string]time.Duration{leaving: time.Hour, staying: 4 * time.Second}, 30 * time.Second},
+	} {
+		l.do(3, joinStep, through)
+		ref := l.member(3)
+		l.do(3, haltStep)
+
+		l.agents[0].guests.Interceptor = &injector{latency: tc.latency}
+		may, err := l.agents[0].MayLeave(t.Context(), &agentv1.MayLeaveRequest{Through: l.guest(1), Member: ref})
+		if !fact.IsYes(may.GetAllowed()) {
+			t.Errorf("latency %v: MayLeave = %v, %v, want yes", tc.latency, may, err)
+		}
+
+		in := &injector{latency: tc.latency}
+		if err := l.tryLeave(in, 3, ref); err != nil || in.skipped > tc.limit {
+			t.Fatalf("latency %v: got %v after a delay of %v, want success within %v", tc.latency, err, in.skipped, tc.limit)
+		}
+		l.wantServers(2)
+		l.do(3, cleanStep)
+	}
+}
