@@ -6,7 +6,7 @@ import (
 	"time"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // answerAgain is the retry interval for a driver that does not answer.
@@ -24,15 +24,15 @@ type observer interface {
 // Its content does not matter: without pve-cluster the driver sees nothing, and the controller must
 // learn that too.
 func awaitDriver(ctx context.Context, d observer) bool {
-	for d.WaitUp(ctx) == nil {
-		if _, err := d.Observe(ctx, false); err == nil {
+	var err error
+	wait.Until(ctx, answerAgain, wait.Forever, func() bool {
+		if err = d.WaitUp(ctx); err != nil {
 			return true
 		}
-		if !sleep.For(ctx, answerAgain) {
-			return false
-		}
-	}
-	return false
+		_, err = d.Observe(ctx, false)
+		return err == nil
+	})
+	return err == nil
 }
 
 // unlessEnding returns a child of ctx that is also canceled when the agent shuts down.

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // renewTimeout is the timeout for requesting a new certificate from one controller.
@@ -44,14 +45,12 @@ func (t *trust) begin(ctx context.Context) {
 // host may boot faster than its bridge or the switch. It does not retry a reachable controller that
 // does not answer.
 func retryWithoutRoute(ctx context.Context, ask func(context.Context) error) error {
-	patient, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	for {
-		err := ask(ctx)
-		if err == nil || !noRoute(err) || !sleep.For(patient, routePoll) {
-			return err
-		}
-	}
+	var err error
+	wait.Until(ctx, routePoll, askTimeout, func() bool {
+		err = ask(ctx)
+		return err == nil || !noRoute(err)
+	})
+	return err
 }
 
 // noRoute reports whether err means that the kernel has no route. It compares text, because gRPC
@@ -81,11 +80,11 @@ func (t *trust) refresh(ctx context.Context) error {
 // keepAsking polls for the current trust until ctx ends, so that a missed update is soon caught up.
 func (t *trust) keepAsking(ctx context.Context) error {
 	for {
-		wait := askAgain
+		pause := askAgain
 		if !t.hasTrust() {
-			wait = askSoon
+			pause = askSoon
 		}
-		if !sleep.For(ctx, wait) {
+		if !sleep.For(ctx, pause) {
 			return nil
 		}
 		bounded, cancel := context.WithTimeout(ctx, settleTimeout)

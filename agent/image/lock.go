@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // On shared storage, the agents of several hosts use the same folder and could write the same part
@@ -65,12 +65,17 @@ func (e errElsewhere) Error() string { return "another host fetches to " + e.pat
 func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error {
 	size := int64(-1)
 	last := time.Now()
-	wait := s.retry
+	interval := s.retry
 	if !job.WAN {
-		wait *= 8 // let a host that may use the source take over first; others would only hold the part and wait
+		interval *= 8 // let a host that may use the source take over first; others would only hold the part and wait
 	}
 
-	for lockedElsewhere(path) {
+	var stalled bool
+	ended := wait.Until(ctx, interval, wait.Forever, func() bool {
+		if !lockedElsewhere(path) {
+			return true
+		}
+
 		// The size that this host sees may be stale, on NFS by up to a minute.
 		if st, err := os.Stat(path); err == nil && st.Size() != size {
 			size = st.Size()
@@ -80,12 +85,15 @@ func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error 
 			}
 		}
 
-		if time.Since(last) > 2*s.stall {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "image %s: another host is downloading it to storage %s, but has received nothing for %s", job.Source.GetName(), job.To.Storage, 2*s.stall)
-		}
-		if !sleep.For(ctx, wait) {
-			return ctx.Err()
-		}
+		stalled = time.Since(last) > 2*s.stall
+		return stalled
+	})
+
+	if stalled {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "image %s: another host is downloading it to storage %s, but has received nothing for %s", job.Source.GetName(), job.To.Storage, 2*s.stall)
+	}
+	if !ended {
+		return ctx.Err()
 	}
 	return nil
 }

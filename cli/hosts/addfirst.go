@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
@@ -249,20 +249,22 @@ func (h *addedHost) awaitController(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, h.limit)
 	defer cancel()
 
-	for {
-		err := h.connect(bounded)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err != nil && bounded.Err() == nil:
-			return err
-		case h.conn != nil:
-			return nil
-		case !sleep.For(bounded, h.poll):
-			if why := h.on.PortsClosed(ctx, h.address); why != "" {
-				return errdefs.Errorf(errdefs.ErrUnavailable, "hl-controller was started, but is unreachable. %s\n  then try again: hlctl hosts add %s", why, h.target)
-			}
-			return fmt.Errorf("hl-controller was started, but is not ready after %.0f s: %w%s", h.limit.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))
-		}
+	var err error
+	wait.Until(bounded, h.poll, wait.Forever, func() bool {
+		err = h.connect(bounded)
+		return err != nil || h.conn != nil
+	})
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil && bounded.Err() == nil:
+		return err
+	case h.conn != nil:
+		return nil
 	}
+
+	if why := h.on.PortsClosed(ctx, h.address); why != "" {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "hl-controller was started, but is unreachable. %s\n  then try again: hlctl hosts add %s", why, h.target)
+	}
+	return fmt.Errorf("hl-controller was started, but is not ready after %.0f s: %w%s", h.limit.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))
 }

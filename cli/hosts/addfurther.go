@@ -21,7 +21,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
@@ -223,17 +223,18 @@ func (h *addedHost) awaitControllerAt(ctx context.Context, at string) error {
 
 	bounded, cancel := context.WithTimeout(ctx, h.limit)
 	defer cancel()
-	for {
-		c, err := client.Probe(bounded, creds, at)
-		if err == nil {
-			c.Close()
-			return nil
-		}
-		if !sleep.For(bounded, h.poll) {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return fmt.Errorf("hl-controller was started, but does not respond at %s after %.0f s: %s%s", at, h.limit.Seconds(), client.Cause(err), h.on.Journal(ctx, onhost.ControllerService))
-		}
+	var c *client.Controller
+	wait.Until(bounded, h.poll, wait.Forever, func() bool {
+		c, err = client.Probe(bounded, creds, at)
+		return err == nil
+	})
+	if err == nil {
+		c.Close()
+		return nil
 	}
+
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("hl-controller was started, but does not respond at %s after %.0f s: %s%s", at, h.limit.Seconds(), client.Cause(err), h.on.Journal(ctx, onhost.ControllerService))
 }

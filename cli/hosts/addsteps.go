@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -214,7 +214,8 @@ func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
 
 	last := "the controller has not discovered the host"
 	var degraded time.Time
-	for {
+	var running string
+	connected := wait.Until(bounded, h.poll, wait.Forever, func() bool {
 		resp, err := client.Ask(bounded, h.conn.Status, &controllerv1.StatusRequest{Fresh: true})
 		if err != nil && bounded.Err() == nil {
 			last = err.Error()
@@ -223,10 +224,11 @@ func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
 			if is.GetName() != h.name {
 				continue
 			}
+			running = is.GetVersion()
 			last = "the controller reports the host as " + human.Join(": ", words.HostState(State(is)), is.GetReason())
 			switch State(is) {
 			case "online":
-				return "connected to the controller, version " + is.GetVersion(), began, nil
+				return true
 			case "degraded":
 				if degraded.IsZero() {
 					degraded = time.Now()
@@ -235,13 +237,13 @@ func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
 					break
 				}
 				h.warn("the host agent reports a problem: %s", is.GetReason())
-				return "connected to the controller, version " + is.GetVersion(), began, nil
+				return true
 			}
 		}
-
-		if !sleep.For(bounded, h.poll) {
-			break
-		}
+		return false
+	})
+	if connected {
+		return "connected to the controller, version " + running, began, nil
 	}
 
 	if ctx.Err() != nil {

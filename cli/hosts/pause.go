@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // pausePrefix begins the reason of every pause by hlctl hosts, so that a leftover pause can be recognised.
@@ -93,21 +93,20 @@ func (h *runPause) end(ctx context.Context, err error) error {
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.wait.release)
 	defer cancel()
-	for {
-		failed := h.release(ctx)
-		if failed == nil {
-			return err
-		}
-		if sleep.For(ctx, h.wait.poll) {
-			continue
-		}
-
-		still := fmt.Errorf("all changes are still PAUSED, because resuming failed: %w\n  to resume: hlctl resume", failed)
-		if err == nil {
-			return still
-		}
-		return fmt.Errorf("%w\n%w", err, still)
+	var failed error
+	wait.Until(ctx, h.wait.poll, wait.Forever, func() bool {
+		failed = h.release(ctx)
+		return failed == nil
+	})
+	if failed == nil {
+		return err
 	}
+
+	still := fmt.Errorf("all changes are still PAUSED, because resuming failed: %w\n  to resume: hlctl resume", failed)
+	if err == nil {
+		return still
+	}
+	return fmt.Errorf("%w\n%w", err, still)
 }
 
 func (h *runPause) release(ctx context.Context) error {

@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -79,25 +79,25 @@ func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
 		return err.Error()
 	}
 
-	until, cancel := context.WithTimeout(ctx, u.wait.limit)
-	defer cancel()
-	for well := 0; ; {
+	var why string
+	well := 0
+	ready := wait.Until(ctx, u.wait.poll, u.wait.limit, func() bool {
 		// Each check has its own timeout, because a check that is cut off reports only that.
 		look, cancel := context.WithTimeout(ctx, onhost.QueryTimeout)
-		why := u.whyNotReady(look, h, program)
+		why = u.whyNotReady(look, h, program)
 		cancel()
 
 		well++
 		if why != "" {
 			well = 0
 		}
-		if well == u.wait.looks {
-			return ""
-		}
-		if !sleep.For(until, u.wait.poll) {
-			return fmt.Sprintf("the host was not ready within %.0f s: %s", u.wait.limit.Seconds(), cmp.Or(why, "it came online too late to be verified"))
-		}
+		return well == u.wait.looks
+	})
+
+	if ready {
+		return ""
 	}
+	return fmt.Sprintf("the host was not ready within %.0f s: %s", u.wait.limit.Seconds(), cmp.Or(why, "it came online too late to be verified"))
 }
 
 // whyNotReady returns why a host is not online with a version, as the controllers see it now, or "".

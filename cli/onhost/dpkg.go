@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/cli/remote"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 const (
@@ -86,17 +86,14 @@ func DpkgArgv(args ...string) []string {
 
 // Dpkg runs dpkg, and returns its output without control characters. It waits for another running dpkg, such as
 // that of unattended upgrades.
-func (r Root) Dpkg(ctx context.Context, args ...string) (string, error) {
-	patient, cancel := context.WithTimeout(ctx, lockLimit)
-	defer cancel()
-	for {
-		out, err := r.Do(ctx, dpkgLimit, nil, DpkgArgv(args...)...)
-		var exit *remote.ExitError
-		if errors.As(err, &exit) {
+func (r Root) Dpkg(ctx context.Context, args ...string) (out string, err error) {
+	wait.Until(ctx, cmp.Or(r.poll, lockPoll), lockLimit, func() bool {
+		out, err = r.Do(ctx, dpkgLimit, nil, DpkgArgv(args...)...)
+		if exit, ok := errors.AsType[*remote.ExitError](err); ok {
 			exit.Program = "dpkg " + args[0]
 		}
-		if !Failed(err) || !strings.Contains(err.Error(), "lock") || !strings.Contains(err.Error(), "another process") || !sleep.For(patient, cmp.Or(r.poll, lockPoll)) {
-			return clean(out), err
-		}
-	}
+		locked := Failed(err) && strings.Contains(err.Error(), "lock") && strings.Contains(err.Error(), "another process")
+		return !locked
+	})
+	return clean(out), err
 }

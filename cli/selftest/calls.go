@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 const (
@@ -120,16 +120,18 @@ func (t *Test) do(ctx context.Context, q request) (outcome, error) {
 
 // whenFree repeats a call while another run holds the fleet.
 func (t *Test) whenFree(ctx context.Context, call func() error) error {
-	for end := t.Now().Add(busyLimit); ; {
-		err := call()
-		if !errors.Is(err, errdefs.ErrBusy) || t.Now().After(end) {
-			return err
+	var err error
+	free := wait.Until(ctx, poll, busyLimit, func() bool {
+		if err = call(); !errors.Is(err, errdefs.ErrBusy) {
+			return true
 		}
 		t.Progress.Doing("waiting for another run")
-		if !sleep.For(ctx, poll) {
-			return ctx.Err()
-		}
+		return false
+	})
+	if !free && ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return err
 }
 
 func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {

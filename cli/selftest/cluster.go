@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -179,13 +179,15 @@ func (t *Test) stuckVM(ctx context.Context) (string, error) {
 
 	t.Progress.Doing("power off " + name + " from inside")
 	_, _ = t.asRoot(ctx, name, nil, "poweroff") // the connection may end with it
-	for g := guestIn(s.GetGuests(), name); g.GetPower() != homelabv1.Power_POWER_STOPPED; g = guestIn(s.GetGuests(), name) {
-		if t.Now().Sub(began) >= repairLimit || !sleep.For(ctx, poll) {
-			return "", failed(seeDoctor, "%s was powered off, but was not detected as stopped", name)
-		}
-		if s, err = t.status(ctx); err != nil {
-			return "", err
-		}
+	stopped := wait.Until(ctx, poll, repairLimit-t.Now().Sub(began), func() bool {
+		s, err = t.status(ctx)
+		return err != nil || guestIn(s.GetGuests(), name).GetPower() == homelabv1.Power_POWER_STOPPED
+	})
+	if err != nil {
+		return "", err
+	}
+	if !stopped {
+		return "", failed(seeDoctor, "%s was powered off, but was not detected as stopped", name)
 	}
 
 	if _, s, err = t.become(ctx, t.current); err != nil {

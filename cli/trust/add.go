@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/durable"
 	"github.com/homeiac/homelab/internal/sys/sh"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // access is a request for a folder with which another person or machine runs hlctl.
@@ -201,15 +201,14 @@ func (a access) introduce(ctx context.Context, env *command.Env, c client.Contex
 func awaitRecord(ctx context.Context, c *client.Controller, serial string) bool {
 	ctx, cancel := context.WithTimeout(ctx, client.ProbeTimeout)
 	defer cancel()
-	for {
+
+	var listed bool
+	wait.Until(ctx, 50*time.Millisecond, wait.Forever, func() bool {
 		resp, err := c.Trust(ctx, &controllerv1.TrustRequest{})
-		if slices.ContainsFunc(resp.GetCertificates(), func(s *controllerv1.CertificateStatus) bool { return s.GetSerial() == serial }) {
-			return true
-		}
-		if err != nil || !sleep.For(ctx, 50*time.Millisecond) {
-			return false
-		}
-	}
+		listed = slices.ContainsFunc(resp.GetCertificates(), func(s *controllerv1.CertificateStatus) bool { return s.GetSerial() == serial })
+		return listed || err != nil
+	})
+	return listed
 }
 
 func (a access) show(env *command.Env, doc accessDoc, until time.Time) {

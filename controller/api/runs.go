@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // ListRuns returns the latest runs.
@@ -80,16 +80,17 @@ const nextPartPoll = 50 * time.Millisecond
 // awaitRun waits until the next part of a goal has a record. It gives up when the run lock is free, because the
 // controller has then ended between the parts.
 func (s *Service) awaitRun(ctx context.Context, run int64) (begun bool, err error) {
-	for {
-		_, held, err := s.Fleet.Store.RunLock.Holder(ctx)
-		if err != nil {
-			return false, err
+	wait.Until(ctx, nextPartPoll, wait.Forever, func() bool {
+		var held bool
+		if _, held, err = s.Fleet.Store.RunLock.Holder(ctx); err != nil {
+			return true
 		}
-		if _, err := s.Fleet.Store.Runs.Get(ctx, run); !errors.Is(err, errdefs.ErrNotFound) {
-			return err == nil, err
-		}
-		if !held || !sleep.For(ctx, nextPartPoll) {
-			return false, ctx.Err()
-		}
+		_, err = s.Fleet.Store.Runs.Get(ctx, run)
+		return !held || !errors.Is(err, errdefs.ErrNotFound)
+	})
+
+	if errors.Is(err, errdefs.ErrNotFound) {
+		return false, ctx.Err()
 	}
+	return err == nil, err
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 const (
@@ -112,18 +112,18 @@ func (a *Authority) checkEndorsed(root *x509.Certificate, voucher []byte) error 
 // awaitControllers waits until done holds for all controllers. ErrUnavailable names those
 // that are late.
 func (a *Authority) awaitControllers(ctx context.Context, done func(store.IssuingCA) bool) ([]store.IssuingCA, error) {
-	var missing []string
-	for began := time.Now(); ; {
-		known, err := a.controllerNames(ctx)
-		if err != nil {
-			return nil, err
+	var known, missing []string
+	var told, all []store.IssuingCA
+	var err error
+	ended := wait.Until(ctx, rotatePoll, a.timeouts.agree, func() bool {
+		if known, err = a.controllerNames(ctx); err != nil {
+			return true
 		}
-		told, err := a.store.Trust.IssuingCAs(ctx)
-		if err != nil {
-			return nil, err
+		if told, err = a.store.Trust.IssuingCAs(ctx); err != nil {
+			return true
 		}
 
-		var all []store.IssuingCA
+		all = nil
 		missing = nil
 		for _, name := range known {
 			i := slices.IndexFunc(told, func(t store.IssuingCA) bool { return t.Controller == name })
@@ -133,13 +133,10 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 				all = append(all, told[i])
 			}
 		}
-
-		if len(missing) == 0 {
-			return all, nil
-		}
-		if time.Since(began) > a.timeouts.agree || !sleep.For(ctx, rotatePoll) {
-			break
-		}
+		return len(missing) == 0
+	})
+	if ended {
+		return all, err
 	}
 
 	if err := ctx.Err(); err != nil {
@@ -222,16 +219,15 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 	}
 
 	resp := new(controllerv1.AddRootResponse)
-	for began := time.Now(); ; {
-		if resp.Holders, err = a.subjectStates(ctx, root); err != nil {
-			return nil, err
-		}
+	wait.Until(ctx, rotatePoll, a.timeouts.renew, func() bool {
+		resp.Holders, err = a.subjectStates(ctx, root)
 		late := slices.ContainsFunc(resp.GetHolders(), func(h *controllerv1.TrustHolder) bool {
 			return h.GetState() == controllerv1.TrustState_TRUST_STATE_LATE
 		})
-		if !late || time.Since(began) > a.timeouts.renew || !sleep.For(ctx, rotatePoll) {
-			break
-		}
+		return err != nil || !late
+	})
+	if err != nil {
+		return nil, err
 	}
 
 	resp.Roots, err = a.creds.Roots()

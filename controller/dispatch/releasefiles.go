@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // releaseFile is one of the files of a k3s release.
@@ -183,12 +184,10 @@ func digestOf(c *homelabv1.ImageCopy) records.Image {
 func (f *releaseFiles) awaitHost(ctx context.Context, t *transfer, host string) bool {
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	for sleep.For(ctx, f.poll) {
-		if _, answers := f.fetches.bytesReceived(ctx, []string{host}, t)[host]; answers {
-			return true
-		}
-	}
-	return false
+	return sleep.For(ctx, f.poll) && wait.Until(ctx, f.poll, wait.Forever, func() bool {
+		_, answers := f.fetches.bytesReceived(ctx, []string{host}, t)[host]
+		return answers
+	})
 }
 
 // transferOf returns the transfer of a file, and begins it for the first host that asks.

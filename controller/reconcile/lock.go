@@ -6,30 +6,30 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // acquireLock takes the run lock. It waits for the lock of a dead controller, which expires within seconds, and for
 // the lock of a periodic snapshot or of snippets. For any other holder it returns ErrBusy at once.
-func (r *Reconciler) acquireLock(ctx context.Context, by string) (*store.Lock, error) {
+func (r *Reconciler) acquireLock(ctx context.Context, by string) (lock *store.Lock, err error) {
 	f := r.fleet
 	until := f.Now().Add(r.engine.Timing.RunLock)
-	for {
-		lock, err := f.Store.RunLock.Acquire(ctx, by, f.Now())
+	wait.Until(ctx, r.engine.Timing.Poll, wait.Forever, func() bool {
+		lock, err = f.Store.RunLock.Acquire(ctx, by, f.Now())
 		if !errors.Is(err, errdefs.ErrBusy) {
-			return lock, err
+			return true
 		}
 
 		holder, held, heldErr := f.Store.RunLock.Holder(ctx)
 		if heldErr != nil {
-			return nil, heldErr
+			err = heldErr
+			return true
 		}
 		brief := (holder.By == BySnapshots || holder.By == BySnippets) && by != holder.By
 		staysHeld := held && !brief && r.hooks.ControllerAlive(ctx, holder.Controller)
-		if staysHeld || f.Now().After(until) || !sleep.For(ctx, r.engine.Timing.Poll) {
-			return nil, err
-		}
-	}
+		return staysHeld || f.Now().After(until)
+	})
+	return lock, err
 }
 
 func (r *Reconciler) lockIsFree(ctx context.Context) bool {

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // session holds the state of one mutating call.
@@ -106,40 +107,45 @@ func checkIdentity(id *homelabv1.Identity) error {
 func (s *session) awaitIdle(ctx context.Context) error {
 	vmid := s.id.GetVmid()
 	var told time.Time
-	var toldWhy string
-	for {
-		who, err := s.d.programs.Worker(vmid)
-		if err != nil {
-			return err
+	var why, toldWhy string
+	var err error
+	ended := wait.Until(ctx, lookAgain, wait.Forever, func() bool {
+		if why, err = s.whyBusy(vmid); why == "" {
+			return true
 		}
-
-		why := who.Text
-		if s.overrule && who.Shutdown {
-			why = ""
-		}
-		if why == "" {
-			c, err := s.d.host.Config(vmid)
-			switch {
-			case errors.Is(err, errdefs.ErrNotFound):
-			case err != nil:
-				return err
-			case c.Lock() != "" && !s.unfinished(c):
-				why = fmt.Sprintf("it is locked (%s)", c.Lock())
-			}
-		}
-		if why == "" {
-			return nil
-		}
-
 		if why != toldWhy || time.Since(told) >= tellAgain {
 			told = time.Now()
 			toldWhy = why
 			s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", vmid, why), remaining(ctx)))
 		}
-		if !sleep.For(ctx, lookAgain) {
-			return s.busy(ctx, "VM %d: %s", vmid, why)
-		}
+		return false
+	})
+
+	if !ended {
+		return s.busy(ctx, "VM %d: %s", vmid, why)
 	}
+	return err
+}
+
+// whyBusy names the program or the lock that awaitIdle waits for, or returns "".
+func (s *session) whyBusy(vmid int32) (string, error) {
+	who, err := s.d.programs.Worker(vmid)
+	if err != nil {
+		return "", err
+	}
+	if overruled := s.overrule && who.Shutdown; who.Text != "" && !overruled {
+		return who.Text, nil
+	}
+
+	c, err := s.d.host.Config(vmid)
+	switch {
+	case errors.Is(err, errdefs.ErrNotFound):
+	case err != nil:
+		return "", err
+	case c.Lock() != "" && !s.unfinished(c):
+		return fmt.Sprintf("it is locked (%s)", c.Lock()), nil
+	}
+	return "", nil
 }
 
 // busy returns the error for a wait that was cut short by its deadline, its caller, or the agent's

@@ -13,7 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 const (
@@ -104,48 +104,45 @@ func (s *session) start(ctx context.Context, resume bool) error {
 
 // lookKnown polls a running VM until QEMU reports its state. On a busy host, a single query may
 // time out.
-func (d *Driver) lookKnown(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, error) {
-	for limit := time.Now().Add(settleLimit); ; {
-		vm, err := d.look(ctx, vmid)
-		if err != nil || vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED || time.Now().After(limit) || !sleep.For(ctx, lookAgain) {
-			return vm, err
-		}
-	}
+func (d *Driver) lookKnown(ctx context.Context, vmid int32) (vm *homelabv1.VirtualMachine, err error) {
+	wait.Until(ctx, lookAgain, settleLimit, func() bool {
+		vm, err = d.look(ctx, vmid)
+		return err != nil || vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
+	})
+	return vm, err
 }
 
 // steady watches a resumed VM for steadyFor. A VM that was paused by a write error runs only until
 // its next write.
 func (s *session) steady(ctx context.Context, now qemu.State) qemu.State {
-	for limit := time.Now().Add(steadyFor); now.Power == homelabv1.Power_POWER_RUNNING && time.Now().Before(limit); {
-		if !sleep.For(ctx, lookAgain) {
-			return now
+	wait.Until(ctx, lookAgain, steadyFor, func() bool {
+		if now.Power == homelabv1.Power_POWER_RUNNING {
+			now = s.d.qemu.State(ctx, s.id.GetVmid())
 		}
-		now = s.d.qemu.State(ctx, s.id.GetVmid())
-	}
+		return now.Power != homelabv1.Power_POWER_RUNNING
+	})
 	return now
 }
 
 // settled polls the VM until it has the wanted power state. failed is the error of the preceding
 // program; if it is set, settled gives up sooner.
 func (s *session) settled(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
-	limit := time.Now().Add(settleLimit)
+	limit := settleLimit
 	if failed != nil {
-		limit = time.Now().Add(failedLimit)
+		limit = failedLimit
 	}
 
-	for {
-		now := s.d.qemu.State(ctx, s.id.GetVmid())
-		if now.Power == want || time.Now().After(limit) {
-			return now, nil
-		}
-		// Stop waiting: an exited QEMU process does not restart by itself.
-		if want == homelabv1.Power_POWER_RUNNING && now.Power == homelabv1.Power_POWER_STOPPED {
-			return now, nil
-		}
-		if !sleep.For(ctx, lookAgain) {
-			return now, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %s: %w", s.id.GetVmid(), now.Reason, ctx.Err())
-		}
+	var now qemu.State
+	ended := wait.Until(ctx, lookAgain, limit, func() bool {
+		now = s.d.qemu.State(ctx, s.id.GetVmid())
+		// An exited QEMU process does not restart by itself.
+		exited := want == homelabv1.Power_POWER_RUNNING && now.Power == homelabv1.Power_POWER_STOPPED
+		return now.Power == want || exited
+	})
+	if !ended && ctx.Err() != nil {
+		return now, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %s: %w", s.id.GetVmid(), now.Reason, ctx.Err())
 	}
+	return now, nil
 }
 
 // Stop implements driver.Driver. A guest that does not shut down in time keeps running. Only a

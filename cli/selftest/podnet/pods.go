@@ -9,7 +9,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // startLimit is how long pods may take to become ready, with the pull of their image.
@@ -18,25 +18,28 @@ const startLimit = 3 * time.Minute
 // awaitPods waits until the command list prints that many ready pods, and returns those. Otherwise it returns the
 // result of the check. what names the pods for people.
 func (k Kubectl) awaitPods(ctx context.Context, what string, list []string, want int) ([]k3s.PodState, *Result) {
-	for deadline := time.Now().Add(startLimit); ; {
-		ready, waiting, err := k.pods(ctx, list)
-		unpulled := slices.IndexFunc(waiting, func(p k3s.PodState) bool { return p.Reason == "ImagePullBackOff" })
-		switch {
-		case len(ready) >= want:
-			return ready, nil
-		case unpulled >= 0:
-			return nil, noImage(what, waiting[unpulled].Node, waiting[unpulled].Message)
-		case time.Now().Before(deadline):
-			if !sleep.For(ctx, time.Second) {
-				return nil, unanswered("wait for "+what, ctx.Err())
-			}
-		case err != nil:
-			return nil, unanswered("look for "+what, err)
-		case len(waiting) == 0:
-			return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startLimit.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
-		default:
-			return nil, k.whyNotReady(ctx, what, waiting[0])
-		}
+	var ready, waiting []k3s.PodState
+	var unpulled int
+	var err error
+	wait.Until(ctx, time.Second, startLimit, func() bool {
+		ready, waiting, err = k.pods(ctx, list)
+		unpulled = slices.IndexFunc(waiting, func(p k3s.PodState) bool { return p.Reason == "ImagePullBackOff" })
+		return len(ready) >= want || unpulled >= 0
+	})
+
+	switch {
+	case len(ready) >= want:
+		return ready, nil
+	case unpulled >= 0:
+		return nil, noImage(what, waiting[unpulled].Node, waiting[unpulled].Message)
+	case ctx.Err() != nil:
+		return nil, unanswered("wait for "+what, ctx.Err())
+	case err != nil:
+		return nil, unanswered("look for "+what, err)
+	case len(waiting) == 0:
+		return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startLimit.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
+	default:
+		return nil, k.whyNotReady(ctx, what, waiting[0])
 	}
 }
 
