@@ -77,6 +77,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Packages.old_kernel":     line,
 
 	"homelab.v1.Packages.boot_obstacle":    line,
+	"homelab.v1.Packages.locked_by":        line,
 	"homelab.v1.Packages.not_offered":      line,
 	"homelab.v1.Packages.unneeded_kernels": line,
 

@@ -120,6 +120,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 
 	s, err := l.try(1, install, confirming(&homelabv1.Packages{}))
 	mustRefuse(t, s, err, "would remove libold1")
+	plan.LockedBy = "apt (process 812)" // when the plan was made
 	s = l.do(1, download, confirming(plan))
 	if got, want := s.result.GetText(), "downloaded 5 updates"; got != want {
 		t.Errorf("text = %q, want %q", got, want)
@@ -243,4 +244,24 @@ func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
 		t.Errorf("the reboot again: %v", s.calls())
 	}
 	l.await("shutdown", func() bool { return fact.IsYes(observe().GetShuttingDown()) })
+}
+
+func TestAddingAPackageFinishesAnInterruptedInstallation(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 1)
+	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
+		l.do(1, a)
+	}
+	sh, err := l.agents[0].guests.Open(t.Context(), l.guest(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sh.Close()
+	if res, err := sh.Run(t.Context(), "mkdir -p /var/lib/dpkg/updates && touch /var/lib/dpkg/updates/0000", nil); err != nil || res.Exit != 0 {
+		t.Fatalf("write dpkg's journal: %v %s", err, res.Stderr)
+	}
+
+	if err := l.agents[0].updater.AddPackages(t.Context(), l.guest(1), []string{"nfs-common"}, func(*homelabv1.Event) {}); err != nil {
+		t.Error(err)
+	}
 }

@@ -336,5 +336,6 @@ func (l *Lab) clearHostRun(name string) error {
 		}
 	}
 	root := l.hostRoot(name)
-	return errors.Join(os.RemoveAll(l.bootedFile(name)), os.RemoveAll(filepath.Join(root, shutdownFile)), os.RemoveAll(filepath.Join(root, "run/hl-update")))
+	return errors.Join(os.RemoveAll(l.bootedFile(name)), os.RemoveAll(filepath.Join(root, shutdownFile)),
+		os.RemoveAll(filepath.Join(root, "run/hl-update")), os.RemoveAll(filepath.Join(root, "run/lock-table")))
 }

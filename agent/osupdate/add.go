@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/packages"
 )
 
-// AddPackages installs packages in a running guest. It removes none, and restarts nothing.
+// AddPackages installs packages in a running guest. It first finishes an interrupted installation, and removes no package.
 func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error {
 	m := u.guest(want)
 	defer m.shell.close()
@@ -20,6 +20,10 @@ func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, na
 	if _, err := m.await(ctx, e); err != nil {
 		return err
 	}
+	if _, err := u.readUnlocked(ctx, m, false, e); err != nil {
+		return err
+	}
+
 	lists, err := u.refresh(ctx, m)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ const (
 	// readingLife is how long a reading is used while nothing is known to have changed.
 	readingLife = 3 * time.Hour
 	// unfinishedLife is that time for a reading during an installation.
-	unfinishedLife = 10 * time.Minute
+	unfinishedLife = 30 * time.Second
 	// retryPause follows a background reading that has failed.
 	retryPause = time.Minute
 	// restFactor times its duration follows a reading. The host's files change all the time while a person runs apt.
@@ -63,7 +63,7 @@ func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Pack
 		}
 
 		life := readingLife
-		if e.packages.GetUnfinished() {
+		if e.packages.GetUnfinished() || e.packages.GetLockedBy() != "" {
 			life = unfinishedLife
 		}
 		outdated := e.packages == nil || e.stamp != stamp || now.Sub(e.since) > life

@@ -2,18 +2,20 @@ package osupdate
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/guestos/packages"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -21,8 +23,8 @@ const (
 	// scriptLimit is the time limit of a script that downloads nothing.
 	scriptLimit  = 2 * time.Minute
 	refreshLimit = 10 * time.Minute
-	// lockPatience is how long a refresh waits for that of another program.
-	lockPatience = 2 * time.Minute
+	// lockLimit is how long a step waits for another program to release dpkg's lock.
+	lockLimit = 10 * time.Minute
 	// answerMargin is how long before the caller's deadline an inspection ends, so that one slow machine does not hide the others.
 	answerMargin = time.Second
 )
@@ -76,8 +78,11 @@ func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool)
 		r, err = u.read(ctx, m, false)
 	}
 	if err != nil {
-		reason := human.FirstLine(err.Error())
-		return &homelabv1.Packages{Known: fact.Unknown(reason), At: timestamppb.New(u.now())}
+		known := fact.Unknown(human.FirstLine(err.Error()))
+		if errdefs.IsUnknown(err) {
+			known.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
+		}
+		return &homelabv1.Packages{Known: known, At: timestamppb.New(u.now())}
 	}
 
 	if lists.Failure != "" {
@@ -87,22 +92,22 @@ func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool)
 	return r.Packages
 }
 
-// refresh downloads a machine's lists of packages, unless they are new.
-func (u *Updater) refresh(ctx context.Context, m *machine) (packages.Refresh, error) {
-	for began := time.Now(); ; {
-		out, err := m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
+// refresh downloads a machine's lists of packages, unless they are new. It waits for the refresh of another program.
+func (u *Updater) refresh(ctx context.Context, m *machine) (lists packages.Refresh, err error) {
+	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
+		var out []byte
+		out, err = m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
 		if err != nil {
-			return packages.Refresh{}, err
+			return true
 		}
-		lists, err := packages.ParseRefresh(out)
+
+		lists, err = packages.ParseRefresh(out)
 		if lists.Repositories != "" || lists.Failure != "" {
 			u.cache.setRefresh(m.key, lists.Repositories, time.Now())
 		}
-		tryAgain := lists.Locked && time.Since(began) < lockPatience
-		if !tryAgain || !sleep.For(ctx, 2*time.Second) {
-			return lists, err
-		}
-	}
+		return !lists.Locked
+	})
+	return lists, err
 }
 
 // read simulates an update, and stores the result for observations.
@@ -121,6 +126,24 @@ func (u *Updater) read(ctx context.Context, m *machine, withSpace bool) (package
 	u.cache.put(m.key, r, stamp, began)
 	return r, nil
 }
+
+// readUnlocked reads a machine until no other program holds dpkg's lock.
+func (u *Updater) readUnlocked(ctx context.Context, m *machine, withSpace bool, e step.Emit) (r packages.Reading, err error) {
+	err = e.Wait(ctx, step.Waiting{
+		Phase: "waiting", Limit: lockLimit, Pause: 5 * time.Second,
+		Check: func(ctx context.Context) (bool, string, error) {
+			r, err = u.read(ctx, m, withSpace)
+			program := r.Packages.GetLockedBy()
+			return err == nil && program == "", lockText(program, m.name), err
+		},
+		Overdue: func(text string) error {
+			return fmt.Errorf("timed out after %s: %s; when that program has finished, run the command again", human.Span(lockLimit), text)
+		},
+	})
+	return r, err
+}
+
+func lockText(program, machine string) string { return program + " holds the dpkg lock on " + machine }
 
 func (u *Updater) readHost(ctx context.Context) (packages.Host, error) {
 	out, err := u.thisHost().run(ctx, scriptLimit, packages.HostScript())
@@ -151,6 +174,9 @@ func (u *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, p
 	switch {
 	case u.host.BacksUp():
 		in.Busy = "a reboot would abort a backup that is running on the host; wait for the backup to finish"
+	case h.LockedBy != "":
+		in.Busy = lockText(h.LockedBy, u.name)
+		in.PackagesLocked = true
 	case h.Unfinished:
 		in.Busy = "a package installation on the host is unfinished; " + remediation.Update.To("to finish it", u.name).String()
 	case h.Inhibitor != "":

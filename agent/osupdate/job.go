@@ -10,16 +10,12 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/guestos/packages"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-const (
-	// pollLimit is the time limit of one wait on the machine, which takes a few seconds.
-	pollLimit = time.Minute
-	// silencePatience is how long a machine may not answer while its job runs.
-	silencePatience = 3 * time.Minute
-)
+// pollLimit is the time limit of one wait on the machine, which takes a few seconds.
+const pollLimit = time.Minute
 
 var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Add: "installing", packages.Remove: "removing"}
 
@@ -68,32 +64,41 @@ func (m *machine) await(ctx context.Context, e step.Emit) (packages.Job, error) 
 
 // follow reports the progress of a job until it has ended. job is what is known of it.
 func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
-	for answered := time.Now(); ; {
-		out, err := m.run(ctx, pollLimit, packages.AwaitScript())
-		mayAnswerAgain := job.State == packages.Running && errors.Is(err, errdefs.ErrUnavailable) && time.Since(answered) < silencePatience
-		pause := step.FirstPoll
-		switch {
-		case err == nil:
-			if job, err = packages.ParseJob(out); err != nil || job.State != packages.Running {
-				m.warnOfSettings(job, e)
-				return job, err
-			}
-			answered = time.Now()
-			if job.Task == packages.Download || job.Task == packages.Install {
-				e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
-			}
-		case ctx.Err() != nil:
-		case mayAnswerAgain:
-			e.Progress(phases[job.Task], "waiting for the machine to respond again")
-			pause = 2 * time.Second
-		default:
-			return job, err
+	var err error
+	ended := wait.Until(ctx, step.FirstPoll, wait.Forever, func() bool {
+		if job, err = m.poll(ctx, job, e); err != nil || job.State != packages.Running {
+			return true
 		}
+		if job.Task == packages.Download || job.Task == packages.Install {
+			e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
+		}
+		return false
+	})
 
-		if !sleep.For(ctx, pause) {
-			return job, fmt.Errorf("the unit hl-update may still be running on %s (run the same command again to wait for it): %w", m.name, ctx.Err())
-		}
+	if !ended || (err != nil && ctx.Err() != nil) {
+		return job, fmt.Errorf("the unit hl-update may still be running on %s (run the same command again to wait for it): %w", m.name, ctx.Err())
 	}
+	m.warnOfSettings(job, e)
+	return job, err
+}
+
+// poll returns the next state of a job. A running job may restart sshd or the network, so poll then waits for an answer.
+func (m *machine) poll(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
+	var out []byte
+	var err error
+	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
+		out, err = m.run(ctx, pollLimit, packages.AwaitScript())
+		mayAnswerAgain := job.State == packages.Running && errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() == nil
+		if mayAnswerAgain {
+			e.Progress(phases[job.Task], "waiting for the machine to respond again")
+		}
+		return !mayAnswerAgain
+	})
+
+	if err != nil {
+		return job, err
+	}
+	return packages.ParseJob(out)
 }
 
 func (m *machine) warnOfSettings(job packages.Job, e step.Emit) {

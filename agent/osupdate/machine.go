@@ -60,7 +60,7 @@ func (m *machine) run(ctx context.Context, limit time.Duration, script string) (
 	defer cancel()
 	res, err := m.shell.run(ctx, "{\n"+script+"\n} </dev/null\n")
 	if err != nil && ctx.Err() != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "a script on %s timed out", m.name)
+		return nil, errdefs.Unknownf("a script on %s timed out", m.name)
 	}
 	if err != nil {
 		return nil, err

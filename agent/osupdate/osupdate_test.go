@@ -76,3 +76,14 @@ func TestAQuorumMattersOnlyWithHA(t *testing.T) {
 		}
 	}
 }
+
+func TestAReadingDuringAnInstallationIsReplacedSoon(t *testing.T) {
+	for _, p := range []*homelabv1.Packages{{LockedBy: "apt (process 812)"}, {Unfinished: true}} {
+		var c cache
+		now := time.Now()
+		c.put("m", packages.Reading{Packages: p}, "", now)
+		if _, due := c.get("m", "", "", now.Add(time.Minute)); !due {
+			t.Errorf("%v: is due after a minute = false, want true", p)
+		}
+	}
+}

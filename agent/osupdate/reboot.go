@@ -42,7 +42,7 @@ func (u *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	case fact.IsNo(allowed):
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", allowed.GetReason())
 	case fact.IsUnknown(allowed):
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s", allowed.GetReason())
+		return nil, errdefs.Unknownf("%s", allowed.GetReason())
 	}
 
 	err = e.Call(step.CallHost, []string{"reboot"}, func() (int, error) {

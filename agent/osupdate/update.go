@@ -24,7 +24,7 @@ func (u *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1.
 	if err != nil {
 		return packages.Reading{}, earlier, err
 	}
-	r, err := u.read(ctx, m, true)
+	r, err := u.readUnlocked(ctx, m, true, e)
 	if err != nil {
 		return r, earlier, err
 	}
@@ -73,7 +73,7 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 			return nil, u.explain(ctx, m, err)
 		}
 
-		if r, err = u.read(ctx, m, false); err != nil {
+		if r, err = u.readUnlocked(ctx, m, false, e); err != nil {
 			return nil, err
 		}
 		if r.Packages.GetUnfinished() && fact.IsNo(r.Packages.GetKnown()) {

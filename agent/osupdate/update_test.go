@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/guestos/packages"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // section is a part of a script's output.
@@ -34,6 +37,9 @@ func endedJob(exit string) string {
 type fakeApt struct {
 	before, job, after string
 	started            bool
+	// Another program holds dpkg's lock until lockedUntil, and for lockedAfterJob after a job.
+	lockedUntil    time.Time
+	lockedAfterJob time.Duration
 }
 
 func (a *fakeApt) run(_ context.Context, input string) (guest.Result, error) {
@@ -41,6 +47,8 @@ func (a *fakeApt) run(_ context.Context, input string) (guest.Result, error) {
 	awaits := strings.Contains(input, packages.AwaitScript())
 	var out string
 	switch {
+	case reads && time.Now().Before(a.lockedUntil):
+		out = oneUpdate + section("unfinished", "iU  libc6") + section("lockers", "apt (process 812)")
 	case reads && a.started:
 		out = a.after
 	case reads:
@@ -51,6 +59,7 @@ func (a *fakeApt) run(_ context.Context, input string) (guest.Result, error) {
 		out = section("none", "")
 	default:
 		a.started = true
+		a.lockedUntil = time.Now().Add(a.lockedAfterJob)
 	}
 	return guest.Result{Stdout: []byte(out + section("end", ""))}, nil
 }
@@ -115,4 +124,61 @@ func TestNoDownloadStartsAfterAnInterruptedDpkg(t *testing.T) {
 	if _, err := New("pve1", nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestAnInstallationWaitsForTheLockAndReadsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apt := &fakeApt{before: noUpdates, lockedUntil: time.Now().Add(5 * time.Minute)}
+		result, err := installOn(t, apt.machine())
+		if got, want := result.GetText(), "no updates are available"; got != want {
+			t.Errorf("got %q and error %v, want %q", got, err, want)
+		}
+	})
+}
+
+func TestALockThatIsNeverReleasedFailsTheInstallation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apt := &fakeApt{before: oneUpdate, lockedUntil: time.Now().Add(time.Hour)}
+		_, err := installOn(t, apt.machine())
+		wantErrorText(t, "installOn", err, "timed out", "apt (process 812) holds the dpkg lock on web")
+		if apt.started {
+			t.Error("apt started = true, want false")
+		}
+	})
+}
+
+func TestAnInstallationWaitsForAProgramThatTakesTheLockNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates, lockedAfterJob: time.Minute}
+		if _, err := installOn(t, apt.machine()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// stalledShell never answers.
+type stalledShell struct{}
+
+func (stalledShell) run(ctx context.Context, _ string) (guest.Result, error) {
+	<-ctx.Done()
+	return guest.Result{}, ctx.Err()
+}
+
+func (stalledShell) close() {}
+
+func TestAStalledMachineIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := new(fakeApt).machine()
+		m.shell = stalledShell{}
+		known := New("pve1", nil, nil, time.Now).inspectPackages(t.Context(), m, true).GetKnown()
+		if got, want := known.GetCause(), homelabv1.Cause_CAUSE_NO_ANSWER; got != want {
+			t.Errorf("inspection: cause = %v, want %v", got, want)
+		}
+
+		began := time.Now()
+		_, err := m.follow(t.Context(), packages.Job{State: packages.Running}, ignoreEvents)
+		if took := time.Since(began); !errdefs.IsUnknown(err) || took < wait.Patience {
+			t.Errorf("follow: got %v after %v, want an unknown error after %v", err, took, wait.Patience)
+		}
+	})
 }

@@ -84,3 +84,12 @@ func TestAnUnknownVersionCountsAsTheSame(t *testing.T) {
 		t.Errorf("Shared = %v, want %v", got.Versions, want)
 	}
 }
+
+func TestAnInterruptedUpdateIsNotJudgedWhileDpkgIsLocked(t *testing.T) {
+	locked := &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", LockedBy: "dpkg (process 812)"}
+	var m Maintenance
+	m.BeginInstall(1, 0, &homelabv1.Packages{Versions: []string{"a=1"}})
+	if got := m.Observe(MachineObservation{Works: true, Packages: locked}, time.Now()).State; got != Installing {
+		t.Errorf("state = %q, want %q", got, Installing)
+	}
+}

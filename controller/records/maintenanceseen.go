@@ -84,6 +84,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 			m.enter(Installed)
 		}
 	case pk.GetUnfinished() && m.Complete: // another program installs
+	case pk.GetLockedBy() != "" && !m.Complete: // that program may be finishing the installation
 	case !m.Complete && (pk.GetUnfinished() || hasPending || !fact.IsYes(pk.GetKnown())):
 		if m.State != UpdateFailed || m.Down {
 			m.Fail("the package installation was interrupted")

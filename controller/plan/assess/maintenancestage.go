@@ -102,9 +102,10 @@ func (st *State) Packages(g *Guest) *homelabv1.Packages {
 	return g.Look.GetPackages()
 }
 
-// HasUpdates reports whether there is something to install.
+// HasUpdates reports whether there may be something to install. While another program holds dpkg's lock, only the step
+// that waits for the lock can tell.
 func HasUpdates(pk *homelabv1.Packages) bool {
-	return pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0 || pk.GetUnfinished()
+	return pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0 || pk.GetUnfinished() || pk.GetLockedBy() != ""
 }
 
 // HasAllUpdates reports whether a machine is known to have nothing to install.

@@ -59,6 +59,9 @@ func takeHostTurn(p *planner, op assess.Operation) {
 		return
 	}
 
+	if found := p.Desired.Inspection.Hosts[h.Name]; found.GetPackagesLocked() {
+		p.noteHost(h.Name, blocker.Info(found.GetBusy()+"; the reboot waits for that program before any guest is drained or stopped"))
+	}
 	if pauses {
 		snapshotBeforePause(p)
 	}
@@ -157,7 +160,8 @@ func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pause
 		}
 	}
 
-	if finishes := found.GetPackages().GetUnfinished(); found.GetBusy() != "" && !finishes {
+	passes := found.GetPackagesLocked() || found.GetPackages().GetUnfinished()
+	if found.GetBusy() != "" && !passes {
 		return false, blocker.Skipped("cannot reboot now: " + found.GetBusy()).With(later("try again afterwards"))
 	}
 	if reason := awaitUndrain(p, h); reason.Blocks() {
@@ -172,6 +176,22 @@ func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pause
 	against.Add(outage.blocked)
 	against.Add(awaitOtherHosts(p, h))
 	return outage.pausesCluster(), against.Reason()
+}
+
+// recheckHostIdle returns why nothing may go down for a host's reboot now.
+func recheckHostIdle(p *planner) blocker.Reason {
+	op := p.Desired.Operation
+	if op.Reboot() == nil {
+		return blocker.Reason{}
+	}
+
+	switch found := p.Desired.Inspection.Hosts[op.Host]; {
+	case found.GetPackagesLocked():
+		return blocker.Skipped(found.GetBusy())
+	case found.GetBusy() != "":
+		return blocker.Refused(found.GetBusy())
+	}
+	return blocker.Reason{}
 }
 
 // awaitUndrain returns why no host reboots while another is back, and its guests may still be off or cordoned.

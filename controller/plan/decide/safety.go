@@ -158,6 +158,10 @@ func recheckOutage(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 	if !action.Interrupts(s) || planned.GetUrgent() {
 		return blocker.Reason{}
 	}
+	if reason := recheckHostIdle(p); reason.Blocks() {
+		return reason
+	}
+
 	const replan = "\nthis has changed since the plan was made; run the command again for a new plan"
 	if planned.GetSkipsDrain() && !g.IsDown() && drainVia(p, g) != nil {
 		return blocker.Refused("Kubernetes is available again, so " + g.Name + " must be drained first" + replan)

@@ -65,8 +65,11 @@ type Packages struct {
 	NotOffered []string `protobuf:"bytes,411,rep,name=not_offered,json=notOffered,proto3" json:"not_offered,omitempty"`
 	// The versions of the kernels that can go once the update runs. The running one, a pinned one and a fallback are not among them.
 	UnneededKernels []string `protobuf:"bytes,412,rep,name=unneeded_kernels,json=unneededKernels,proto3" json:"unneeded_kernels,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The program that holds dpkg's lock, such as "apt-get (process 812)". Meanwhile unfinished is false, and the other
+	// fields may change at any moment. Empty if the lock is free, while an update of ours installs, and from older agents.
+	LockedBy      string `protobuf:"bytes,770,opt,name=locked_by,json=lockedBy,proto3" json:"locked_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Packages) Reset() {
@@ -225,6 +228,13 @@ func (x *Packages) GetUnneededKernels() []string {
 	return nil
 }
 
+func (x *Packages) GetLockedBy() string {
+	if x != nil {
+		return x.LockedBy
+	}
+	return ""
+}
+
 // Maintenance is the outcome of the last update or reboot of a guest or a host.
 type Maintenance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -352,6 +362,8 @@ type HostInspection struct {
 	// What a reboot would interrupt now, with the way out: a backup, an unfinished installation of packages, or a program
 	// that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
 	Busy string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
+	// Whether busy is about a program that holds dpkg's lock. A run waits for that program. False from older agents.
+	PackagesLocked bool `protobuf:"varint,770,opt,name=packages_locked,json=packagesLocked,proto3" json:"packages_locked,omitempty"`
 	// The VMs and containers of its PVE cluster, without templates. Empty from older agents.
 	Residents []*Resident `protobuf:"bytes,390,rep,name=residents,proto3" json:"residents,omitempty"`
 	// The servers of its PVE cluster's storages, and the QDevice. Empty from older agents.
@@ -443,6 +455,13 @@ func (x *HostInspection) GetBusy() string {
 		return x.Busy
 	}
 	return ""
+}
+
+func (x *HostInspection) GetPackagesLocked() bool {
+	if x != nil {
+		return x.PackagesLocked
+	}
+	return false
 }
 
 func (x *HostInspection) GetResidents() []*Resident {
@@ -978,7 +997,7 @@ var File_homelab_v1_upkeep_proto protoreflect.FileDescriptor
 const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/upkeep.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xe1\x04\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xff\x04\n" +
 	"\bPackages\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12\x18\n" +
 	"\amanager\x18\x02 \x01(\tR\amanager\x12\x18\n" +
@@ -1004,7 +1023,8 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\rboot_obstacle\x18\x9a\x03 \x01(\tR\fbootObstacle\x12 \n" +
 	"\vnot_offered\x18\x9b\x03 \x03(\tR\n" +
 	"notOffered\x12*\n" +
-	"\x10unneeded_kernels\x18\x9c\x03 \x03(\tR\x0funneededKernels\"\xf2\x01\n" +
+	"\x10unneeded_kernels\x18\x9c\x03 \x03(\tR\x0funneededKernels\x12\x1c\n" +
+	"\tlocked_by\x18\x82\x06 \x01(\tR\blockedBy\"\xf2\x01\n" +
 	"\vMaintenance\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x03R\x03run\x12\x18\n" +
@@ -1013,7 +1033,7 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\aoverdue\x18\x05 \x01(\bR\aoverdue\x12\x12\n" +
 	"\x04held\x18\x06 \x01(\tR\x04held\x12\x19\n" +
 	"\bleft_out\x18\a \x01(\tR\aleftOut\x12%\n" +
-	"\x0emissed_windows\x18\b \x01(\x05R\rmissedWindows\"\xb1\x04\n" +
+	"\x0emissed_windows\x18\b \x01(\x05R\rmissedWindows\"\xdb\x04\n" +
 	"\x0eHostInspection\x120\n" +
 	"\bpackages\x18\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12'\n" +
 	"\x05votes\x18\x02 \x01(\v2\x11.homelab.v1.VotesR\x05votes\x129\n" +
@@ -1023,7 +1043,8 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\n" +
 	"containers\x18\x06 \x03(\v2\x15.homelab.v1.ContainerR\n" +
 	"containers\x12\x12\n" +
-	"\x04busy\x18\a \x01(\tR\x04busy\x123\n" +
+	"\x04busy\x18\a \x01(\tR\x04busy\x12(\n" +
+	"\x0fpackages_locked\x18\x82\x06 \x01(\bR\x0epackagesLocked\x123\n" +
 	"\tresidents\x18\x86\x03 \x03(\v2\x14.homelab.v1.ResidentR\tresidents\x123\n" +
 	"\tproviders\x18\x87\x03 \x03(\v2\x14.homelab.v1.ProviderR\tproviders\x12\x1d\n" +
 	"\taddresses\x18\x88\x03 \x03(\tR\taddresses\x124\n" +

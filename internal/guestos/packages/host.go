@@ -22,6 +22,8 @@ type Host struct {
 	MissingModules []string
 	// Unfinished is true while an installation runs, and after one was interrupted.
 	Unfinished bool
+	// LockedBy is the program that holds dpkg's lock, or "".
+	LockedBy string
 	// Inhibitor is the program that has told systemd to refuse a shutdown, or "".
 	Inhibitor string
 	// Rebooting is true once RebootScript has run, or a shutdown has begun.
@@ -41,7 +43,7 @@ func ParseHost(out []byte) (Host, error) {
 	}
 
 	h := Host{
-		Votes: parse.Votes(o.text("votes")), Unfinished: unfinished(o),
+		Votes: parse.Votes(o.text("votes")), Unfinished: unfinished(o), LockedBy: lockedBy(o),
 		Rebooting: o.unitRuns("reboot") || o.text("system") == "stopping", modules: readModules(o, readKernels(o)),
 	}
 	if m := blocksShutdown.FindStringSubmatch(o.value("inhibitors")); m != nil {

@@ -80,7 +80,10 @@ Conf base-files (12.4+deb12u11 Debian:12.11/stable [amd64])`}, &homelabv1.Packag
 		}},
 		"apt fails": {sections{"apt 100": "Reading package lists...\nE: Malformed entry 1 in list file /etc/apt/sources.list (Suite)\nE: The list of sources could not be read."},
 			&homelabv1.Packages{Known: fact.No("apt cannot plan the update: Malformed entry 1 in list file /etc/apt/sources.list (Suite)"), Manager: "apt"}},
-		"dpkg is unfinished": {sections{"apt": "", "unfinished": "iF  slow"}, &homelabv1.Packages{Known: yes, Manager: "apt", Unfinished: true}},
+		"dpkg is running":      {sections{"apt": "", "unfinished": "iF  slow", "lockers": "apt\ndpkg"}, &homelabv1.Packages{Known: yes, Manager: "apt", LockedBy: "apt"}},
+		"dpkg has just ended":  {sections{"apt": "", "unfinished": "iF  slow", "lockers-before": "apt"}, &homelabv1.Packages{Known: yes, Manager: "apt", LockedBy: "apt"}},
+		"our job has the lock": {sections{"apt": "", "unit": "active", "lockers": "apt"}, &homelabv1.Packages{Known: yes, Manager: "apt", Unfinished: true}},
+		"dpkg is unfinished":   {sections{"apt": "", "unfinished": "iF  slow"}, &homelabv1.Packages{Known: yes, Manager: "apt", Unfinished: true}},
 		"dnf": {sections{"dnf 1": dnfTable, "release": "rocky-release 9.5"}, &homelabv1.Packages{
 			Known: yes, Manager: "dnf", Updates: 3, Kernel: "5.14.0-570.17.1.el9_6.x86_64", Removals: []string{"old-tool"},
 			Names:    []string{"a-successor-whose-name-is-too-long-for-the-columns-of-dnf", "kernel-core", "rocky-release"},

@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -74,6 +75,10 @@ func ParseReading(out []byte) (Reading, error) {
 	}
 	t.describe(p)
 
+	if p.LockedBy = lockedBy(o); p.GetLockedBy() != "" {
+		p.Unfinished = false
+	}
+
 	p.NotOffered = notOffered(o)
 	bootsAnother := NewKernel(p) != "" || (KernelWaits(p) && !k.pinned)
 	p.UnneededKernels = unneededKernels(o, k, bootsAnother)
@@ -93,6 +98,15 @@ func ParseReading(out []byte) (Reading, error) {
 }
 
 func unfinished(o output) bool { return o.unitRuns("unit") || o.text("unfinished") != "" }
+
+// lockedBy names the program that holds dpkg's lock, or returns "". An update of ours counts as unfinished instead, so that
+// the next one follows its job.
+func lockedBy(o output) string {
+	if o.unitRuns("unit") {
+		return ""
+	}
+	return oneLine(human.FirstLine(cmp.Or(o.text("lockers"), o.text("lockers-before"))))
+}
 
 func (t transaction) describe(p *homelabv1.Packages) {
 	for _, u := range t.installs {

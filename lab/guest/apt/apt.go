@@ -101,14 +101,12 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 		return 0
 	}
 
-	if _, err := s.FS.Stat(journalFile); err == nil {
-		fmt.Fprintln(c.Stderr, "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the problem.")
-		return aptFails
-	}
-	if code := s.download(ctx, c, m, toFetch); code != 0 || option("-d", "--download-only") {
-		return code
-	}
-	return s.install(ctx, c, m, st, changes)
+	return s.WithLock(c, func() int {
+		if code := s.download(ctx, c, m, toFetch); code != 0 || option("-d", "--download-only") {
+			return code
+		}
+		return s.install(ctx, c, m, st, changes)
+	})
 }
 
 // String is the change's line in a simulation.

@@ -17,6 +17,37 @@ const statusFile = "/var/lib/dpkg/status"
 // journalFile exists while dpkg works, and after it was interrupted.
 const journalFile = "/var/lib/dpkg/updates/0000"
 
+const (
+	lockFile = "/var/lib/dpkg/lock-frontend"
+	// lockTable is the target of /proc/locks. It is in /run, so that no lock outlasts a power cut.
+	lockTable = "/run/lock-table"
+)
+
+// WithLock runs work while /proc shows that apt-get holds dpkg's lock. It fails if dpkg was interrupted, or if the lock is
+// taken. Unlike apt, it never waits.
+func (s System) WithLock(c *shell.Call, work func() int) int {
+	if _, err := s.FS.Stat(lockTable); err == nil {
+		fmt.Fprintln(c.Stderr, "E: Could not get lock "+lockFile+". It is held by process 77 (apt-get)")
+		return aptFails
+	}
+	if _, err := s.FS.Stat(journalFile); err == nil {
+		fmt.Fprintln(c.Stderr, "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the problem.")
+		return aptFails
+	}
+
+	files := map[string]string{lockFile: "", "/proc/77/comm": "apt-get\n", "/proc/77/fd/0": "", lockTable: "1: POSIX  ADVISORY  WRITE 77 00:01:1 0 EOF\n"}
+	defer s.remove(lockTable) //nolint:errcheck // the next apt-get reports a lock that is left
+	for name, text := range files {
+		if err := s.FS.Put(name, []byte(text), 0o644); err != nil {
+			return c.Fail("%v", err)
+		}
+	}
+	// The links may exist from an earlier call.
+	_ = s.FS.Symlink(lockTable, "/proc/locks")
+	_ = s.FS.Symlink(lockFile, "/proc/77/fd/4")
+	return work()
+}
+
 // The states of a package.
 const (
 	installed = "install ok installed"

@@ -204,6 +204,8 @@ func stat(_ context.Context, c *Call) int {
 				return g
 			case 'F':
 				return kind
+			case 'd', 'i': // the lab has no devices and inodes
+				return "1"
 			case 'Y', 'Z':
 				return strconv.FormatInt(fi.ModTime().Unix(), 10)
 			case 'y':

@@ -49,14 +49,17 @@ func (o *OS) apt(ctx context.Context, c *shell.Call) int {
 	case "upgrade", "clean":
 		c.Printf("Reading package lists...\n")
 	case "install":
-		for _, p := range args[1:] {
-			name, _, _ := strings.Cut(p, "=")
-			if err := o.installPackage(name); err != nil {
-				fmt.Fprintln(c.Stderr, "E: "+err.Error())
-				return 100
+		return o.updates().WithLock(c, func() int {
+			for _, p := range args[1:] {
+				name, _, _ := strings.Cut(p, "=")
+				if err := o.installPackage(name); err != nil {
+					fmt.Fprintln(c.Stderr, "E: "+err.Error())
+					return 100
+				}
+				c.Printf("Setting up %s ...\n", name)
 			}
-			c.Printf("Setting up %s ...\n", name)
-		}
+			return 0
+		})
 	default:
 		return c.Refuse("command " + args[0])
 	}
