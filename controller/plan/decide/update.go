@@ -298,6 +298,9 @@ const mostPackages = 8
 // packagesText says what an update does, with its kernel and all removals.
 func packagesText(pk *homelabv1.Packages) string {
 	parts := []string{human.Join(": ", countText(pk), blocker.JoinFirst(pk.GetNames(), mostPackages))}
+	if pk.GetLockedBy() != "" {
+		parts = append(parts, "first waits for "+pk.GetLockedBy()+", which holds the dpkg lock")
+	}
 	if pk.GetUnfinished() {
 		parts = append(parts, "finishes an interrupted installation")
 	}
