@@ -140,7 +140,14 @@ func (u *k3sUpdate) runsOwnCNI(ctx context.Context) (bool, error) {
 	if res, err := u.sh.Run(ctx, k3s.HasFlannelScript, nil); err != nil || res.Exit == 0 {
 		return false, err
 	}
-	missing, err := u.health.node(ctx, false)
+
+	var missing string
+	var err error
+	wait.Until(ctx, time.Second, wait.Patience, func() bool {
+		u.health.silent = false
+		missing, err = u.health.node(ctx, false)
+		return err != nil || !u.health.silent || u.ended(ctx)
+	})
 	return missing == "" && !u.health.lacksCNI, err
 }
 

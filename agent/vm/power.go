@@ -36,7 +36,8 @@ func (s *power) reset(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		}
 	}
 
-	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
+	// An unknown state is no failure: a second attempt would interrupt the boot, which the next step waits for.
+	if vm.GetPower() != homelabv1.Power_POWER_RUNNING && vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "after its reset VM %d is %s", id.GetVmid(), guest.PowerText(vm))
 	}
 	return step.Done(true, "reset VM %d", id.GetVmid()), nil
