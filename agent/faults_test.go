@@ -19,6 +19,8 @@ import (
 	"golang.org/x/crypto/ssh"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -57,7 +59,7 @@ type injector struct {
 	chosen point
 	// after, if set, is the change before which no points are listed.
 	after string
-	// latency delays every call to these etcd addresses.
+	// latency delays every status call to these etcd members; see nodeName.
 	latency map[string]time.Duration
 
 	mu            sync.Mutex
@@ -196,7 +198,14 @@ func commandName(line string) string {
 func (in *injector) DialOption() grpc.DialOption { return grpc.WithChainUnaryInterceptor(in.callEtcd) }
 
 func (in *injector) callEtcd(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	callee := path.Ext(cc.Target()) // such as .102:2379, which is the same in every lab
+	// The target of cc is always the local member. A status call changes nothing, so a first one finds out who answers.
+	callee := "the endpoint"
+	if method == etcdserverpb.Maintenance_Status_FullMethodName {
+		var server peer.Peer
+		_ = invoke(ctx, method, req, reply, cc, append(slices.Clone(opts), grpc.Peer(&server))...)
+		callee = nodeName(server)
+	}
+
 	content := "etcd " + path.Base(method) + " at " + callee
 	if list, ok := req.(*etcdserverpb.MemberListRequest); ok && !list.GetLinearizable() {
 		content += ", local"
@@ -213,4 +222,16 @@ func (in *injector) callEtcd(ctx context.Context, method string, req, reply any,
 		return status.FromContextError(context.DeadlineExceeded).Err()
 	}
 	return invoke(ctx, method, req, reply, cc, opts...)
+}
+
+const stoppedMember = "a stopped member"
+
+// nodeName returns the node in the certificate of an etcd member, or stoppedMember.
+func nodeName(server peer.Peer) string {
+	info, connected := server.AuthInfo.(credentials.TLSInfo)
+	if !connected {
+		return stoppedMember
+	}
+	names := info.State.PeerCertificates[0].DNSNames
+	return names[len(names)-1]
 }

@@ -62,7 +62,7 @@ func TestStopCutsThePowerOnlyIfQEMUStaysSilent(t *testing.T) {
 
 func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
 	t.Parallel()
-	const staying, leaving = ".102:2379", ".103:2379"
+	const staying, leaving = "k3s-2", stoppedMember
 	l := newQuickLab(t, 3)
 	through := l.startCluster()
 
@@ -86,6 +86,9 @@ func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
 		in := &injector{latency: tc.latency}
 		if err := l.tryLeave(in, 3, ref); err != nil || in.skipped > tc.limit {
 			t.Fatalf("latency %v: got %v after a delay of %v, want success within %v", tc.latency, err, in.skipped, tc.limit)
+		}
+		if in.skipped == 0 {
+			t.Errorf("latency %v: no call was delayed", tc.latency)
 		}
 		l.wantServers(2)
 		l.do(3, cleanStep)

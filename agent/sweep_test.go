@@ -17,9 +17,7 @@ import (
 	labk3s "github.com/homeiac/homelab/lab/guest/k3s"
 )
 
-// The sweeps run real steps with one fault at each call in turn. No single fault may change a step's outcome. For all points:
-//
-//	SWEEP=all go test ./agent -run TestSweep -timeout 30m -v
+// The sweeps run real steps with one fault at each call in turn. No single fault may change a step's outcome. make sweep runs all points.
 
 const (
 	updateStep   = homelabv1.Action_ACTION_UPDATE
@@ -78,7 +76,7 @@ func (l *lab) wantServers(want int) {
 		return len(cluster.GetEtcd().GetMembers()) == want && len(cluster.GetNodes().GetNodes()) == want
 	}
 
-	if !wait.Until(l.t.Context(), time.Second, 30*time.Second, isHealthy) { // an observation has short timeouts
+	if !wait.Until(l.t.Context(), time.Second, wait.Patience, isHealthy) { // an observation has short timeouts
 		l.t.Fatalf("etcd = %v and Nodes = %v, want %d healthy servers", cluster.GetEtcd(), cluster.GetNodes(), want)
 	}
 	l.mustHold(1, hasData)
@@ -91,15 +89,7 @@ func (l *lab) asServer(r *agentv1.RunRequest) {
 
 func keepingInstallation(r *agentv1.RunRequest) { r.Step.KeepsInstallation = true }
 
-func skipInSample(t *testing.T) {
-	t.Helper()
-	if !sweepsAll() {
-		t.Skip("runs only with SWEEP=all")
-	}
-}
-
 func TestSweepRejoin(t *testing.T) {
-	skipInSample(t)
 	t.Parallel()
 	runSweep(t, 3, 3, func(l *sweptLab) func() {
 		through := l.startCluster()
@@ -123,7 +113,6 @@ func TestSweepRejoin(t *testing.T) {
 }
 
 func TestSweepHaltOfOneOfTwoServers(t *testing.T) {
-	skipInSample(t)
 	t.Parallel()
 	runSweep(t, 2, 3, func(l *sweptLab) func() {
 		through := l.startCluster()
@@ -184,7 +173,6 @@ func (l *lab) wantRollback(err error) {
 }
 
 func TestSweepRollbackOfAnUpdate(t *testing.T) {
-	skipInSample(t)
 	t.Parallel()
 	runSweep(t, 1, 2, func(l *sweptLab) func() {
 		l.startCluster()
@@ -203,7 +191,6 @@ func (l *lab) installForeign() {
 }
 
 func TestSweepTakeover(t *testing.T) {
-	skipInSample(t)
 	t.Parallel()
 	runSweep(t, 1, 2, func(l *sweptLab) func() {
 		l.installForeign()
@@ -231,7 +218,6 @@ func TestSweepRollbackOfATakeover(t *testing.T) {
 }
 
 func TestSweepRestore(t *testing.T) {
-	skipInSample(t)
 	t.Parallel()
 	runSweep(t, 1, 2, func(l *sweptLab) func() {
 		l.startCluster()
