@@ -13,9 +13,9 @@ func applyCommand(env *command.Env) *cobra.Command {
 	var noRestart, prune, newCluster bool
 	cmd := &cobra.Command{
 		Use: "apply -f homelab.yaml", Short: "Create, change and repair what the Spec describes", Args: cobra.NoArgs,
-		Long: `apply shows the plan and asks for confirmation. After Ctrl-C, running steps finish; run
-the same command again to continue. Without -f, apply uses homelab.yaml in this folder,
-or else the stored Spec.
+		Long: `apply shows the plan and asks for confirmation. After Ctrl-C, running steps finish, and
+stopped guests start again. Without -f, apply uses homelab.yaml in this folder, or else
+the stored Spec.
 
   a changed guest     restarts if the change requires it, one guest at a time
   an unhealthy guest  is handled according to onUnhealthy, after any grace period.

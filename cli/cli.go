@@ -21,8 +21,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/version"
 )
 
-// Main executes one command line of hlctl, and returns the exit code. When ctx ends (Ctrl-C), Main stops waiting,
-// but the steps that a controller has started continue.
+// Main executes one command line of hlctl, and returns the exit code. When ctx ends (Ctrl-C), Main stops its run.
+// The steps that a controller has started continue.
 func Main(ctx context.Context, args []string, in, out, errw *os.File) int {
 	env := command.New(terminal.OpenTerminal(in, out, errw))
 	return env.Run(ctx, rootCommand(env), args)

@@ -6,7 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/homeiac/homelab/cli/client"
@@ -17,9 +18,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/present/words"
 )
-
-// stopTimeout is how long hlctl waits after Ctrl-C for the controller to stop a goal.
-const stopTimeout = 5 * time.Second
 
 // execution takes one request from its plan through the confirmation to the end of its runs.
 type execution struct {
@@ -33,6 +31,8 @@ type execution struct {
 	remarks    remarks
 	// carriesGoals is false for a controller that runs only one part for each request.
 	carriesGoals bool
+	// ended is true once the runs of the plan have come to their end, with or without success.
+	ended bool
 }
 
 // execute plans a request, asks for confirmation, runs the plan, and shows the run.
@@ -48,7 +48,14 @@ func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) 
 	if !e.carriesGoals {
 		return e.chainRuns(ctx)
 	}
-	return e.confirmAndRun(ctx)
+
+	err = e.confirmAndRun(ctx)
+	if !e.plan.GetPreliminary() || !e.ended {
+		return err
+	}
+	showHeading(env.Terminal, "\nNext: the remaining work")
+	q.operation.AcceptsPreliminary = false
+	return execute(ctx, env, q, o)
 }
 
 // newExecution asks for the plan. The caller closes the connection to the controller.
@@ -116,35 +123,47 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
 	if goal := e.request.goal || e.plan.GetNext() != nil || words.RestoresCluster(e.plan); goal && e.carriesGoals {
 		req.GoalId = rand.Text()
+	} else if e.carriesGoals {
+		req.StopId = rand.Text()
 	}
 
-	call, cancel := context.WithCancel(ctx)
+	call, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel() // a run that is not a goal starts no new step after this
+	connected := context.AfterFunc(ctx, cancel)
 	stream, err := e.controller.Apply(call, req)
+	connected()
 	if err != nil {
 		return nil, err
 	}
 
+	attached, release := signal.NotifyContext(call, syscall.SIGTERM)
+	defer release()
+
 	out := newRunOutput(e)
 	defer out.end()
+	run := &stoppableRun{execution: e, req: req, stream: stream, out: out, attached: attached, detach: cancel}
 	for {
-		resp, err := stream.Recv()
+		resp, err := run.receive(ctx)
 		switch {
+		case err != nil && run.interrupted:
+			out.close()
+			return nil, run.explainInterruption(call.Err() != nil)
 		case err != nil && ctx.Err() == nil && e.request.outlastsController && out.cutOffByReboot(err):
 			out.cutOff()
 			return nil, e.reconnect(ctx, req.GetGoalId(), out)
 		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.partFollows()):
+			e.ended = true
 			return nil, show.ApplyExit(out.decisive())
 		case err != nil:
 			out.close()
-			return nil, e.brokenOff(ctx, req.GetGoalId(), err, out.state)
+			return nil, e.brokenOff(req.GetGoalId(), err, out.state)
 		case resp.GetChangedPlan() != nil:
 			return resp.GetChangedPlan(), nil
 		}
 
 		// A controller does not start such a plan. If one does, hlctl stops the run at once.
 		if more := out.destroysMore(resp.GetPlan()); more != "" {
-			if err := e.stopGoal(ctx, req.GetGoalId()); err != nil {
+			if _, err := e.stopRun(ctx, req.GetGoalId()); err != nil {
 				return nil, fmt.Errorf("%w\n  %w", e.request.destroysMoreError(more), err)
 			}
 			return nil, fmt.Errorf("%w\n  no new steps will start, but running steps will finish; see: hlctl runs show", e.request.destroysMoreError(more))
@@ -153,36 +172,11 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 	}
 }
 
-// stopGoal tells the controller to start no new step. A goal needs this call, because it survives a disconnection.
-// An empty id is a run that is not a goal.
-func (e *execution) stopGoal(ctx context.Context, id string) error {
-	if id == "" {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
-	defer cancel()
-	if _, err := e.controller.StopGoal(ctx, &controllerv1.StopGoalRequest{GoalId: id}); err != nil {
-		return fmt.Errorf("the stop request failed, so the run may continue: %w\n  to watch the run: hlctl runs follow; to stop it: hlctl pause", err)
-	}
-	return nil
-}
-
-// brokenOff returns the error for a run whose end hlctl did not see. After Ctrl-C, it stops the goal first.
-func (e *execution) brokenOff(ctx context.Context, goalID string, err error, s *show.RunState) error {
-	const next = "  to continue, run the same command again"
-	left := "no step was running"
-	if at := s.ActiveGuests(); len(at) > 0 {
-		left = "these steps will still finish: " + strings.Join(at, ", ")
-	}
-
+// brokenOff returns the error for a run whose end hlctl did not see.
+func (e *execution) brokenOff(goalID string, err error, s *show.RunState) error {
 	switch {
-	case ctx.Err() != nil:
-		if err := e.stopGoal(ctx, goalID); err != nil {
-			return fmt.Errorf("interrupted, but %w", err)
-		}
-		return fmt.Errorf("interrupted: no new steps will start\n  %s\n%s", left, next)
 	case errors.Is(err, io.EOF):
-		return fmt.Errorf("the controller did not report how the run ended; to see what was done: hlctl runs show\n%s", next)
+		return fmt.Errorf("the controller did not report how the run ended; to see what was done: hlctl runs show\n%s", toContinue)
 	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable) && s.Begun() && e.controller.Program.GetKnowsSpecs():
 		return fmt.Errorf("%w\n  the controller continues without hlctl, even after a restart\n  to watch the run: hlctl runs follow; to see what is left: hlctl status", err)
 	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable):
@@ -190,7 +184,7 @@ func (e *execution) brokenOff(ctx context.Context, goalID string, err error, s *
 	case !s.Begun(), goalID != "" && errors.Is(err, errdefs.ErrRefused):
 		return err
 	}
-	return fmt.Errorf("%w\n  no new steps will start\n  %s\n%s", err, left, next)
+	return fmt.Errorf("%w\n  no new steps will start\n  %s\n%s", err, describeRunning(s), toContinue)
 }
 
 // dryRun shows the plan in place of its run, and returns the exit code of hlctl plan.

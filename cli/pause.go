@@ -19,7 +19,8 @@ func pauseCommand(env *command.Env) *cobra.Command {
 		Long: `pause stops all changes until hlctl resume. Running steps finish, and no new ones start.
 status, plan and why still work. All users see the reason.
 
-Like Ctrl-C, pause cancels a running or waiting command. resume does not restart it.`,
+pause cancels a running or waiting command, and resume does not restart it. Unlike
+Ctrl-C, pause does not start the guests that the command has stopped.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.Connect(cmd.Context())

@@ -38,6 +38,7 @@ upgrade to a new major release, or runs Ceph.` + maintenanceExitCodes,
 			op.Names = args
 			q := operationRequest(op, o)
 			q.goal = true
+			q.operation.AcceptsPreliminary = true
 			q.noRestart = noRestart
 			q.outlastsController = true
 			return execute(cmd.Context(), env, q, o)
@@ -69,6 +70,7 @@ lacks a DKMS module for its next kernel.` + maintenanceExitCodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)
 			q.goal = true
+			q.operation.AcceptsPreliminary = true
 			q.outlastsController = true
 			return execute(cmd.Context(), env, q, o)
 		},

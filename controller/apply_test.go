@@ -262,7 +262,7 @@ func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
-	c.engine.Timing.HostGone = 100 * time.Millisecond
+	c.engine.Timing.Answer = 100 * time.Millisecond
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "create/pve4/k3s-4" {
 			f.stop(host)
@@ -373,7 +373,7 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 	}
 	end := said[len(said)-1]
 	wantContains(t, end, goesOn)
-	if want := "run the same command again"; !strings.HasSuffix(end, want) {
+	if want := "the command was cancelled"; !strings.HasSuffix(end, want) {
 		t.Errorf("end = %q, want it to end with %q", end, want)
 	}
 	if text := strings.Join(said, "\n"); strings.Contains(text, "did not succeed") {

@@ -43,6 +43,9 @@ type fakeFleet struct {
 	// tune changes a controller before it serves; nil changes nothing.
 	tune func(*Controller)
 
+	// wrap returns what serves in place of an agent; may be nil.
+	wrap func(*fakeAgent) agentv1.AgentServiceServer
+
 	// channels is the channel server as a host reaches it; nil: agents know no such call.
 	channels func(host, channel string) (string, error)
 
@@ -109,16 +112,20 @@ func newFleet(t *testing.T, hosts ...string) *fakeFleet {
 		nodes: map[string]*homelabv1.Node{}, members: map[string]*homelabv1.EtcdMember{},
 		at: func(string, string, *homelabv1.Step) {},
 	}
+	f.addHosts(hosts)
+	return f
+}
+
+func (f *fakeFleet) addHosts(hosts []string) {
 	for _, name := range hosts {
 		f.agents[name] = &fakeAgent{Agent: f.NewAgent(name), f: f, vms: map[int32]*fakeVM{}, asked: map[string]*agentv1.RunRequest{}, flight: map[string]*homelabv1.StepInFlight{}}
 		f.start(name)
 	}
-	t.Cleanup(func() {
+	f.T.Cleanup(func() {
 		for _, name := range hosts {
 			f.stop(name)
 		}
 	})
-	return f
 }
 
 // start serves a host's agent again, at the address it had.
@@ -136,7 +143,12 @@ func (f *fakeFleet) start(name string) {
 	if f.takesBackups {
 		methods = append(methods, agentv1.AgentService_KeepBackup_FullMethodName)
 	}
-	f.agents[name].Start(f.agents[name], methods...)
+
+	var service agentv1.AgentServiceServer = f.agents[name]
+	if f.wrap != nil {
+		service = f.wrap(f.agents[name])
+	}
+	f.agents[name].Start(service, methods...)
 }
 
 func (a *fakeAgent) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
@@ -402,24 +403,28 @@ func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
 	wantContains(t, failed, "quorum")
 }
 
-// A stop whose answer was lost is not sent again before it was looked once more: the
+// A stop that got no answer is not sent again before it was looked once more: the
 // guest may have got well meanwhile, or be needed.
 func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	sent := 0
-	f.at = func(when, host string, s *homelabv1.Step) {
+	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 			sent++
 			if sent == 1 {
 				f.mu.Lock()
 				f.members["k3s-3"].Healthy = noFact()
 				f.mu.Unlock()
-				f.stop(host) // its answer is lost
-				f.start(host)
 			}
 		}
+	}
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetAction() == homelabv1.Action_ACTION_STOP {
+			return errdefs.Unknownf("no response")
+		}
+		return nil
 	}
 
 	o := c.operate(t, opRecreate, "k3s-2")

@@ -46,7 +46,7 @@ func (f *fakeFleet) up() *running {
 
 	timing := &c.engine.Timing
 	timing.Poll = 5 * time.Millisecond
-	timing.HostGone = 2 * time.Second
+	timing.ReleaseHost = 2 * time.Second
 	timing.GuestBusy = 50 * time.Millisecond
 	timing.StepsInFlight = 20 * time.Second
 	timing.EvidencePoll = 5 * time.Millisecond

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// The lengths of a silence, in looks into servers. A blip outlasts all attempts of a step.
+// The lengths of a silence, in looks into servers and steps through them. A blip outlasts all attempts of a step.
 const (
 	blip    = 24
 	forGood = 1 << 30
@@ -39,7 +39,8 @@ func silentAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*f
 	}
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetThrough() != "" && f.silentLooks > 0 {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
+			f.silentLooks--
+			return errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not respond")
 		}
 		return nil
 	}
@@ -114,7 +115,7 @@ func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.bootID = "first" // but they answer no inspection
 	c := whole(t, f)
-	c.engine.Timing.HostGone = 20 * time.Millisecond
+	c.engine.Timing.Answer = 20 * time.Millisecond
 	o := c.ask(t.Context(), drainOf("pve1"))
 	if o.err == nil {
 		t.Fatal("got no error, want one")

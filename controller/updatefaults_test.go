@@ -84,7 +84,7 @@ func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUp
 	t.Cleanup(phone.Close)
 	u.f, u.c = maintainable(t, fleettest.Spec(3), "generic+"+phone.URL)
 	if fault == hostStaysOff {
-		u.c.engine.Timing.HostGone = 100 * time.Millisecond
+		u.c.engine.Timing.Answer = 100 * time.Millisecond
 	}
 	u.f.offerKernel("pve1", "pve2", "pve3", "k3s-1", "k3s-2", "k3s-3")
 	u.arm()

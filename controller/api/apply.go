@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -17,7 +18,7 @@ const maxGoalID = 64
 
 // Plan observes all hosts that answer, and returns the plan. It changes nothing.
 func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *controllerv1.PlanResponse, err error) {
-	req, err := s.parseRequest(ctx, in)
+	req, err := s.parseRequest(ctx, in, fleet.Patience{})
 	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
 	if err == nil {
 		err = s.Chooser.ProbeStated(ctx, &req, false)
@@ -53,8 +54,8 @@ func (s *Service) prepareHosts(ctx context.Context, p *homelabv1.Plan, all map[s
 	})
 }
 
-// Apply runs the plan that was confirmed. When the caller disconnects, a goal continues. Any other run only finishes
-// its running steps.
+// Apply runs the plan that was confirmed. When the caller disconnects, a goal continues. Any other run finishes
+// its running steps, and starts again what it has stopped.
 func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) (err error) {
 	ctx := stream.Context()
 	caller, err := rpc.PeerIdentity(ctx)
@@ -62,7 +63,7 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		return err
 	}
 
-	if id := in.GetGoalId(); id != "" {
+	if id := cmp.Or(in.GetGoalId(), in.GetStopId()); id != "" {
 		if err := checkGoalID(id); err != nil {
 			return err
 		}
@@ -72,10 +73,16 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 			return err
 		}
 		defer release()
+		if in.GetGoalId() == "" {
+			defer context.AfterFunc(ctx, release)()
+		}
 		ctx = detached
 	}
 
-	req, err := s.parseRequest(ctx, in)
+	patience := s.Timing.Patience(s.Fleet, func(e *homelabv1.Event) {
+		_ = stream.Send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}}) // a goal outlasts its caller
+	})
+	req, err := s.parseRequest(ctx, in, patience)
 	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
 	if err == nil {
 		err = s.Chooser.ProbeStated(ctx, &req, in.GetDigest() != "")
@@ -98,13 +105,13 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	return s.Reconciler.Apply(ctx, req, stream.Send)
 }
 
-// StopGoal makes a goal start no new step.
+// StopGoal makes a request start no new step.
 func (s *Service) StopGoal(ctx context.Context, req *controllerv1.StopGoalRequest) (*controllerv1.StopGoalResponse, error) {
 	if err := checkGoalID(req.GetGoalId()); err != nil {
 		return nil, err
 	}
 	was, err := s.Reconciler.StopGoal(ctx, req.GetGoalId())
-	return &controllerv1.StopGoalResponse{WasRunning: was}, err
+	return &controllerv1.StopGoalResponse{WasRunning: was, RollsBack: was}, err
 }
 
 func checkGoalID(id string) error {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/records"
@@ -26,7 +27,7 @@ func isMaintenance(op *controllerv1.Operation) bool {
 
 // translateMaintenance translates an update or a reboot. It is about all Specs, unless the call names one. A host has all its guests stopped
 // in any case.
-func (s *Service) translateMaintenance(ctx context.Context, in planFields) (request.Request, error) {
+func (s *Service) translateMaintenance(ctx context.Context, in planFields, patience fleet.Patience) (request.Request, error) {
 	var req request.Request
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
@@ -71,6 +72,7 @@ func (s *Service) translateMaintenance(ctx context.Context, in planFields) (requ
 		all = meant
 	}
 
+	req.Patience = patience
 	req.Command = typedCommand(in, rpc.SpecOf(ctx))
 	return s.Planner.WithStages(ctx, req, ask, all)
 }
@@ -113,7 +115,7 @@ func (s *Service) isStorageOrVMID(name string) bool {
 
 // maintenanceOf sorts the names of an operation into guests and hosts. A name that both have means both.
 func maintenanceOf(op *controllerv1.Operation, all []*spec.Spec) (plan.MaintenanceRequest, error) {
-	ask := plan.MaintenanceRequest{Reboots: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT}
+	ask := plan.MaintenanceRequest{Reboots: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT, AcceptsPreliminary: op.GetAcceptsPreliminary()}
 	ask.Everyone = len(op.GetNames()) == 0
 
 	var guests, hosts []string

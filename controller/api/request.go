@@ -102,7 +102,7 @@ type planFields interface {
 }
 
 // parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
-func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Request, error) {
+func (s *Service) parseRequest(ctx context.Context, in planFields, patience fleet.Patience) (request.Request, error) {
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return request.Request{}, err
@@ -110,7 +110,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	expandPools(set, in.GetOperation())
 
 	if isMaintenance(in.GetOperation()) {
-		return s.translateMaintenance(ctx, in)
+		return s.translateMaintenance(ctx, in, patience)
 	}
 	op, err := parseOperation(in.GetOperation())
 	if err != nil {
@@ -118,7 +118,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 	}
 
 	req := request.Request{
-		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
+		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "", Patience: patience,
 		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(set.ExpandPools(in.GetIgnoreBudgets()...)),
 			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
@@ -162,7 +162,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Requ
 		err = s.checkDespite(ctx, op.Despite)
 	}
 	if err == nil && op.Is(assess.OpDrain) && req.Spec.Hosts[op.Host] != nil {
-		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host)
+		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host, patience)
 	}
 	return req, err
 }
@@ -184,8 +184,8 @@ func expandPools(set *specs.Set, op *controllerv1.Operation) {
 
 // inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too
 // old to report its boot. Any other agent must answer.
-func (s *Service) inspectForDrain(ctx context.Context, host string) (assess.Inspection, error) {
-	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Timing.Poll, s.Timing.HostGone)
+func (s *Service) inspectForDrain(ctx context.Context, host string, patience fleet.Patience) (assess.Inspection, error) {
+	found, err := s.Fleet.InspectPatiently(ctx, fleet.Machines{Hosts: []string{host}}, patience)
 	if err == nil && s.Fleet.InspectionIncomplete(host, found) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the host agent of %s did not report whether Proxmox keeps its quorum without that host; %v",
 			host, remediation.Status.See())

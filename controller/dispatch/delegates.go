@@ -66,7 +66,7 @@ func (d *delegates) memberOf(ctx context.Context, s *homelabv1.Step, w fleet.Sta
 	}
 	st := d.run.assess(w)
 	if !fact.IsYes(st.Cluster.API) {
-		return nil, UnknownError("the k3s API does not respond")
+		return nil, errdefs.Unknownf("the k3s API does not respond")
 	}
 	return st.MemberRef(s.GetGuest()), nil
 }

@@ -31,7 +31,7 @@ type Config struct {
 	Emit func(*homelabv1.Event)
 	// Stopped is closed when the run must start nothing new. It may be nil.
 	Stopped <-chan struct{}
-	// While no server returns the join token, a join asks again every Poll, until HostTimeout has passed.
+	// A host that stops answering while it fetches k3s is asked again every Poll, until HostTimeout has passed.
 	Poll, HostTimeout time.Duration
 	// A failing workload gets at least PodLeast. A wait for pods may last PodExtra longer while something is under way.
 	PodLeast, PodExtra time.Duration
@@ -64,7 +64,7 @@ type Dispatcher struct {
 }
 
 // ErrCancelled ends a wait when the run is cancelled.
-var ErrCancelled = errors.New("cancelled, no new step was started; to continue, run the same command again")
+var ErrCancelled = errors.New("the command was cancelled")
 
 // New returns the dispatcher of a run.
 func New(cfg Config) *Dispatcher {
@@ -75,7 +75,7 @@ func New(cfg Config) *Dispatcher {
 	images := newImages(r)
 	cluster := &clusterRecord{run: r, record: cfg.State.Cluster}
 	servers := &servers{run: r, guests: guests}
-	tokens := &tokens{run: r, guests: guests, progress: progress, servers: servers, poll: cfg.Poll, timeout: cfg.HostTimeout}
+	tokens := &tokens{run: r, guests: guests, progress: progress, servers: servers}
 	manifests := &manifests{run: r}
 	fetches := &Fetches{run: r, images: images, transfers: newTransfers()}
 	learners := &Learners{run: r, guests: guests, progress: progress, servers: servers}
@@ -115,7 +115,7 @@ func New(cfg Config) *Dispatcher {
 	}
 }
 
-// stepAttempts is how often a step is sent at most. Steps are idempotent: an agent answers at once when a step is
+// stepAttempts is how often a step is sent after an answer that may be temporary. Steps are idempotent: an agent answers at once when a step is
 // done already.
 const stepAttempts = 4
 

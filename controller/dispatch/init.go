@@ -32,7 +32,7 @@ func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.
 		}
 		want, seen := f.run.inputs(w)
 		if why := plan.InitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
-			return errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why)
+			return f.run.doubtIfSilent(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
 		}
 		f.checked = true
 	}
@@ -76,7 +76,7 @@ func (f *founder) findSavedAgentToken(ctx context.Context) (k3s.Secret, error) {
 		token, err := r.fleet.Credentials(ctx, r.sp, server, agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN)
 		switch {
 		case err != nil:
-			failure = UnknownError("the saved agent token of " + g.Name + " cannot be read: " + err.Error())
+			failure = errdefs.Unknownf("the saved agent token of %s cannot be read: %v", g.Name, err)
 		case token.IsZero():
 			answered = true
 		default:

@@ -68,7 +68,7 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 
 // fillServer adds a server of the recorded cluster, and its token.
 func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
-	secrets, server, err := j.tokens.await(ctx, s.GetGuest())
+	secrets, server, err := j.tokens.readFor(ctx, s.GetGuest())
 	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.optionalFor(s.GetGuest()) {
 		return nil // the other servers may be waiting for this member
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -48,7 +49,7 @@ func (n *Nodes) taintsUntilRestored(guest string) []string {
 }
 
 // Restore ends a join that has succeeded: it gives the Node the settings of the old one, and then lets pods onto it. It
-// returns an UnknownError while the cluster does not answer, and ignores other steps.
+// returns an unknown error while the cluster does not answer, and ignores other steps.
 func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
 	if s.GetAction() != homelabv1.Action_ACTION_JOIN {
 		return nil
@@ -66,7 +67,7 @@ func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
 	st := n.run.assess(w)
 	node := st.NodeOf(guest)
 	if !fact.IsYes(st.Cluster.API) || node == nil {
-		return UnknownError("the k3s API does not list the node")
+		return errdefs.Unknownf("the k3s API does not list the node")
 	}
 
 	if rec.NodeLacksSettings(node) {

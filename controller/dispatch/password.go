@@ -9,7 +9,6 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // passwordTimeout bounds the reading of a guest's Node password.
@@ -46,7 +45,7 @@ func (j *joiner) nodePassword(ctx context.Context, join *agentv1.RunRequest) ([]
 	case errors.Is(err, errdefs.ErrInvalid):
 		return nil, nil // an older agent has removed the password with k3s
 	case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		return nil, remediation.Worded(UnknownError("the node password cannot be read: "+err.Error()), remediation.In(err))
+		return nil, errdefs.Unknownf("the node password cannot be read: %v", err)
 	}
 	return resp.GetSecret(), err
 }

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -25,7 +26,7 @@ type preflight struct {
 	passed   lockedMap[bool] // by step
 }
 
-// check returns the state on which it allowed the step. If it can say neither yes nor no, it returns an UnknownError.
+// check returns the state on which it allowed the step. If it can say neither yes nor no, it returns an unknown error.
 //
 // A step that stops k3s is checked before each attempt, because the guest may have recovered or become necessary.
 // Other steps are checked once: a second check would only find the effects of the first attempt. The agent compares
@@ -58,16 +59,12 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 		}
 	}
 
-	if err := RequireYes(allowed(want, seen, s, p.run.fleet.Now())); err != nil {
-		return fleet.State{}, err
+	err = cmp.Or(RequireYes(allowed(want, seen, s, p.run.fleet.Now())), p.checkLoss(s, w))
+	if err == nil && info.StopsK3s && !action.LiveOnly(s.GetChanges()) {
+		err = p.checkQuorum(ctx, s, w)
 	}
-	if err := p.checkLoss(s, w); err != nil {
-		return fleet.State{}, err
-	}
-	if info.StopsK3s && !action.LiveOnly(s.GetChanges()) {
-		if err := p.checkQuorum(ctx, s, w); err != nil {
-			return fleet.State{}, err
-		}
+	if err != nil {
+		return fleet.State{}, p.run.doubtIfSilent(w, err)
 	}
 
 	p.passed.set(s.GetId(), true)
@@ -83,7 +80,7 @@ func (p *preflight) inspect(ctx context.Context) (assess.Inspection, error) {
 
 	found, err := p.run.fleet.Inspect(ctx, fleet.Machines{Hosts: []string{op.Host}})
 	if err == nil && p.run.fleet.InspectionIncomplete(op.Host, found) {
-		err = UnknownError("the host agent of " + op.Host + " did not report what depends on that host")
+		err = errdefs.Unknownf("the host agent of %s did not report what depends on that host", op.Host)
 	}
 	return found, err
 }
@@ -119,7 +116,7 @@ func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.
 	case fact.IsNo(keeps):
 		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because etcd would lose its quorum: %s; %v", keeps.GetReason(), remediation.K3sMembers.See())
 	default:
-		return UnknownError("it is unknown whether the cluster keeps its quorum: " + keeps.GetReason())
+		return errdefs.Unknownf("it is unknown whether the cluster keeps its quorum: %s", keeps.GetReason())
 	}
 }
 
@@ -149,19 +146,13 @@ func (p *preflight) keepsQuorum(ctx context.Context, guest string, w fleet.State
 			keeps = fact.Unknownf("%s: %v", name, err)
 		case fact.IsUnknown(allowed):
 			keeps = fact.Unknownf("%s: %s", name, allowed.GetReason())
-		case fact.IsNo(allowed) && p.serverIsSilent(ctx):
+		case fact.IsNo(allowed): // an older agent says no for a late answer, and the next observation shows a real fault
 			return fact.Unknown(allowed.GetReason())
 		default:
 			return allowed
 		}
 	}
 	return keeps
-}
-
-// serverIsSilent observes whether a running server does not answer. etcd cannot tell that from one that has failed.
-func (p *preflight) serverIsSilent(ctx context.Context) bool {
-	w, err := p.run.observe(ctx)
-	return err == nil && p.run.assess(w).AnySilence() != ""
 }
 
 func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, member *homelabv1.MemberRef) (*homelabv1.Fact, error) {

@@ -86,7 +86,7 @@ func (rs *Results) noteMember(ctx context.Context, guest string, l *agentv1.Lear
 	return err
 }
 
-// RecordFailure stores why verify commands have failed. Other steps are ignored.
+// RecordFailure stores why a start or verify commands have failed. Other steps are ignored.
 func (rs *Results) RecordFailure(ctx context.Context, s *homelabv1.Step, err error) error {
 	return rs.guests.write(ctx, records.Failed(s, err.Error())...)
 }

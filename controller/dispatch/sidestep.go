@@ -9,18 +9,17 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // runFor has a healthy server do a part of a guest's join. It completes req, and tries the servers in turn. It returns an
-// UnknownError if none answers, and ErrUnsupported if all their agents are too old.
+// unknown error if none answers, and ErrUnsupported if all their agents are too old.
 func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
 	var last error
 	for _, server := range sv.healthy("") {
 		err := sv.runThrough(ctx, server, join, req, sv.run.emit)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):
-			last = remediation.Worded(UnknownError(err.Error()), remediation.In(err))
+			last = errdefs.Unknownf("%v", err)
 		case !errors.Is(err, errdefs.ErrUnsupported):
 			return err
 		case last == nil:
@@ -30,7 +29,7 @@ func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv
 
 	if last == nil {
 		sv.refresh(ctx)
-		return UnknownError("no server is healthy")
+		return errdefs.Unknownf("no server is healthy")
 	}
 	return last
 }

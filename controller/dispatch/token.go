@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/records"
@@ -15,18 +14,16 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; %v", remediation.K3sStatus.See())
 
 // tokens reads the cluster's join token from its servers.
 type tokens struct {
-	run           *run
-	guests        *guestRecords
-	progress      *progress
-	servers       *servers
-	poll, timeout time.Duration
+	run      *run
+	guests   *guestRecords
+	progress *progress
+	servers  *servers
 }
 
 // optionalFor reports whether a guest can start k3s without a token, because it is a member that still has its data.
@@ -34,22 +31,17 @@ func (t *tokens) optionalFor(guest string) bool {
 	return t.guests.get(guest).Lifecycle().Membership == records.Member && !t.progress.created.get(guest) && !t.run.Recreates(guest)
 }
 
-// await reads the token for a joining guest. It retries until the timeout, because the agent on a server's host may
-// be restarting.
-func (t *tokens) await(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
-	now := t.run.fleet.Now
-	until := now().Add(t.timeout)
-	for {
-		token, server, err := t.read(ctx, joining)
-		if errors.Is(err, errNoServer) && !t.optionalFor(joining) {
-			t.servers.refresh(ctx)
-			token, server, err = t.read(ctx, joining)
-		}
-		retries := errors.Is(err, errdefs.ErrUnavailable) && !t.optionalFor(joining) && !now().After(until)
-		if !retries || !sleep.For(ctx, t.poll) {
-			return token, server, err
-		}
+// readFor reads the token for a joining guest. The result is unknown while no server answers.
+func (t *tokens) readFor(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
+	token, server, err := t.read(ctx, joining)
+	if errors.Is(err, errNoServer) && !t.optionalFor(joining) {
+		t.servers.refresh(ctx)
+		token, server, err = t.read(ctx, joining)
 	}
+	if errors.Is(err, errdefs.ErrUnavailable) {
+		err = errdefs.Unknownf("%w", err)
+	}
+	return token, server, err
 }
 
 // read returns the token of the first healthy server that has it, else that of the Spec's existing cluster. It does

@@ -16,11 +16,10 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
-	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Workloads keeps the record of the workloads whose pods a run ends. Its methods return an UnknownError if the pods cannot be
+// Workloads keeps the record of the workloads whose pods a run ends. Its methods return an unknown error if the pods cannot be
 // read, and ErrUnsupported if the agents are too old for that.
 type Workloads struct {
 	run          *run
@@ -123,7 +122,7 @@ func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages 
 	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthy(""), outages, moved.Messages())
 	if errors.Is(err, errdefs.ErrUnavailable) {
 		ws.servers.refresh(ctx)
-		return nil, remediation.Worded(UnknownError("the state of the workloads is unknown: "+err.Error()), remediation.In(err))
+		return nil, errdefs.Unknownf("the state of the workloads is unknown: %v", err)
 	}
 	return resp, err
 }

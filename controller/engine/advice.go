@@ -33,7 +33,7 @@ func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
 			check := "check that " + s.GetHost() + " is online and can reach that address (DNS server, gateway, and HTTPS_PROXY in the environment of hl-agent)"
 			return remediation.Textf("%v\n  %v", text, remediation.Manual(check).FollowedBy(retry))
 		}
-		return advise(remediation.Status.To("to see what is unreachable"), "wait until it is reachable")
+		return advise(remediation.Status.To("to see what is unavailable"), "wait until it is available")
 	case errdefs.ErrBusy:
 		return advise(remediation.Status.To("to see what is running"), "wait for it to finish")
 	case "":

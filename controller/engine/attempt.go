@@ -1,12 +1,11 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/store"
@@ -16,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/tracing"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 var errAbandoned = errors.New("cancelled, because the run was interrupted")
@@ -24,19 +24,54 @@ var errAbandoned = errors.New("cancelled, because the run was interrupted")
 // broken agent from blocking the run.
 func callTimeout(req *agentv1.RunRequest) time.Duration { return action.Deadline(req) + 5*time.Minute }
 
-// sendWithRetries sends a step until it has a final result.
-func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (*agentv1.StepResult, outcome) {
-	for n := 1; ; n++ {
-		if result, v, again := r.attempt(s, span, n); !again {
-			return result, v
+// sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts, and an
+// unknown result at least Timing.Answer.
+func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (result *agentv1.StepResult, v outcome) {
+	var unknownSince time.Time
+	attempts := 0
+	reported := ""
+
+	// If the run stops between two attempts, the last failure stands.
+	_, _ = r.poller.until(wait.Forever, func() bool {
+		var mayRepeat bool
+		result, v, mayRepeat = r.attempt(s, span, attempts > 0)
+		attempts++
+		if !mayRepeat {
+			return true
 		}
-	}
+
+		if !isUnanswered(s, v.err) {
+			again := r.dispatch.ShouldRetry(s, attempts)
+			if again {
+				r.reportProgress(s, "trying again after: "+remediation.TextOf(v.err).Fact())
+			}
+			return !again
+		}
+
+		unknownSince = cmp.Or(unknownSince, time.Now())
+		if time.Since(unknownSince) >= r.timing.Answer {
+			v.err = r.poller.giveUp(v.err)
+			return true
+		}
+		r.poller.reportWait(s, &reported, v.err)
+		return false
+	})
+	return result, v
 }
 
-// attempt sends a step for the nth time, and reports whether to send it again. After a broken call, it observes the
+// isUnanswered reports whether a step has failed for lack of an answer. kubectl and older agents do not tell that from other failures.
+func isUnanswered(s *homelabv1.Step, err error) bool {
+	return errdefs.IsUnknown(err) || (s.GetThrough() != "" && errors.Is(err, errdefs.ErrUnavailable))
+}
+
+func (r *run) reportProgress(s *homelabv1.Step, text string) {
+	r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: text})
+}
+
+// attempt sends a step, and reports whether it may be sent again. After a broken call, it observes the
 // host to learn what happened. It sends nothing once the run lock is lost: another run may have started, and an
 // agent that has not heard of that run yet would accept the step.
-func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agentv1.StepResult, v outcome, again bool) {
+func (r *run) attempt(s *homelabv1.Step, span tracing.Span, repeats bool) (result *agentv1.StepResult, v outcome, mayRepeat bool) {
 	ctx, abandon := context.WithCancelCause(span.In(r.life))
 	defer abandon(nil)
 	select {
@@ -57,7 +92,10 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		return nil, outcome{err: err}, false // nothing was sent, so there is nothing to observe
 	}
 
+	req.Repeats = repeats
+	mutated := false
 	result, err = r.call(ctx, s, req, func(e *homelabv1.Event) {
+		mutated = mutated || e.GetCall().GetMutating()
 		if e.GetOnlyWaits() {
 			go func() {
 				select {
@@ -69,6 +107,10 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		}
 		r.forwardEvent(e)
 	})
+	sawAllCalls := errdefs.IsUnknown(err) || errors.Is(err, errdefs.ErrRefused) // only the agent itself says that
+	if mutated || !sawAllCalls {
+		r.progress.count(func(*homelabv1.Summary) { r.progress.mayHaveRun[s] = true })
+	}
 	if err != nil {
 		r.dispatch.Fetches.AttemptFailed(ctx, s, err)
 	}
@@ -79,28 +121,13 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 	case ctx.Err() != nil:
 		return nil, outcome{err: context.Cause(ctx)}, false
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, outcome{err: err}, false // a timeout is not retried
+		return nil, outcome{err: err}, false // the step has used up its own time
 	case !errors.Is(err, errdefs.ErrBusy) && !errors.Is(err, errdefs.ErrUnavailable):
 		return nil, outcome{err: err}, false
 	}
 
-	if v := r.awaitHost(ctx, s, err); v.err != nil {
-		return nil, v, false
-	}
-	select {
-	case <-r.stopped: // the run was interrupted, and a retry would start the step again
-		return nil, outcome{err: err}, false
-	default:
-	}
-	if !r.dispatch.ShouldRetry(s, n) {
-		return nil, outcome{err: err}, false
-	}
-
-	if err := r.poller.awaitAnswer(s, func() error { return r.dispatch.MayRepeat(ctx, s) }); err != nil {
-		return nil, outcome{err: err}, false
-	}
-	r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "trying again after: " + remediation.TextOf(err).Fact()})
-	return nil, outcome{}, true
+	v, mayRepeat = r.awaitHost(ctx, s, err)
+	return nil, v, mayRepeat
 }
 
 func (r *run) call(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
@@ -130,46 +157,43 @@ func (r *run) forwardEvent(e *homelabv1.Event) {
 	}
 }
 
-// awaitHost waits until a step may be sent again: its host answers, and runs no step for the guest. A host that
-// does not come back counts as down.
-func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) outcome {
-	hostGone := time.NewTimer(r.timing.HostGone)
-	overall := time.NewTimer(r.timing.StepsInFlight)
-	defer hostGone.Stop()
-	defer overall.Stop()
-	tick := time.NewTimer(r.timing.Poll)
-	defer tick.Stop()
-
-	reported := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return outcome{err: context.Cause(ctx)}
-		case <-overall.C:
-			return outcome{err: cause}
-		case <-hostGone.C:
-			text := fmt.Sprintf("host %s became unreachable during the run", s.GetHost())
-			return outcome{err: errdefs.Errorf(errdefs.ErrUnavailable, "%s: %w", text, cause), hostDown: text}
-		case <-tick.C:
+// awaitHost waits until a step that has failed with cause may be sent again: its host answers, and runs no step for the guest.
+// A host that stays silent counts as down.
+func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v outcome, isIdle bool) {
+	host := s.GetHost()
+	var seen fleet.HostState
+	observe := func() error {
+		seen = r.fleet.Observer.Observe(ctx, []fleet.Target{r.target(host)})[host]
+		if !fleet.Answers(seen) {
+			return errdefs.Unknownf("%s", fleet.HostSilence(host))
 		}
-
-		seen := r.fleet.Observer.Observe(ctx, []fleet.Target{r.target(s.GetHost())})[s.GetHost()]
-		if fleet.Answers(seen) {
-			hostGone.Reset(r.timing.HostGone)
-			busy := blockingStep(seen.Observation, s)
-			if busy == nil {
-				return outcome{}
-			}
-			if text := waitingFor(busy); text != reported {
-				reported = text
-				r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: text})
-			}
-		} else if reported == "" {
-			reported = "waiting for the host agent to respond"
-			r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: reported, Limit: durationpb.New(r.timing.HostGone)})
-		}
-		tick.Reset(r.timing.Poll)
+		return nil
 	}
+
+	var silence error
+	reported := ""
+	isIdle = wait.Until(ctx, r.timing.Poll, r.timing.StepsInFlight, func() bool {
+		silence = r.poller.awaitAnswer(s, observe)
+		busy := blockingStep(seen.Observation, s)
+		if silence != nil || busy == nil {
+			return true
+		}
+
+		if text := waitingFor(busy); text != reported {
+			reported = text
+			r.reportProgress(s, text)
+		}
+		return false
+	})
+
+	switch {
+	case ctx.Err() != nil:
+		return outcome{err: context.Cause(ctx)}, false
+	case silence != nil:
+		text := fmt.Sprintf("host %s became unreachable during the run", host)
+		return outcome{err: errdefs.Unknownf("%s: %w", text, cause), hostDown: text}, false
+	}
+	return outcome{err: cause}, isIdle
 }
 
 // blockingStep returns the step in flight on a host that s must wait for, or nil.

@@ -37,7 +37,7 @@ func TestNothingIsSentOnceTheRunLockIsLost(t *testing.T) {
 	t.Parallel()
 	e, lock := locked(t)
 	lock.Unlock()
-	r := &run{fleet: e.fleet, life: t.Context(), lock: lock}
+	r := &run{fleet: e.fleet, life: t.Context(), lock: lock, poller: &poller{}}
 	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}, tracing.Span{}); !errors.Is(o.err, store.ErrLockLost) {
 		t.Errorf("sendWithRetries = %v, want %v", o.err, store.ErrLockLost)
 	}

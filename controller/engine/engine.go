@@ -75,6 +75,8 @@ type GoalTracker interface {
 	Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (remark string, err error)
 	// Advance returns the stage that follows a run which was not interrupted, or nil.
 	Advance(Result) *request.Stage
+	// Cancel returns the stage that follows a run which its caller has cancelled, or nil.
+	Cancel(request.Stage) *request.Stage
 	// IsStored reports whether the request would go on after a restart.
 	IsStored() bool
 	// IsCancelled reports whether a pause has ended the request. That pause may be over.
@@ -93,7 +95,7 @@ type Result struct {
 }
 
 // Run plans a stage, and runs the plan if it is confirmed. It returns the stage that follows, or nil. When ctx ends, no new step
-// starts, and Run returns after the running steps.
+// of the plan starts. Run returns after the running steps, and after it has started again what they had stopped.
 func (e *Engine) Run(ctx context.Context, s Session, stage request.Stage) (*request.Stage, error) {
 	sr := e.newStageRun(s, &stage)
 	sr.span = tracing.From(ctx).Child("run", "by", stage.By)

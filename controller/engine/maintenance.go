@@ -184,7 +184,7 @@ func (mr *maintenanceRecords) storeMissed(w fleet.State, p *homelabv1.Plan) erro
 	planned := installsIn(p)
 	reasons := whyLeftOut(p)
 	for _, name := range op.On() {
-		hadItsTurn := w.Guests[name].Lifecycle().Stop.OnPurpose() && slices.Contains(w.Drained[op.Host].Guests, name)
+		hadItsTurn := w.Guests[name].Lifecycle().Stop.IsRecorded() && slices.Contains(w.Drained[op.Host].Guests, name)
 		if inspected.Unconfirmed[name] || planned[name] || hadItsTurn || assess.HasAllUpdates(inspected.Guests[name]) {
 			continue
 		}
@@ -273,10 +273,23 @@ func (mr *maintenanceRecords) storeStepSuccess(s *homelabv1.Step) error {
 		return mr.change(machine, (*records.Maintenance).EndInstall)
 	case a == homelabv1.Action_ACTION_BOOT && s.GetIfRebootNeeded():
 		return mr.checkRuns(machine)
+	case mr.isLastCheck(s): // a later observation may find the cluster down, and could not tell that the guest has worked
+		return mr.change(machine, func(m *records.Maintenance) {
+			*m = m.Observe(records.MachineObservation{Works: true, System: m.System}, mr.now())
+		})
 	case action.VariantOf(s).Renames():
 		return mr.table.Rename(mr.life, mr.lock, records.GuestMachine(s.GetWas()), machine)
 	}
 	return nil
+}
+
+// isLastCheck reports whether a step of an update shows that its guest works.
+func (mr *maintenanceRecords) isLastCheck(s *homelabv1.Step) bool {
+	last := homelabv1.Action_ACTION_SOAK
+	if g := mr.req.Spec.Guests[s.GetGuest()]; g != nil && len(g.Verify) > 0 {
+		last = homelabv1.Action_ACTION_VERIFY
+	}
+	return mr.req.Is(assess.OpUpdate) && s.GetAction() == last
 }
 
 // storeAwaited forgets the VMs and containers that a person does without, and notes those of a host that the plan drains.

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
@@ -11,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // end stores how the run has left its machines, and returns whether it is still complete. After a host's reboot, it is
@@ -96,25 +95,24 @@ func (mr *maintenanceRecords) checkRuns(machine records.Machine) error {
 }
 
 // readPackages inspects a machine, and asks again for Timing.Answer.
-func (mr *maintenanceRecords) readPackages(machine records.Machine) (*homelabv1.Packages, error) {
+func (mr *maintenanceRecords) readPackages(machine records.Machine) (pk *homelabv1.Packages, err error) {
 	name := machine.Name()
 	ask := fleet.Machines{Guests: []string{name}}
 	if machine.IsHost() {
 		ask = fleet.Machines{Hosts: []string{name}, HostPackages: true}
 	}
 
-	until := time.Now().Add(mr.timing.Answer)
-	for {
-		found, err := mr.fleet.Inspect(mr.life, ask)
-		pk := cmp.Or(found.Guests[name], found.Hosts[name].GetPackages())
-		if err != nil || pk.GetManager() != "" {
-			return pk, err
-		}
-		if time.Now().After(until) || !sleep.For(mr.life, mr.timing.Poll) {
-			why := cmp.Or(pk.GetKnown().GetReason(), "the host agent does not respond")
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "cannot check whether the update is active: %s", why)
-		}
+	answered := wait.Until(mr.life, mr.timing.Poll, mr.timing.Answer, func() bool {
+		var found assess.Inspection
+		found, err = mr.fleet.Inspect(mr.life, ask)
+		pk = cmp.Or(found.Guests[name], found.Hosts[name].GetPackages())
+		return err != nil || pk.GetManager() != ""
+	})
+	if !answered {
+		why := cmp.Or(pk.GetKnown().GetReason(), "the host agent does not respond")
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "cannot check whether the update is active: %s", why)
 	}
+	return pk, err
 }
 
 // forgetDeleted drops the maintenance records of deleted machines. A record that blocks package versions stays until a run lifts the block.

@@ -23,18 +23,19 @@ type progress struct {
 	sum        homelabv1.Summary
 	succeeded  []*homelabv1.Step
 	failed     []*homelabv1.Step
-	needless   int               // the steps that were left out, because their guests do not restart
-	reboots    map[string]bool   // by guest: its install has said that it needs a reboot
-	deferred   map[string]string // by guest: why a window leaves its restart for the next one
-	leftUndone string            // why the first step that failed did, or else why the first was skipped
-	abandoned  []string          // for people: what continues on the hosts after an interruption
+	mayHaveRun map[*homelabv1.Step]bool // the steps that were sent, unless the agent is known to have changed nothing
+	needless   int                      // the steps that were left out, because their guests do not restart
+	reboots    map[string]bool          // by guest: its install has said that it needs a reboot
+	deferred   map[string]string        // by guest: why a window leaves its restart for the next one
+	leftUndone string                   // why the first step that failed did, or else why the first was skipped
+	abandoned  []string                 // for people: what continues on the hosts after an interruption
 
 	mayStayOn   bool            // the host's installation may call its reboot off
 	calledOffBy *homelabv1.Step // that step, if it has
 }
 
 func newProgress() *progress {
-	return &progress{deferred: map[string]string{}, reboots: map[string]bool{}}
+	return &progress{deferred: map[string]string{}, reboots: map[string]bool{}, mayHaveRun: map[*homelabv1.Step]bool{}}
 }
 
 // count changes the summary, with mu held.

@@ -234,12 +234,17 @@ func (pl *planning) rolls() bool {
 	return op.Maintenance != nil || op.Is(assess.OpDrain, assess.OpUpgrade, assess.OpRecreateOutdated)
 }
 
-// silenceBehind returns the silence of the cluster because of which p may lack steps, or "" if the run does not wait for one.
+// silenceBehind returns the silence because of which p may lack steps, or "" if the run does not wait for one.
 func (pl *planning) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 	changed := pl.req.Digest != "" && pl.req.Digest != p.GetDigest()
 	lostItsSteps := changed && len(p.GetSteps()) == 0 && !pl.req.Unattended
-	switch {
-	case w.Paused != "", !pl.rolls() && !lostItsSteps:
+	mayLackSteps := changed || (pl.req.IsLater() && len(goal.BlockedGuests(p)) > 0)
+	switch stalled := w.SilenceSince(pl.req.Patience.Seen); {
+	case w.Paused != "":
+		return ""
+	case stalled != "" && mayLackSteps:
+		return stalled
+	case !pl.rolls() && !lostItsSteps:
 		return ""
 	case len(goal.BlockedGuests(p)) > 0:
 		return pl.fleet.Assess(pl.req.Spec, w).AnySilence()

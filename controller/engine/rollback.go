@@ -32,7 +32,7 @@ type cordonTracker interface {
 }
 
 // undoDrains undoes the preparations of a run that did not fully succeed: the cordons of its drains, and the record
-// of a drained host on which no guest was stopped. After an interrupted run, the next run does that or continues.
+// of a drained host on which no guest was stopped.
 func (rb *rollback) undoDrains(w fleet.State, p *homelabv1.Plan) {
 	if drain := p.GetDrain(); drain != nil {
 		_, before := w.Drained[drain.GetHost()]
@@ -41,9 +41,6 @@ func (rb *rollback) undoDrains(w fleet.State, p *homelabv1.Plan) {
 			return
 		}
 		if before || rb.progress.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
-			if reboots && rb.pauseReason() != "" { // otherwise a further stage starts the guests
-				rb.progress.warnf("", "%s was not rebooted, and is still drained\n%v", drain.GetHost(), remediation.Undrain.To("to start its guests", drain.GetHost()))
-			}
 			return // the end of the drain lifts the cordons
 		}
 		rb.leaveDrain(w, drain.GetHost())
@@ -70,7 +67,7 @@ func (rb *rollback) end(w fleet.State, lastStage bool) {
 	if rb.progress.flawless() {
 		rb.leaveDrain(w, host)
 	}
-	if lastStage {
+	if lastStage && !rb.op.Maintenance.Preliminary {
 		rb.progress.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		rb.progress.warnf("", "%s was not rebooted\n%v", host, remediation.Status.To("to see what is left to do"))
 	}

@@ -68,7 +68,7 @@ func TestRollbackUndoesADrainOnlyWhileTheGuestsRun(t *testing.T) {
 		"drained before":     {before: map[string]records.Drain{"pve1": {}}, drained: true, cordoned: true},
 		"deleted Node":       {succeeded: leave, cordoned: true},
 		"pause":              {paused: "paused", cordoned: true},
-		"pause after a stop": {succeeded: stop, paused: "paused", drained: true, cordoned: true, warnings: 1},
+		"pause after a stop": {succeeded: stop, paused: "paused", drained: true, cordoned: true},
 		"failed uncordon":    {sendErr: errdefs.ErrUnavailable, cordoned: true, warnings: 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -139,16 +139,16 @@ func (r *run) stepFailed(s *homelabv1.Step, v outcome, lasted time.Duration) {
 	phase := action.Of(s.GetAction()).Phase
 	if errors.Is(v.err, store.ErrLockLost) {
 		r.fleet.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
-	} else if v.hostDown != "" {
+	} else if errdefs.IsUnknown(v.err) {
 		// Nobody has seen k3s stop in the guest, so its learner may be promoted at any moment. The next join
 		// removes the learner after it has seen that k3s does not run.
 		r.fleet.Log.Info("the next run checks what the step left", "step", s.GetId())
 	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
-		r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + remediation.TextOf(err).Fact()})
+		r.reportProgress(s, "the etcd member of the failed join is not removed yet: "+remediation.TextOf(err).Fact())
 	}
 
 	r.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
-	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) {
+	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) || s.GetAction() == homelabv1.Action_ACTION_START {
 		if err := r.dispatch.Results.RecordFailure(r.life, s, remediation.ForSpec(v.err, r.specName)); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)
 		}
@@ -179,7 +179,7 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 		}
 	}
 	d := dispatch.New(dispatch.Config{
-		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: r.fence, Emit: emit, Stopped: r.stopped, Poll: r.timing.Poll, HostTimeout: r.timing.HostGone,
+		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: r.fence, Emit: emit, Stopped: r.stopped, Poll: r.timing.Poll, HostTimeout: r.timing.ReleaseHost,
 	})
 	defer d.Release.Close()
 

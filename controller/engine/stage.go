@@ -24,8 +24,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
-	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/sys/tracing"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // stageRun takes one stage from its plan to its summary. It decides the order in which its parts work.
@@ -56,6 +56,8 @@ type stageRun struct {
 	workloads   *workloadGuard
 	rollback    *rollback
 	run         *run
+
+	down []outage // what restoreService could not bring back
 }
 
 // execute plans, and runs the plan if it is confirmed. It returns the stage that follows, or nil.
@@ -71,7 +73,8 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	}
 
 	if sr.req.Number > 1 && !sr.req.Resumed {
-		if err := sr.planner.Inspect(ctx, &sr.req.Request, sr.timing.Poll, sr.timing.HostGone); err != nil {
+		sr.req.Patience.Report = sr.timing.Patience(sr.fleet, sr.progress.emit).Report
+		if err := sr.planner.Inspect(ctx, &sr.req.Request); err != nil {
 			return nil, sr.recorder.abort(ctx, err)
 		}
 	}
@@ -123,7 +126,7 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 		before := w
 		w = sr.observeResult(w)
 		if complete {
-			w = sr.awaitAPI(ctx, p, before, w)
+			w = sr.awaitResult(ctx, p, before, w)
 		}
 		sr.specs.unchooseVersion(w)
 	}
@@ -135,8 +138,14 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 		if sr.goal.IsStored() && errors.Is(reason, ErrShutdown) {
 			reason = errGoalSuspended
 		}
-		sr.end(ctx, w, reason, nil)
-		return nil // the summary reports the interruption
+
+		var next *request.Stage
+		if MayRollBack(ctx) {
+			sr.workloads.settle(sr.life, w)
+			next = sr.goal.Cancel(*sr.req)
+		}
+		sr.end(ctx, w, reason, next) // the summary reports the interruption
+		return next
 	}
 
 	sr.workloads.settle(ctx, w)
@@ -191,11 +200,15 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	sr.progress.mayStayOn = mayStayOn(w, p)
 	sr.run.schedule(ctx, w, p)
 
-	if sr.progress.calledOffBy != nil && ctx.Err() == nil {
+	if sr.progress.calledOffBy != nil && MayRollBack(ctx) {
 		sr.dropReboot(w)
 		return
 	}
-	if ctx.Err() == nil && !sr.progress.hasDoneAll(p) {
+	if !MayRollBack(ctx) {
+		return
+	}
+	sr.restoreService(w, p)
+	if !sr.progress.hasDoneAll(p) {
 		sr.rollback.undoDrains(w, p)
 	}
 }
@@ -225,25 +238,39 @@ func (sr *stageRun) observeResult(w fleet.State) fleet.State {
 	return sr.fleet.Survey(sr.life, sr.req.Spec, stored, nil, true)
 }
 
-// awaitAPI observes until the k3s API answers, so that a short silence does not make a complete run partial. The steps
-// for a full etcd cannot wait for it, because it returns only after the last of them. w is the state after the steps of p.
-func (sr *stageRun) awaitAPI(ctx context.Context, p *homelabv1.Plan, before, w fleet.State) fleet.State {
-	limit := sr.timing.Answer
-	switch {
-	case !sr.apiSilent(w):
-		return w
-	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
-		limit = sr.timing.APIReturn
-	case sr.apiSilent(before), sr.fleet.Assess(sr.req.Spec, w).ClusterSilence() == "":
+// awaitResult observes until the hosts of the steps and the k3s API answer, so that a short silence does not make a complete run
+// partial. w is the state after the steps of p.
+func (sr *stageRun) awaitResult(ctx context.Context, p *homelabv1.Plan, before, w fleet.State) fleet.State {
+	why := sr.whyResultUnknown(p, before, w)
+	if why == "" {
 		return w
 	}
 
-	sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: "the k3s API does not respond", Limit: durationpb.New(limit)})
-	until := sr.fleet.Now().Add(limit)
-	for sr.apiSilent(w) && w.Paused == "" && sr.fleet.Now().Before(until) && sleep.For(ctx, sr.timing.Poll) {
+	sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: why, Limit: durationpb.New(sr.timing.Answer)})
+	wait.Until(ctx, sr.timing.Poll, sr.timing.Answer, func() bool {
 		w = sr.observeResult(w)
-	}
+		return sr.whyResultUnknown(p, before, w) == "" || w.Paused != ""
+	})
 	return w
+}
+
+// whyResultUnknown names what should answer after the steps of p and does not, or returns "". The steps for a full etcd cannot wait
+// for the API, because it returns only after the last of them.
+func (sr *stageRun) whyResultUnknown(p *homelabv1.Plan, before, w fleet.State) string {
+	for _, s := range p.GetSteps() {
+		if host := s.GetHost(); !fleet.Answers(w.Hosts[host]) && host != p.GetDrain().GetHost() {
+			return fleet.HostSilence(host)
+		}
+	}
+
+	switch {
+	case !sr.apiSilent(w):
+		return ""
+	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
+	case sr.apiSilent(before), cmp.Or(sr.fleet.Assess(sr.req.Spec, w).ClusterSilence(), w.SilenceSince(before.Hosts)) == "":
+		return ""
+	}
+	return "the k3s API does not respond"
 }
 
 // apiSilent reports whether the k3s API does not answer, although a cluster is recorded and one of its servers runs
@@ -272,6 +299,11 @@ func (sr *stageRun) apiSilent(w fleet.State) bool {
 	})
 }
 
+// MayRollBack reports whether a run may still change something: it goes on, or only its caller has cancelled it.
+func MayRollBack(ctx context.Context) bool {
+	return ctx.Err() == nil || errors.Is(stopReason(ctx), dispatch.ErrCancelled)
+}
+
 // stopReason returns why the context of a run has ended. Without another cause, the caller has cancelled it.
 func stopReason(ctx context.Context) error {
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, context.DeadlineExceeded) {
@@ -282,12 +314,16 @@ func stopReason(ctx context.Context) error {
 
 // end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
 func (sr *stageRun) end(ctx context.Context, w fleet.State, interrupted error, next *request.Stage) {
+	if next == nil && MayRollBack(ctx) {
+		sr.reportOutage(w)
+	}
+
 	sum := proto.CloneOf(&sr.progress.sum)
 	sum.MutatingCalls = sr.recorder.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(sr.fleet.Assess(sr.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
 	sum.ApiSilent = sr.apiSilent(w)
 	sum.Continues = next != nil
-	if next != nil && len(sr.req.Stages) > 0 {
+	if next != nil && next.AsGoal().IsMaintenance() {
 		sum.NextTitle = next.Options.Op.Maintenance.Title
 	}
 	sum.Took = durationpb.New(sr.fleet.Now().Sub(sr.recorder.began))

@@ -3,21 +3,24 @@ package engine
 import (
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s/workload"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // Timing holds the engine's intervals and timeouts. Tests shorten them.
 type Timing struct {
 	// Poll is the interval between two observations while a run waits.
 	Poll time.Duration
-	// HostGone is how long a host may fail to answer during a step before it counts as silent. An agent that restarts
-	// is back sooner.
-	HostGone time.Duration
+	// ReleaseHost is how long a fetch of k3s waits for a silent host. The guests can do without that fetch.
+	ReleaseHost time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
-	// APIReturn is how long a run waits for the k3s API after it has given a full etcd room.
-	APIReturn time.Duration
-	// Answer is how long a run asks again while a check answers "unknown".
+	// Answer is how long a run asks again while a host, a guest or the cluster does not answer.
 	Answer time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
 	RunLock time.Duration
@@ -40,8 +43,15 @@ type Timing struct {
 }
 
 var defaultTiming = Timing{
-	Poll: time.Second, HostGone: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
-	APIReturn: 30 * time.Second, EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
-	HostReboot: 20 * time.Minute, Answer: 2 * time.Minute,
+	Poll: time.Second, ReleaseHost: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
+	EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
+	HostReboot: 20 * time.Minute, Answer: wait.Patience,
 	PodLeast: 15 * time.Second, PodExtra: workload.ExtraTime,
+}
+
+// Patience returns what a command that begins now waits for. emit gets an event for each wait.
+func (t *Timing) Patience(f *fleet.Fleet, emit func(*homelabv1.Event)) fleet.Patience {
+	return fleet.Patience{Seen: f.Observer.All(), Poll: t.Poll, Limit: t.Answer, Report: func(why string) {
+		emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(f.Now()), Text: why, Limit: durationpb.New(t.Answer)})
+	}}
 }

@@ -1,7 +1,9 @@
 package engine
 
 import (
-	"errors"
+	"cmp"
+	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,10 +14,11 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Unknown is neither yes nor no. A run asks again for Timing.Answer: before it plans, before a step, and for its summary.
+// Unknown is neither yes nor no. A run asks again for Timing.Answer: before it plans, before and after each attempt at a step, and for its summary.
 
 // stoppedError says why a run has stopped while a step waited for an answer. The step has not failed.
 type stoppedError string
@@ -29,45 +32,68 @@ type poller struct {
 	stopped     <-chan struct{}
 	pauseReason func() string
 	progress    *progress
+	// gaveUp is true once something has stayed silent for the whole of Timing.Answer.
+	gaveUp atomic.Bool
 }
 
-// awaitAnswer repeats ask while that returns a dispatch.UnknownError. After Timing.Answer, it returns ErrUnavailable.
-func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) error {
-	var until time.Time
+// awaitAnswer repeats ask while its result is unknown, for Timing.Answer.
+func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) (err error) {
 	reported := ""
-	for {
-		err := ask()
-		if _, unknown := errors.AsType[dispatch.UnknownError](err); !unknown {
-			return err
+	answered, stopped := p.until(p.timing.Answer, func() bool {
+		err = ask()
+		if errdefs.IsUnknown(err) {
+			p.reportWait(s, &reported, err)
 		}
+		return !errdefs.IsUnknown(err)
+	})
 
-		if until.IsZero() {
-			until = time.Now().Add(p.timing.Answer)
-		}
-		if !time.Now().Before(until) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "timed out after %s: %v", human.Span(p.timing.Answer), err)
-		}
-
-		if why := human.FirstLine(remediation.TextOf(err).Fact()); why != reported {
-			reported = why
-			p.progress.report(s, &homelabv1.Event{
-				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(p.timing.Answer),
-			})
-		}
-		if err := p.nextPoll(); err != nil {
-			return err
-		}
+	if !answered && stopped == nil {
+		return p.giveUp(err)
 	}
+	return cmp.Or(stopped, err)
 }
 
-// nextPoll waits until a step may ask again. It returns an error if the run has stopped.
-func (p *poller) nextPoll() error {
+// reportWait tells the user why a step waits, unless that is what was last reported.
+func (p *poller) reportWait(s *homelabv1.Step, last *string, cause error) {
+	why := human.FirstLine(remediation.TextOf(cause).Fact())
+	if why == *last {
+		return
+	}
+	*last = why
+	p.progress.report(s, &homelabv1.Event{
+		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(p.timing.Answer),
+	})
+}
+
+// giveUp returns the error for a result that has stayed unknown.
+func (p *poller) giveUp(cause error) error {
+	p.gaveUp.Store(true)
+	return errdefs.Unknownf("timed out after %s: %v", human.Span(p.timing.Answer), cause)
+}
+
+// until is wait.Until for a step. It returns an error if the run stops first.
+func (p *poller) until(limit time.Duration, holds func() bool) (held bool, stopped error) {
+	poll := wait.Poll{Interval: func() time.Duration { return p.timing.Poll }, Limit: limit, Wake: p.stopped}
+	waited := false
+	poll.Until(context.Background(), func() bool {
+		if waited {
+			stopped = p.checkRunning()
+		}
+		waited = true
+		held = stopped == nil && holds()
+		return held || stopped != nil
+	})
+	return held, stopped
+}
+
+// checkRunning returns an error if the run has stopped.
+func (p *poller) checkRunning() error {
 	select {
 	case <-p.lockLost:
 		return store.ErrLockLost
 	case <-p.stopped:
 		return stoppedError(dispatch.ErrCancelled.Error())
-	case <-time.After(p.timing.Poll):
+	default:
 	}
 	if why := p.pauseReason(); why != "" {
 		return stoppedError(why)

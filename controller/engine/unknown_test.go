@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
@@ -24,7 +24,7 @@ func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		err := p.awaitAnswer(&homelabv1.Step{}, func() error { return dispatch.UnknownError("no answer") })
+		err := p.awaitAnswer(&homelabv1.Step{}, func() error { return errdefs.Unknownf("no answer") })
 		if _, ok := errors.AsType[stoppedError](err); !ok {
 			t.Errorf("paused: %t: awaitAnswer = %v, want a stoppedError", paused, err)
 		}

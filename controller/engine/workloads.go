@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // workloadGuard protects the workloads whose pods a run ends. It checks their budgets before a drain, and waits for them afterwards.
@@ -36,7 +38,7 @@ type workloadGuard struct {
 }
 
 // workloadTracker reads and records the workloads of a cluster; see dispatch.Workloads. Record and Check return a
-// dispatch.UnknownError while no server answers, and ErrUnsupported if the agents are too old.
+// unknown error while no server answers, and ErrUnsupported if the agents are too old.
 type workloadTracker interface {
 	NodeOf(guest string) string
 	Timeout(*homelabv1.Step) time.Duration
@@ -166,28 +168,19 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 	began := time.Now()
 	deadline := workload.NewDeadline(began, ws.Timeout(s), g.timing.PodExtra)
 	reported := ""
-	for {
-		all, err := ws.Moved(g.life)
-		if err != nil {
-			return "", err
-		}
 
-		asked := pick(all)
-		states, err := g.checkWorkloads(s, asked, deadline)
-		if errors.Is(err, errdefs.ErrUnsupported) {
-			return "did not wait for the workloads: " + err.Error(), nil
+	var asked records.Workloads
+	var states, missing []*homelabv1.WorkloadState
+	var err error
+	_, stopped := g.poller.until(wait.Forever, func() bool {
+		if asked, err = ws.Moved(g.life); err != nil {
+			return true
 		}
-		if err != nil {
-			return "", err
-		}
-
-		missing := workload.Awaited(states)
-		if len(missing) == 0 {
-			return g.reportBack(s, states), ws.Conclude(g.life, asked, states, records.NotYet)
-		}
-		if deadline.Left(time.Now()) <= 0 {
-			notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.NotBack(missing, time.Since(began)))
-			return "", errors.Join(notBack, ws.Conclude(g.life, asked, states, records.After(0, 0)))
+		asked = pick(asked)
+		states, err = g.checkWorkloads(s, asked, deadline)
+		missing = workload.Awaited(states)
+		if err != nil || len(missing) == 0 || deadline.Left(time.Now()) <= 0 {
+			return true
 		}
 
 		text := remediation.Text{Words: workload.WaitingFor(missing)}
@@ -198,10 +191,19 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 			reported = text.Words
 			g.reportMissing(s, missing, text)
 		}
-		if err := g.poller.nextPoll(); err != nil {
-			return "", err
-		}
+		return false
+	})
+
+	switch err := cmp.Or(stopped, err); {
+	case errors.Is(err, errdefs.ErrUnsupported):
+		return "did not wait for the workloads: " + err.Error(), nil
+	case err != nil:
+		return "", err
+	case len(missing) == 0:
+		return g.reportBack(s, states), ws.Conclude(g.life, asked, states, records.NotYet)
 	}
+	notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.NotBack(missing, time.Since(began)))
+	return "", errors.Join(notBack, ws.Conclude(g.life, asked, states, records.After(0, 0)))
 }
 
 // checkWorkloads asks until it has an answer. A workload that is starting extends the deadline. So does a silence, during which

@@ -16,7 +16,6 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 // inspectTimeout bounds an inspection, which may download the lists of packages. It is shorter than the wait of hlctl for a plan.
@@ -58,18 +57,6 @@ func (f *Fleet) Inspect(ctx context.Context, m Machines) (assess.Inspection, err
 	}
 	all.Wait()
 	return found, nil
-}
-
-// InspectAgain is Inspect, repeated for a limited time while one of the hosts owes its answer.
-func (f *Fleet) InspectAgain(ctx context.Context, m Machines, poll, limit time.Duration) (assess.Inspection, error) {
-	until := time.Now().Add(limit)
-	for {
-		found, err := f.Inspect(ctx, m)
-		owed := slices.ContainsFunc(m.Hosts, func(host string) bool { return f.InspectionIncomplete(host, found) })
-		if err != nil || !owed || time.Now().After(until) || !sleep.For(ctx, poll) {
-			return found, err
-		}
-	}
 }
 
 // InspectionIncomplete reports whether an inspection lacks a host whose agent is up, and new enough for it.
@@ -134,9 +121,11 @@ func (f *Fleet) inspectOn(ctx context.Context, host string, req *agentv1.Inspect
 		}
 	}
 
+	unknown := fact.Unknown(why)
+	unknown.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
 	resp := &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}
 	for _, g := range req.GetGuests() {
-		resp.Guests[g.GetIdentity().GetGuest()] = &homelabv1.Packages{Known: fact.Unknown(why)}
+		resp.Guests[g.GetIdentity().GetGuest()] = &homelabv1.Packages{Known: unknown}
 	}
 	return resp
 }

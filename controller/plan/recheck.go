@@ -6,6 +6,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
@@ -18,8 +19,12 @@ func Allowed(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now t
 }
 
 // AllowedAgain is Allowed for a step that was sent before and did not end. A busy VM does not block it, because the
-// step itself may have started that work.
+// step itself may have started that work. A stop that has taken effect only confirms that.
 func AllowedAgain(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
+	vm := records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}.VMIn(seen.Hosts[s.GetHost()].Observation)
+	if action.Of(s.GetAction()).StopsVM && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
+		return fact.Yes("")
+	}
 	if reason := recheck(want, seen, s, now); reason.Kind != homelabv1.NoteKind_NOTE_KIND_BUSY {
 		return answer(reason)
 	}

@@ -117,8 +117,11 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []remediation.Way) {
 	wake := decide.ToWake("to restart it", g)
 	recreate := remediation.Recreate.To("to recreate it", g.Name)
 
+	life := g.Record.Lifecycle()
+	leftInRun := g.Want.IsMember() && life.Stop == records.StoppedForRestart && life.Membership == records.NotMember
+
 	switch {
-	case g.Off() && g.Record.Recreating: // it may have left the cluster, and is then not started
+	case g.Off() && (g.Record.Recreating || leftInRun): // it may have left the cluster, and a start does not join it
 		ways = append(ways, remediation.Apply.To("to continue"))
 	case wake.Command == remediation.Restart:
 		ways = append(ways, remediation.Apply.To("to repair it"))
@@ -186,6 +189,9 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 	if g := st.InRecreation; outage && g != nil && st.AwaitsRestore(g) {
 		return a.toEndRecreation(g)
 	}
+	if st.Desired.GivenUpFor != "" && (outage || kind == problem.ClusterLost) {
+		kind = problem.RestoreUnfinished
+	}
 
 	switch kind {
 	case problem.ClusterDown, problem.ClusterSilent, problem.ClusterUnknown:
@@ -215,7 +221,7 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 			return a.search(nil, remediation.Restart.To("to make kube-vip announce the virtual IP again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
 		}
 	case problem.RestoreUnfinished:
-		return []remediation.Way{remediation.Restore.To("to continue it", st.UnfinishedRestore())}
+		return []remediation.Way{remediation.Restore.To("to continue the restore", st.UnfinishedRestore())}
 	case problem.SnapshotOverdue:
 		return a.search(nil, remediation.Snapshot.To("to take one now"))
 	case problem.NoCNI:
@@ -288,7 +294,7 @@ func (a *Adviser) forOutage() []remediation.Way {
 // allResting reports whether all guests were stopped on purpose.
 func allResting(st *assess.State) bool {
 	return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
-		rests := g.Situation == assess.Stopped && g.Record.Lifecycle().Stop.OnPurpose()
+		rests := g.Situation == assess.Stopped && g.Record.Lifecycle().Stop.IsRecorded()
 		return !rests && !g.Want.Standby() && g.HostInService()
 	})
 }

@@ -1,7 +1,10 @@
 package plan
 
 import (
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 )
 
 // WithoutReboot returns the parts for a host whose updates are installed, and have turned out to need no reboot. Its guests then take
@@ -20,12 +23,37 @@ func WithoutReboot(parts []Stage) (rest []Stage) {
 	return rest
 }
 
-// Rollback returns the parts that start the guests of a host again, one for each Spec. later are the parts that would have followed.
-func Rollback(host string, later []Stage) (parts []Stage) {
-	for _, part := range later {
-		if part.Op.Is(assess.OpUndrain) && part.Op.Host == host {
-			u := &assess.MaintenanceStage{Title: "Return the guests of " + host + " to service"}
-			parts = append(parts, Stage{part.Spec, &assess.Operation{Kind: assess.OpUndrain, Host: host, Maintenance: u}})
+// Rollback returns the parts that start the guests of a host again, one for each Spec. rest are the parts that are not done. With
+// awaitsReboot, the guests start only after the host has booted.
+func Rollback(host string, rest []Stage, awaitsReboot bool) (parts []Stage) {
+	for _, part := range rest {
+		if !part.Op.Is(assess.OpUndrain) || part.Op.Host != host {
+			continue
+		}
+		if !awaitsReboot {
+			part.Op = &assess.Operation{Kind: assess.OpUndrain, Host: host, Maintenance: &assess.MaintenanceStage{Title: returnTitle(host)}}
+		}
+		parts = append(parts, part)
+	}
+	return parts
+}
+
+func returnTitle(host string) string { return "Return the guests of " + host + " to service" }
+
+// preliminaryParts returns the parts that start what an interrupted update or reboot has left off. Until then, the packages of those
+// guests cannot be read, and the cluster may be unable to spare another node.
+func (b *stageBuilder) preliminaryParts() (parts []Stage) {
+	for _, st := range b.specs {
+		for _, h := range st.Fleet.Order {
+			mayReboot := st.Maintenance(records.HostMachine(h.Name)).State == records.Rebooting
+			staysDrained := h.Drained && (mayReboot || slices.Equal(b.Hosts, []string{h.Name}))
+			if st.Desired.Drained[h.Name].ForReboot && h.Obs != nil && !staysDrained {
+				parts = append(parts, b.stage(st, assess.OpUndrain, h.Name, nil, assess.MaintenanceStage{Title: returnTitle(h.Name), Preliminary: true}))
+			}
+		}
+
+		if guests := b.asked(st, (*assess.Guest).IsRestarting); len(guests) > 0 {
+			parts = append(parts, b.stage(st, assess.OpReturn, "", guests, assess.MaintenanceStage{Title: "Finish the interrupted restarts", Preliminary: true}))
 		}
 	}
 	return parts

@@ -25,6 +25,8 @@ type MaintenanceRequest struct {
 	NoRestart bool
 	// Despite names the machines whose failed updates no longer hold the others.
 	Despite []string
+	// AcceptsPreliminary is true if the caller repeats its request after a preliminary plan.
+	AcceptsPreliminary bool
 }
 
 // Stage is one run of a goal: an operation for one Spec.
@@ -41,6 +43,10 @@ type Stage struct {
 // Each part is planned when it is reached, and finds by itself what an interrupted attempt has done.
 func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
+	if first := a.preliminaryParts(); ask.AcceptsPreliminary && len(first) > 0 {
+		return first
+	}
+
 	var hosts []Stage
 	var idle []string
 	for _, host := range ask.Hosts {

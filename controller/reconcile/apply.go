@@ -12,7 +12,7 @@ import (
 
 // Apply runs the plan of a request if it is the confirmed plan, and then the later stages that the request includes.
 // It holds the run lock throughout, so no other run comes between the stages. When ctx ends, no new step starts, and
-// Apply returns after the running steps.
+// Apply returns once the guests that it had stopped are started again.
 //
 // Apply calls send with one response at a time, and not again after an error. A slow send does not delay the run.
 func (r *Reconciler) Apply(ctx context.Context, req request.Request, send func(*controllerv1.ApplyResponse) error) error {
@@ -39,18 +39,22 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	}
 	defer lock.Unlock()
 
-	ctx, stop := context.WithCancelCause(ctx)
+	// A rollback runs under locked, which the caller cannot cancel.
+	locked, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer context.AfterFunc(locked, func() { cancel(context.Cause(locked)) })()
+	defer cancel(nil)
 	defer context.AfterFunc(r.life, func() { stop(engine.ErrShutdown) })()
 	go func() {
 		select {
 		case <-lock.Lost():
 			stop(store.ErrLockLost)
-		case <-ctx.Done():
+		case <-locked.Done():
 		}
 	}()
 
-	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rollsBack: req.Options.Op.RollsBack()}
+	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootLimit: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
 	if first.Resumed {
 		if err := tracker.claim(ctx, req); err != nil {
 			return err
@@ -58,23 +62,27 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	}
 
 	session := engine.Session{Life: r.life, Lock: lock, Goal: tracker, Send: responses.Put}
-	last, err := r.runFrom(ctx, session, &first)
-	if err != nil && last.IsLater() {
-		session.Send = func(*controllerv1.ApplyResponse) {} // a summary would hide the error from the caller
-		_, rollbackErr := r.runFrom(ctx, session, tracker.rollBack(last, tracker.lastEvent(ctx, err)))
+	runFrom := func(next *request.Stage) (last request.Stage, err error) {
+		for next != nil && err == nil {
+			if tracker.rollsBack {
+				ctx = locked
+			}
+			last = *next
+			next, err = r.engine.Run(ctx, session, last)
+		}
+		return last, err
+	}
+
+	last, err := runFrom(&first)
+	if err != nil && last.IsLater() && engine.MayRollBack(ctx) {
+		if ctx.Err() == nil {
+			session.Send = func(*controllerv1.ApplyResponse) {} // a summary would hide the error from the caller
+		}
+		_, rollbackErr := runFrom(tracker.rollBack(last, tracker.lastEvent(ctx, err)))
 		if rollbackErr != nil {
 			r.fleet.Log.Warn("guests not started again", "error", rollbackErr)
 		}
 	}
 	tracker.end(ctx, first, err)
 	return err
-}
-
-// runFrom runs a stage, which may be nil, and those that follow. It returns the last stage with its error.
-func (r *Reconciler) runFrom(ctx context.Context, session engine.Session, next *request.Stage) (last request.Stage, err error) {
-	for next != nil && err == nil {
-		last = *next
-		next, err = r.engine.Run(ctx, session, last)
-	}
-	return last, err
 }

@@ -95,7 +95,7 @@ func (r *Reconciler) readyToResume(ctx context.Context, req *request.Request, w 
 		return false
 	}
 	req.AwaitUntil(r.born.Add(r.engine.Timing.HostReboot)) // the controller may have booted with that host
-	err := r.planner.Inspect(ctx, req, r.engine.Timing.Poll, r.engine.Timing.HostGone)
+	err := r.planner.Inspect(ctx, req)
 	const restsPerWork = 10
 	u.after.Store(began.Add(restsPerWork * r.fleet.Now().Sub(began)).UnixNano())
 	return err == nil

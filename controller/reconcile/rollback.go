@@ -10,49 +10,61 @@ import (
 	"github.com/homeiac/homelab/controller/request"
 )
 
-// rollBack returns the stage that starts the guests of a host again, if the goal has failed before it sent the host's reboot.
-// Otherwise it returns nil. The stage is stored, so that it survives a restart of the controller.
+// rollBack returns the stage that starts the guests of a host again, if the goal has ended before it sent the host's reboot. After
+// Ctrl-C, a reboot that was sent is awaited first. Otherwise it returns nil. The stage is stored, so that it survives a restart of the controller.
 func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.Stage {
 	op := ended.Options.Op
-	if event.Kind != goal.Fail || !op.Is(assess.OpHostTurn) || op.Reboot() == nil {
+	failed := event.Kind == goal.Fail && op.Is(assess.OpHostTurn)
+	if op.Reboot() == nil || t.rollsBack || (!failed && event.Kind != goal.Stop) {
 		return nil
 	}
 
-	mayStart, err := t.failDrain(op.Host)
+	isOurs, mayReboot, err := t.endDrain(op.Host, failed)
 	if err != nil {
 		t.fleet.Log.Warn("failure of the reboot not stored", "host", op.Host, "error", err)
 	}
-	parts := plan.Rollback(op.Host, ended.Stages)
-	if !mayStart || len(parts) == 0 {
+	mayReboot = mayReboot || op.Is(assess.OpUndrain)
+	parts := plan.Rollback(op.Host, append([]plan.Stage{{Spec: ended.Spec, Op: op}}, ended.Stages...), mayReboot)
+	if !isOurs || (failed && mayReboot) || len(parts) == 0 {
 		return nil
 	}
 
 	ended.Stages = parts
 	req, _ := ended.Next(nil)
 	next := &request.Stage{Request: req, Number: ended.Number + 1}
+	next.AwaitUntil(t.fleet.Now().Add(t.rebootLimit))
 	t.rollsBack = true
 	if !t.IsStored() {
 		return next
 	}
-	if err := errors.Join(t.keepFailure(event), t.put(t.life, *next)); err != nil {
+
+	if failed {
+		err = t.keepFailure(event)
+	}
+	if err := errors.Join(err, t.put(t.life, *next)); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
 	}
 	return next
 }
 
-// failDrain records that the reboot for which a host was drained has failed. It reports whether the guests may start again. They
-// may not if a person drained the host, or if the reboot may have reached the host.
-func (t *goalTracker) failDrain(host string) (mayStart bool, err error) {
+// Cancel returns the stage that follows a run which its caller has cancelled.
+func (t *goalTracker) Cancel(ended request.Stage) *request.Stage {
+	return t.rollBack(ended, goal.Event{Kind: goal.Stop})
+}
+
+// endDrain records whether the reboot for which a host was drained has failed. isOurs is false if the host is not drained, or if a
+// person drained it. mayReboot is true if the reboot may have reached the host.
+func (t *goalTracker) endDrain(host string, failed bool) (isOurs, mayReboot bool, err error) {
 	drains, err := t.fleet.Store.Drains.All(t.life)
 	drain := drains[host]
 	if err != nil || !drain.ForReboot {
-		return false, err
+		return false, false, err
 	}
-	drain.Failed = true
+	drain.Failed = failed
 	if err := t.fleet.Store.Drains.Put(t.life, t.lock, host, drain); err != nil {
-		return false, err
+		return false, false, err
 	}
 
 	machines, err := t.fleet.Store.Maintenance.All(t.life)
-	return err == nil && machines[records.HostMachine(host)].State != records.Rebooting, err
+	return err == nil, machines[records.HostMachine(host)].State == records.Rebooting, err
 }

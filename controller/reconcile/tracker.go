@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
@@ -17,16 +18,17 @@ import (
 
 // goalTracker follows the request that holds the run lock, and keeps its record if it is a goal.
 type goalTracker struct {
-	fleet     *fleet.Fleet
-	life      context.Context
-	nextStage func(engine.Result) *request.Stage
-	lock      *store.Lock
+	fleet       *fleet.Fleet
+	life        context.Context
+	nextStage   func(engine.Result) *request.Stage
+	lock        *store.Lock
+	rebootLimit time.Duration // Timing.HostReboot
 
 	stored  *goal.Goal     // nil if the request has no record
 	at      store.SpecID   // the Spec that has the record
 	visited []store.SpecID // the Specs of all stages so far
 	last    *engine.Result // nil until the last stage has run
-	// rollsBack is true once the goal has failed, and only starts the guests that it had stopped.
+	// rollsBack is true once the goal has failed or was cancelled, and only starts the guests that it had stopped.
 	rollsBack bool
 }
 

@@ -72,7 +72,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	return writes, nil
 }
 
-// intent notes that a step is part of a recreation, or stops the guest on purpose. If the run is interrupted, the next run
+// intent notes that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
 // then finishes the recreation, or starts the guest instead of recreating it.
 func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
 	guest := s.GetGuest()
@@ -82,6 +82,8 @@ func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
 		return []Write{Update(guest, func(rec *Guest) {
 			rec.Resting = true
 			rec.Restarting = r.StepOf(guest, homelabv1.Action_ACTION_START) != nil
+			rec.Interim = r.purpose.Reboots || r.StepOf(guest, homelabv1.Action_ACTION_DESTROY) != nil
+			rec.StartFailure = ""
 		})}
 	case recreated && !rec.Recreating && info.Disruptive:
 		return []Write{Update(guest, func(rec *Guest) {

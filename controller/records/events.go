@@ -71,11 +71,12 @@ func MarkClusterAbandoned(rec *Guest) error {
 // Healthy notes that the guest was seen healthy, which ends its repairs and pending operations. It reports whether that
 // is new.
 func (r *Guest) Healthy(now time.Time) bool {
-	if !r.ReadyAt.IsZero() && len(r.Attempts) == 0 && !r.Lifecycle().Stop.OnPurpose() && !r.Recreating {
+	if !r.ReadyAt.IsZero() && len(r.Attempts) == 0 && !r.Lifecycle().Stop.IsRecorded() && !r.Recreating && r.StartFailure == "" {
 		return false
 	}
 	r.Attempts = nil
 	r.Resting = false
+	r.StartFailure = ""
 	r.Recreating = false
 	if r.ReadyAt.IsZero() {
 		r.ReadyAt = now

@@ -53,7 +53,7 @@ func (r *Run) follows(s *homelabv1.Step, a homelabv1.Action) bool {
 	return false
 }
 
-// Failed notes why verify commands have failed. It keeps the first line, which has neither their text nor their output. It returns nil for
+// Failed notes why a start or verify commands have failed. It keeps the first line, which has no command and no output of the guest. It returns nil for
 // any other step.
 func Failed(s *homelabv1.Step, why string) []Write {
 	why = human.FirstLine(why)
@@ -63,6 +63,8 @@ func Failed(s *homelabv1.Step, why string) []Write {
 			rec.Unverified = true
 			rec.VerifyFailure = why
 		})}
+	case homelabv1.Action_ACTION_START:
+		return []Write{Update(s.GetGuest(), func(rec *Guest) { rec.StartFailure = why })}
 	case homelabv1.Action_ACTION_VERIFY_CLUSTER:
 		return []Write{Update(s.GetGuest(), func(rec *Guest) { rec.ClusterVerifyFailure = why })}
 	default:

@@ -119,10 +119,14 @@ type Guest struct {
 	Failures int `json:"failures,omitempty"`
 	// Attempts are the repairs tried since the guest was last seen healthy, oldest first.
 	Attempts []Attempt `json:"attempts,omitempty"`
-	// Resting is true if the guest was stopped on purpose, by us or as a standby, and was not seen running since.
+	// Resting is true if the guest was stopped by homelab or as a standby, and was not seen running since.
 	Resting bool `json:"resting,omitempty"`
 	// Restarting is true if the stop was part of a restart. It is valid only with Resting.
 	Restarting bool `json:"restarting,omitempty"`
+	// Interim is true if the stop only prepared a host's reboot or a deletion. It is valid only with Resting.
+	Interim bool `json:"interim,omitempty"`
+	// StartFailure is why the last start has failed, in one line.
+	StartFailure string `json:"startFailure,omitempty"`
 	// Recreating is true from the start of a recreation until the guest is healthy.
 	Recreating bool `json:"recreating,omitempty"`
 	// Deleted is true if a person had its VM deleted, and Removed if a person had it taken out of the cluster. They

@@ -1,7 +1,7 @@
 package records
 
 // Lifecycle is what the flags of a record say about its guest. Its parts are independent: a deleted guest is usually still
-// stopped on purpose, and is a member until its Node is removed.
+// stopped by homelab, and is a member until its Node is removed.
 //
 // Recreating and GivenUp are not states. They mark unfinished work and leftover data, and can accompany any state.
 type Lifecycle struct {
@@ -30,8 +30,8 @@ const (
 	StoppedForRestart
 )
 
-// OnPurpose reports whether the guest is meant to be off now.
-func (s StopState) OnPurpose() bool { return s != NotStopped }
+// IsRecorded reports whether homelab has stopped the guest, or keeps it off. Such a guest is started, and never recreated for that.
+func (s StopState) IsRecorded() bool { return s != NotStopped }
 
 // Membership says whether a guest is in the cluster.
 type Membership int
@@ -67,4 +67,9 @@ func (r Guest) Lifecycle() (l Lifecycle) {
 		l.Membership = RemovedMember
 	}
 	return l
+}
+
+// RestsOnPurpose reports whether a person has asked through homelab that the guest stays off, and not asked for a start since.
+func (r Guest) RestsOnPurpose() bool {
+	return r.Lifecycle().Stop == KeptOff && !r.Interim && r.StartFailure == ""
 }

@@ -29,8 +29,8 @@ func TestLifecycleOfStoredRecords(t *testing.T) {
 		if got != want {
 			t.Errorf("Lifecycle of %s = %+v, want %+v", stored, got, want)
 		}
-		if got.Stop.OnPurpose() != rec.Resting {
-			t.Errorf("OnPurpose of %s = %t, want %t", stored, got.Stop.OnPurpose(), rec.Resting)
+		if got.Stop.IsRecorded() != rec.Resting {
+			t.Errorf("IsRecorded of %s = %t, want %t", stored, got.Stop.IsRecorded(), rec.Resting)
 		}
 	}
 }

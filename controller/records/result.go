@@ -268,6 +268,7 @@ func (r *Guest) learn(a homelabv1.Action, l *agentv1.Learned, member bool, now t
 		ready = !member
 	case homelabv1.Action_ACTION_START:
 		r.Resting = false
+		r.StartFailure = ""
 	case homelabv1.Action_ACTION_VERIFY:
 		r.Unverified = false
 		r.VerifyFailure = ""

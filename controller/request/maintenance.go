@@ -22,7 +22,7 @@ import (
 // WithStages inspects the machines, and returns req as the first stage of an update or a reboot.
 func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.MaintenanceRequest, all []*spec.Spec) (_ Request, err error) {
 	req.Options.Op = nil
-	req.Options.Inspection, err = pl.fleet.Inspect(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true})
+	req.Options.Inspection, err = pl.fleet.InspectPatiently(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true}, req.Patience)
 	if err != nil {
 		return req, err
 	}
@@ -44,8 +44,8 @@ func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Mainten
 	return req, nil
 }
 
-// Inspect gives a later stage the inspection that it needs, if any. It asks a silent agent again until limit.
-func (pl *Planner) Inspect(ctx context.Context, req *Request, poll, limit time.Duration) (err error) {
+// Inspect gives a later stage the inspection that it needs, if any.
+func (pl *Planner) Inspect(ctx context.Context, req *Request) (err error) {
 	op := req.Options.Op
 	if !op.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
 		return nil
@@ -54,7 +54,7 @@ func (pl *Planner) Inspect(ctx context.Context, req *Request, poll, limit time.D
 	if op.Is(assess.OpHostTurn) {
 		m.Hosts = []string{op.Host}
 	}
-	req.Options.Inspection, err = pl.fleet.InspectAgain(ctx, m, poll, limit)
+	req.Options.Inspection, err = pl.fleet.InspectPatiently(ctx, m, req.Patience)
 	return err
 }
 

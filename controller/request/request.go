@@ -52,6 +52,9 @@ type Request struct {
 	// Command is nil unless a person has asked for an update or a reboot.
 	Command *goal.Command
 
+	// Patience is zero for a request that only plans, and for one that no person waits for.
+	Patience fleet.Patience
+
 	Continues  bool       // the request is a later stage, or was resumed
 	Unattended bool       // no person has asked for the run
 	Stored     *goal.Goal // the record from which the goal was resumed, or nil

@@ -32,6 +32,8 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.Look = withoutSecrets(g.Look)
 		s.Parked = g.ParkedText()
 		s.PartlySilent = assess.PartlySilent(st, g).Text
+		s.LateOnce = st.LateOnce(g)
+		s.StoppedOnPurpose = s.GetStoppedOnPurpose() || st.OffOnPurpose(g)
 		s.Outdated = st.Outdated(g).Any()
 		s.Voter = g.HoldsCluster()
 		s.OwnCordon = st.OwnCordon(g)
@@ -97,7 +99,7 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Record.Generation,
 		Role: assess.ProtoRole(g.Want), Addresses: g.VM.GetAddresses(), Policy: string(g.Policy()), Adopted: g.Adopted(),
 		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
-		StoppedOnPurpose: rec.Lifecycle().Stop.OnPurpose(), Deleted: rec.Lifecycle().VM == records.VMDeleted, Removed: rec.Removed, Recreating: rec.Recreating,
+		StoppedOnPurpose: rec.RestsOnPurpose(), Deleted: rec.Lifecycle().VM == records.VMDeleted, Removed: rec.Removed, Recreating: rec.Recreating,
 		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
 	}
 

@@ -61,11 +61,13 @@ func (f Facts) addHostMaintenance(st *assess.State) {
 		if h.GetMaintenance() == nil {
 			h.Maintenance = f.maintenance(st, records.HostMachine(name))
 		}
+		drain := st.Desired.Drained[name]
+		calledOff := drain.ForReboot && f.Run == 0 && h.GetMaintenance().GetState() != string(records.Rebooting)
 		switch m := h.GetMaintenance(); {
 		case m == nil:
 		case name == f.Maintained:
 			m.Run = f.Run
-		case st.Fleet.Hosts[name].Drained && st.Desired.Drained[name].Failed:
+		case st.Fleet.Hosts[name].Drained && (drain.Failed || calledOff):
 			m.Overdue = true // no run will bring its guests back
 		}
 	}

@@ -105,7 +105,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	}
 	resp.Dropped = unmanaged(st, st.Dropped())
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
-		g.Busy = f.Busy(g.GetName())
+		g.Busy = f.Busy(g.GetName()) || slices.Contains(st.Desired.Drained[f.Maintained].Guests, g.GetName())
 		g.Maintenance = f.maintenance(st, records.GuestMachine(g.GetName()))
 	}
 	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)

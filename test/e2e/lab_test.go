@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // options of a lab; zero values are those of most tests.
@@ -197,8 +199,8 @@ func (r result) String() string {
 	return fmt.Sprintf("%s: exit %d after %.1f s\nstdout: %s\nstderr: %s", strings.Join(r.argv, " "), r.exit, r.took.Seconds(), r.stdout, r.stderr)
 }
 
-// commandLimit is how long one command of a test may take.
-const commandLimit = 100 * time.Second
+// commandLimit is how long one command of a test may take. It includes one wait for a machine that has stopped responding.
+const commandLimit = 100*time.Second + wait.Patience
 
 // run runs one of our programs to its end.
 func run(t *testing.T, program string, args ...string) result {

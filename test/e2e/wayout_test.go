@@ -4,10 +4,10 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -246,12 +246,18 @@ func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 	l.fault("no-return", "pve1")
 	reboot := l.startRun(l.config, nil, "hosts", "reboot", "pve1")
 	l.awaitState("pve1", "silent", time.Minute)
-	if err := reboot.cmd.Process.Signal(os.Interrupt); err != nil {
+	if err := reboot.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	if a := reboot.wait(); a.exit == 0 {
 		t.Errorf("the reboot has succeeded without its host:\n%s", a)
 	}
+	l.mustSay(l.hlctl("pause"), 0)
+	l.eventually(time.Minute, "the controller stops waiting for the host", func() (bool, string) {
+		r := l.hlctl("runs")
+		return !strings.Contains(r.stdout, "running"), r.String()
+	})
+	l.mustSay(l.hlctl("resume"), 0)
 	l.awaitRoot("host-drained:pve1")
 	l.fault("host-on", "pve1")
 	l.followStatus()

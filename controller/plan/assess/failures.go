@@ -24,7 +24,7 @@ func countFailures(st *State) (f Failures) {
 		if !g.HostInService() {
 			continue
 		}
-		if offOnPurpose := g.Host.Drained || g.Want.Standby() || g.Record.Lifecycle().Stop.OnPurpose(); offOnPurpose {
+		if offOnPurpose := g.Host.Drained || g.Want.Standby() || g.Record.Lifecycle().Stop.IsRecorded(); offOnPurpose {
 			continue
 		}
 		f.Guests++

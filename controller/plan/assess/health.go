@@ -350,6 +350,9 @@ func justStarted(st *State, g *Guest) bool {
 // judgeMember judges a booted guest by its membership in the cluster.
 func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
 	doubt := PartlySilent(st, g)
+	if doubt.Blocks() && st.LateOnce(g) {
+		doubt = doubt.As(blocker.Info)
+	}
 	if !g.Want.IsMember() {
 		return Condition{Health: Healthy, Warning: doubt}
 	}

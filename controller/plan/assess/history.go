@@ -69,6 +69,10 @@ func track(st *State, g *Guest) History {
 
 	uuid := g.VM.GetUuid()
 	now, blind := sense(st, g)
+	if isLate(st, g) {
+		now = append(now, Symptom{Signal: SignalLate})
+	}
+
 	var next History
 	for _, s := range now {
 		if s.Signal == SignalSilent && (g.VM.GetLock() != "" || len(g.VM.GetTasks()) > 0) {

@@ -48,7 +48,7 @@ func hostSeen(st *State, h *inventory.Host) records.MachineObservation {
 func guestSeen(st *State, g *Guest) records.MachineObservation {
 	s := records.MachineObservation{System: g.Record.SystemGeneration(), Packages: st.Packages(g)}
 	switch {
-	case hasStep(g.Host, g.Name), g.Off() && g.Record.Lifecycle().Stop.OnPurpose():
+	case hasStep(g.Host, g.Name), g.Off() && g.Record.Lifecycle().Stop.IsRecorded():
 	case g.Condition.Health == Unhealthy:
 		stoppedAt := g.howStopped().Since
 		s.Fault = g.Condition.Reason

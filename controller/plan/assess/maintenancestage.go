@@ -25,6 +25,8 @@ type MaintenanceStage struct {
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
 	// Kernels are those that the part may remove. The confirmed plan has named them.
 	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
+	// Preliminary is true if the part only starts what an interrupted command has left off. The caller then asks again.
+	Preliminary bool `json:"preliminary,omitempty"`
 	// Reboot is nil unless the part's host reboots.
 	Reboot *Reboot `json:"reboot,omitempty"`
 }
@@ -134,4 +136,20 @@ func WhyAnotherKernel(pk *homelabv1.Packages) string {
 // RollsBack reports whether the operation starts the guests that were stopped for a reboot that did not happen.
 func (op *Operation) RollsBack() bool {
 	return op.Is(OpUndrain) && op.Maintenance != nil && op.Reboot() == nil
+}
+
+// IsPreliminary reports whether the operation comes before an update or a reboot is planned. op may be nil.
+func (op *Operation) IsPreliminary() bool {
+	return op != nil && op.Maintenance != nil && op.Maintenance.Preliminary
+}
+
+// IsRestarting reports whether a guest that has worked is stopped for a restart, or is still starting.
+func (g *Guest) IsRestarting() bool {
+	switch {
+	case g.Blocked.Blocks(), g.VM == nil, g.Want.Standby(), g.Record.ReadyAt.IsZero():
+		return false
+	case g.Situation == Stopped:
+		return g.Record.Lifecycle().Stop == records.StoppedForRestart
+	}
+	return g.Condition.Health == Booting && g.Situation != Paused
 }

@@ -29,6 +29,8 @@ const (
 	OpRestore      OperationKind = "restore"
 	// OpSnippets puts the cloud-init snippets where their VMs are. Only the controller asks for it.
 	OpSnippets OperationKind = "snippets"
+	// OpReturn starts the guests, or their k3s, that a run has left stopped. Only the controller asks for it.
+	OpReturn OperationKind = "return"
 	// OpDefrag shrinks etcd's databases, and ends the alarm NOSPACE.
 	OpDefrag OperationKind = "defrag"
 	// OpRecreateOutdated recreates all guests that wait for a new system disk, or only the named one.

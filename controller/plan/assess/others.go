@@ -30,7 +30,7 @@ func ExpectOthers(a *capacity.Account, others []OtherSpec, guests map[string]rec
 		for name, g := range other.Spec.Guests {
 			rec := guests[name]
 			h := hosts[rec.Host]
-			if h == nil || !TakesMemory(g) || rec.Lifecycle().Stop.OnPurpose() {
+			if h == nil || !TakesMemory(g) || rec.Lifecycle().Stop.IsRecorded() {
 				continue
 			}
 			if vm := h.VMs[rec.VMID]; vm != nil && vm.GetUuid() == rec.UUID && !space.Counted(vm) {

@@ -62,7 +62,7 @@ func (o *outage) addStoppedMember(g *Guest, member *homelabv1.EtcdMember) {
 // restingVoters returns the voters that were stopped on purpose, and may be started.
 func restingVoters(st *State) (names []string) {
 	for _, s := range st.Quorum.Voters {
-		if s.Situation == Stopped && s.Record.Lifecycle().Stop.OnPurpose() && !s.Want.Standby() {
+		if s.Situation == Stopped && s.Record.Lifecycle().Stop.IsRecorded() && !s.Want.Standby() {
 			names = append(names, s.Name)
 		}
 	}

@@ -42,6 +42,8 @@ const (
 	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
 	SignalDiskMissing  Signal = "disk-missing" // its VM lacks a data disk that it had
+	// SignalLate is not about health. One way into a guest has timed out, and another has answered.
+	SignalLate Signal = "late"
 	// SignalWell means that the guest was seen booted.
 	SignalWell Signal = "well"
 	// SignalVolumes is not about health. Its text lists the volumes that exist only on this guest, as
@@ -86,7 +88,11 @@ func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	add := func(s Signal, name, evidence string) { seen = append(seen, newSymptom(s, name, evidence)) }
 	switch vm.GetPower() {
 	case homelabv1.Power_POWER_STOPPED:
-		return []Symptom{g.howStopped()}, nil
+		stopped := g.howStopped()
+		if why := g.Record.StartFailure; why != "" {
+			stopped = newSymptom(SignalStopped, "stopped", "the start failed: "+why)
+		}
+		return []Symptom{stopped}, nil
 	case homelabv1.Power_POWER_PAUSED:
 		return []Symptom{howPaused(vm)}, nil
 	case homelabv1.Power_POWER_RUNNING:
@@ -252,9 +258,13 @@ const taskSlack = 3 * time.Second
 // howStopped says how and when a VM stopped, as far as that is known. It ignores a stop task from before the
 // guest was last healthy.
 func (g *Guest) howStopped() Symptom {
-	if g.Record.Lifecycle().Stop.OnPurpose() {
+	switch rec := g.Record; {
+	case rec.RestsOnPurpose():
 		return newSymptom(SignalStopped, oldtext.StoppedOnPurpose, "")
+	case rec.Lifecycle().Stop.IsRecorded():
+		return newSymptom(SignalStopped, "stopped", "a run stopped the VM, and has not started it again")
 	}
+
 	t := g.VM.GetLastStop()
 	since := g.Host.Time(t.GetEnded())
 	if since.IsZero() || since.Before(g.Record.Began) || g.healthyAfter(since.Add(taskSlack)) {
@@ -270,6 +280,16 @@ func (g *Guest) howStopped() Symptom {
 func (g *Guest) ShutDown() bool {
 	since := g.howStopped().Since
 	return g.Situation == Stopped && !since.IsZero() && g.VM.GetLastStop().GetType() == "qmshutdown"
+}
+
+// ShutDownByPerson reports whether somebody shut the VM down in Proxmox while its host kept running.
+func (st *State) ShutDownByPerson(g *Guest) bool {
+	return g.ShutDown() && !g.Record.Recreating && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), st.Now)
+}
+
+// OffOnPurpose reports whether a person has asked that a guest stays off. Every other stop is a fault.
+func (st *State) OffOnPurpose(g *Guest) bool {
+	return g.Record.RestsOnPurpose() || (g.Situation == Stopped && g.Record.StartFailure == "" && st.ShutDownByPerson(g))
 }
 
 // OffSinceBoot reports whether a VM went down with its host and has not been started since.

@@ -3,6 +3,7 @@ package assess
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
@@ -73,11 +74,30 @@ func (st *State) clusterMayAnswer() bool {
 // SurelyLost is TooFewRun, unless enough voters may run on hosts that are up, and whose agents do not answer.
 func (q *Quorum) SurelyLost() bool {
 	outOfSight := func(g *Guest) bool {
-		return g.Host != nil && g.Host.Seen.State == homelabv1.HostState_HOST_STATE_AGENT_GONE && !g.Record.Lifecycle().Stop.OnPurpose()
+		return g.Host != nil && g.Host.Seen.State == homelabv1.HostState_HOST_STATE_AGENT_GONE && !g.Record.Lifecycle().Stop.IsRecorded()
 	}
 	if !q.TooFewRun {
 		return false
 	}
 	mayHaveQuorum := slices.ContainsFunc(q.Voters, outOfSight) && q.Running(outOfSight).Holds()
 	return !mayHaveQuorum || fact.IsNo(q.st.Cluster.Etcd)
+}
+
+// lateGrace is how long after a first late answer another one counts as a fault.
+const lateGrace = 5 * time.Second
+
+// isLate reports whether QEMU, the guest agent, SSH or the API of a guest has not answered, while the guest itself has.
+func isLate(st *State, g *Guest) bool {
+	api := g.Look.GetK3S().GetNodes().GetKnown()
+	unanswered := g.VM.GetPower() == homelabv1.Power_POWER_UNSPECIFIED || (api != nil && !fact.IsYes(api) && fact.IsYes(st.Cluster.API))
+	return (unanswered && fact.IsYes(g.Look.GetBooted())) || (PartlySilent(st, g).Blocks() && !lacksGuestAgent(st, g))
+}
+
+// LateOnce reports whether a guest is late, and no later check has confirmed that. That is no reason for a warning.
+func (st *State) LateOnce(g *Guest) bool {
+	if g.VM == nil || !isLate(st, g) {
+		return false
+	}
+	checked := cmp.Or(g.Host.Time(g.Look.GetAt()), st.Now)
+	return checked.Sub(signalSince(st, g, Symptom{Signal: SignalLate})) < lateGrace
 }

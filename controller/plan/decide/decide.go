@@ -13,7 +13,7 @@
 // Each other file has the rules, operations and checks of one subject:
 //
 //   - All rules: decision, ledger, safety, gate, recovery, recheck, notes.
-//   - The life of a VM: create, adopt, power, restart, repair, move, recreate, onlyserver, undo, delete, teardown,
+//   - The life of a VM: create, adopt, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets.
 //   - k3s: cluster (creating it and giving it up), restore, join, leave, nodes, k3supdate, etcd.
@@ -49,6 +49,7 @@ type Result struct {
 var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
 	assess.OpSnippets:         placeSnippets,
+	assess.OpReturn:           returnToService,
 	assess.OpDefrag:           defragment,
 	assess.OpClearOrphans:     clearOrphans,
 	assess.OpFetchImages:      fetchImages,
@@ -101,6 +102,9 @@ func All(st *assess.State) Result {
 	guardWorkloads(p)
 	gateTurns(p)
 
+	if st.Desired.Operation.IsPreliminary() {
+		p.noteFleet(blocker.Info("an earlier command was interrupted; the remaining work is planned once these guests are back"))
+	}
 	noteNodeSettings(p)
 	warnOfDeletes(p)
 	warnOfLostFiles(p)
@@ -168,13 +172,19 @@ func operateOnGuests(p *planner, op assess.Operation) {
 	}
 
 	for _, g := range guests { // after all starts, because together they may make a quorum
-		if p.has(g, Start, Resume) {
+		if p.has(g, Start, Resume) && !p.joins(g) {
 			awaitReady(p, g)
 		}
 		if !p.acts(g) && !p.leftAlone(g) {
 			reason := blocker.Unchanged("nothing to do")
 			reason.Cause = homelabv1.Cause_CAUSE_NOTHING_TO_DO
 			p.block(g, Nothing, reason)
+		}
+	}
+
+	for _, g := range guests { // an interrupted run may have drained the node
+		if p.has(g, Start) && p.joins(g) {
+			uncordon(p, g, Uncordon)
 		}
 	}
 }

@@ -169,7 +169,7 @@ func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 	case op.Maintains(g.Host.Name) && slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name): // it is checked when it is back
 	case g.Condition.Health != assess.Healthy:
 		back := remediation.Status.To("try again when that guest is healthy; to see what is wrong")
-		if g.Off() && g.Record.Lifecycle().Stop.OnPurpose() {
+		if g.Off() && g.Record.Lifecycle().Stop.IsRecorded() {
 			back = remediation.Start.To("to start it", g.Name)
 		}
 		return blocker.Skipped(first+", but that guest is not healthy").With(back, p.Edit(key, "to continue without that check, remove %s", key))

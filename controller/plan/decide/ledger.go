@@ -252,7 +252,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 	case g.VM == nil, g.Situation == assess.Unfinished:
 		// A guest that has no record of a recreation and no holder was destroyed on purpose, or never created.
 		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished
-		disksWait := len(g.Holders) > 0 && !g.Record.Lifecycle().Stop.OnPurpose()
+		disksWait := len(g.Holders) > 0 && !g.Record.Lifecycle().Stop.IsRecorded()
 		return missing && g.Lost == nil && (g.Record.Recreating || disksWait)
 	case health == assess.Healthy, health == assess.Standby:
 		return false
@@ -281,8 +281,8 @@ func healsCordon(p *planner, g *assess.Guest) bool {
 // stoppedByPerson reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its
 // host kept running.
 func stoppedByPerson(p *planner, g *assess.Guest) bool {
-	if stop := g.Record.Lifecycle().Stop; stop.OnPurpose() {
+	if stop := g.Record.Lifecycle().Stop; stop.IsRecorded() {
 		return stop == records.KeptOff && !slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name)
 	}
-	return g.ShutDown() && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), p.Now)
+	return p.ShutDownByPerson(g)
 }

@@ -127,7 +127,8 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 // stopGuest stops a guest. It only warns of what that means for the cluster.
 func stopGuest(p *planner, g *assess.Guest) blocker.Reason {
-	if g.Situation == assess.Stopped {
+	leftOffByRun := g.Record.Lifecycle().Stop.IsRecorded() && !g.Record.RestsOnPurpose() // the step records the person's wish
+	if g.Situation == assess.Stopped && !leftOffByRun {
 		return blocker.Reason{}
 	}
 	if !g.Want.Standby() && g.Stated != nil {

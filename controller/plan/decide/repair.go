@@ -146,7 +146,7 @@ func onlyNeedsStart(p *planner, g *assess.Guest) bool {
 		return false
 	}
 	wentWithHost := g.Host.JustBooted() || p.OffSinceBoot(g)
-	return wentWithHost || g.Record.Lifecycle().Stop.OnPurpose() || neverHealthy
+	return wentWithHost || g.Record.Lifecycle().Stop.IsRecorded() || neverHealthy
 }
 
 // checkRepair returns why an unhealthy guest is not repaired, or not yet.

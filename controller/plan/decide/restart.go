@@ -90,6 +90,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	d.Restarting = r
 	d.Changes = k3s.changes
 	d.Disrupts = vm.disruption()
+	awaitRevival(p, &d)
 
 	if k3s.reason != "" {
 		d.Deletes = manifestDeletes(p, g)
@@ -173,7 +174,8 @@ func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 		p.note(g, blocker.Info("the guest does not respond, so its shutdown may take minutes; to skip the shutdown, add --force"))
 	}
 
-	if clusterDown := p.InCluster(g) && p.Quorum.TooFewRun; back == nil && !g.IsDown() && !clusterDown {
+	clusterDown := p.InCluster(g) && p.Quorum.TooFewRun && (g.HoldsCluster() || findRevivals(p) == nil)
+	if back == nil && !g.IsDown() && !clusterDown {
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
 		return blocker.Reason{}
 	}

@@ -28,7 +28,10 @@ func updateGuests(p *planner, op assess.Operation) {
 	}
 
 	guests := inUpdateOrder(p, op)
-	if finishTurn(p, guests) {
+	restarting, _ := partition(guests, func(g *assess.Guest) bool { return g.IsRestarting() && !p.LeftWithData(g) })
+	returnGuests(p, restarting)
+	if !p.idle() {
+		uncordonNodes(p)
 		p.noteFleet(blocker.Skipped("no updates are installed while guests are still starting").With(later("try again afterwards")))
 		return
 	}
@@ -73,41 +76,6 @@ func inUpdateOrder(p *planner, op assess.Operation) []*assess.Guest {
 		}
 	}
 	return append(others, servers...)
-}
-
-// finishTurn brings back the guests whose restart was interrupted, and reports whether there are any.
-func finishTurn(p *planner, guests []*assess.Guest) bool {
-	var returning []*assess.Guest
-	for _, g := range guests {
-		switch starts := g.Condition.Health == assess.Booting; {
-		case g.Blocked.Blocks(), g.VM == nil, g.Want.Standby(), g.Record.ReadyAt.IsZero():
-			continue
-		case g.Situation == assess.Stopped && g.Record.Lifecycle().Stop == records.StoppedForRestart:
-			if p.LeftWithData(g) || !attachRetained(p, g) {
-				continue
-			}
-			startIfPossible(p, g, Interrupted, "the restart was interrupted")
-			if !p.started(g) {
-				continue
-			}
-		case g.Situation == assess.StillBooting && starts:
-			if d := awaitBoot(p, g); d != nil {
-				d.Starts = true // it counts for the quorum even before it answers
-			}
-		case g.Situation != assess.Booted || !starts || !g.Want.IsMember() || checkStart(p, g).Blocks():
-			continue
-		}
-		returning = append(returning, g)
-	}
-
-	for _, g := range returning {
-		awaitReady(p, g)
-	}
-	if p.idle() {
-		return false
-	}
-	uncordonNodes(p)
-	return true
 }
 
 // installIn adds the updates of guests, and reports whether there are any.

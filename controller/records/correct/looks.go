@@ -130,10 +130,10 @@ func (g *guest) complete(vm *homelabv1.VirtualMachine) {
 func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	switch {
-	case rec.Lifecycle().Stop.OnPurpose() && vm.GetPower() == homelabv1.Power_POWER_RUNNING:
+	case rec.Lifecycle().Stop.IsRecorded() && vm.GetPower() == homelabv1.Power_POWER_RUNNING:
 		rec.Resting = false
 		g.changed = true
-	case !rec.Lifecycle().Stop.OnPurpose() && g.stated.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
+	case !rec.Lifecycle().Stop.IsRecorded() && g.stated.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
 		rec.Resting = true
 		g.changed = true
 	}

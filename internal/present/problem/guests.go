@@ -133,7 +133,11 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		p.Detail = "there is no cluster yet"
 		return p
 	case !unwell:
-		return add(GuestUnknown, "%s cannot be checked")
+		p := add(GuestUnknown, "%s cannot be checked")
+		if g.GetLateOnce() {
+			p.Severity = Info
+		}
+		return p
 	case g.GetParked() != "":
 		p := add(GuestParked, "Repair of %s is suspended")
 		ways := remediation.ForParked(name)
@@ -154,7 +158,7 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 			command += " " + addresses[0]
 		}
 		p.Fix = onHost(g.GetHost(), "to find that machine's MAC address", command)
-	case s.kind == GuestStopped && j.isStranded(g):
+	case s.kind == GuestStopped && j.isStranded(g) && g.GetStoppedOnPurpose(): // by the record of an earlier release
 		p.Detail = "the VM was not started again after the drain of " + g.GetHost()
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
@@ -276,6 +280,7 @@ func (j *judge) risks(g *controllerv1.GuestStatus) {
 	name := g.GetName()
 	k := g.GetLook().GetK3S()
 	switch api := k.GetNodes().GetKnown(); {
+	case g.GetLateOnce():
 	case g.GetPartlySilent() != "" && g.GetLook().GetInstallsGuestAgent():
 		j.addAdvised(PartlySilent, guestSubject(g), "%s has no QEMU guest agent", name).Detail = evidence(g.GetPartlySilent())
 	case g.GetPartlySilent() != "":

@@ -69,7 +69,7 @@ func LaterRecreations(p *homelabv1.Plan) string {
 func AllHealthy(n int) string {
 	switch n {
 	case 0:
-		return "The Spec has no guests"
+		return "No guest is running"
 	case 1:
 		return "The only guest is healthy"
 	}

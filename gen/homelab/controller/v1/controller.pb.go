@@ -1019,7 +1019,9 @@ func (x *StopGoalRequest) GetGoalId() string {
 type StopGoalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether this controller was working on the goal.
-	WasRunning    bool `protobuf:"varint,1,opt,name=was_running,json=wasRunning,proto3" json:"was_running,omitempty"`
+	WasRunning bool `protobuf:"varint,1,opt,name=was_running,json=wasRunning,proto3" json:"was_running,omitempty"`
+	// Whether the controller now starts again what the run has stopped, and reports that in the stream of Apply.
+	RollsBack     bool `protobuf:"varint,760,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1057,6 +1059,13 @@ func (*StopGoalResponse) Descriptor() ([]byte, []int) {
 func (x *StopGoalResponse) GetWasRunning() bool {
 	if x != nil {
 		return x.WasRunning
+	}
+	return false
+}
+
+func (x *StopGoalResponse) GetRollsBack() bool {
+	if x != nil {
+		return x.RollsBack
 	}
 	return false
 }
@@ -1272,7 +1281,9 @@ type GuestStatus struct {
 	// The node pool that the guest belongs to; empty if there is none.
 	Pool string `protobuf:"bytes,600,opt,name=pool,proto3" json:"pool,omitempty"`
 	// The first line of the reason, without the name of the symptom. Unset from older controllers.
-	Evidence      *string `protobuf:"bytes,620,opt,name=evidence,proto3,oneof" json:"evidence,omitempty"`
+	Evidence *string `protobuf:"bytes,620,opt,name=evidence,proto3,oneof" json:"evidence,omitempty"`
+	// Whether a part of the guest has not answered in time, for the first time. The next check shows whether that lasts.
+	LateOnce      bool `protobuf:"varint,760,opt,name=late_once,json=lateOnce,proto3" json:"late_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,6 +1617,13 @@ func (x *GuestStatus) GetEvidence() string {
 		return *x.Evidence
 	}
 	return ""
+}
+
+func (x *GuestStatus) GetLateOnce() bool {
+	if x != nil {
+		return x.LateOnce
+	}
+	return false
 }
 
 // OldVm is a VM that another one replaced after its host was removed.
@@ -7634,16 +7652,18 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\x12\x18\n" +
 	"\astop_id\x18\xf8\x05 \x01(\tR\x06stopId\"*\n" +
 	"\x0fStopGoalRequest\x12\x17\n" +
-	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"3\n" +
+	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"S\n" +
 	"\x10StopGoalResponse\x12\x1f\n" +
 	"\vwas_running\x18\x01 \x01(\bR\n" +
-	"wasRunning\"\xd2\x01\n" +
+	"wasRunning\x12\x1e\n" +
+	"\n" +
+	"rolls_back\x18\xf8\x05 \x01(\bR\trollsBack\"\xd2\x01\n" +
 	"\rApplyResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x125\n" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\x80\f\n" +
+	"\x04part\"\x9e\f\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7693,7 +7713,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x12:\n" +
 	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\x12\x13\n" +
 	"\x04pool\x18\xd8\x04 \x01(\tR\x04pool\x12 \n" +
-	"\bevidence\x18\xec\x04 \x01(\tH\x00R\bevidence\x88\x01\x01B\v\n" +
+	"\bevidence\x18\xec\x04 \x01(\tH\x00R\bevidence\x88\x01\x01\x12\x1c\n" +
+	"\tlate_once\x18\xf8\x05 \x01(\bR\blateOnceB\v\n" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +

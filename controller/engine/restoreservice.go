@@ -1,0 +1,86 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/wait"
+)
+
+// restoreService starts again what the steps of p have stopped, where there is a way back. The planner decides that on a new
+// observation. These steps do not count in the summary, and Ctrl-C does not stop them. before is the state of p.
+func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
+	if sr.req.Is(assess.OpDestroy) {
+		return
+	}
+	sr.down = sr.progress.findOutages(p, sr.planning.restoring != "")
+	reversible := slices.DeleteFunc(slices.Clone(sr.down), func(o outage) bool { return o.irreversible })
+	if len(reversible) == 0 || sr.pauseReason() != "" {
+		return
+	}
+
+	w, back := sr.planReturn(before, reversible)
+	inner := *sr
+	inner.req = &request.Stage{Request: request.Request{Spec: sr.req.Spec, Options: w.Request}}
+	inner.progress = newProgress()
+	inner.progress.emit = sr.progress.reportRollback
+	inner.setUpSteps(sr.life, w, back, sr.run.fence)
+	inner.run.schedule(sr.life, w, back)
+
+	stayDown := goal.BlockedGuests(back)
+	for _, s := range back.GetSteps() {
+		stayDown[s.GetGuest()] = stayDown[s.GetGuest()] || !slices.Contains(inner.progress.succeeded, s)
+	}
+	for _, o := range reversible {
+		if slices.Contains(w.Request.Op.On(), o.guest) && !stayDown[o.guest] {
+			sr.down = slices.DeleteFunc(sr.down, func(down outage) bool { return down == o })
+			sr.progress.report(o.stop, &homelabv1.Event{
+				Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO), Text: o.guest + " is back in service",
+			})
+		}
+	}
+}
+
+// planReturn plans the return of guests. It waits for what is unknown, unless the run has already waited in vain.
+func (sr *stageRun) planReturn(before fleet.State, outages []outage) (w fleet.State, p *homelabv1.Plan) {
+	limit := sr.timing.Answer
+	if sr.run.poller.gaveUp.Load() {
+		limit = 0
+	}
+	sr.progress.reportRollback(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Text: "checking what has stopped"})
+
+	wait.Until(sr.life, sr.timing.Poll, limit, func() bool {
+		w = sr.observeResult(before)
+		isQuiet := len(fleet.StepsInFlight(w.Hosts)) == 0 && w.SilenceSince(before.Hosts) == ""
+		knowsMembers := isQuiet && sr.fleet.Assess(sr.req.Spec, w).Cluster.HasQuorum()
+
+		op := &assess.Operation{Kind: assess.OpReturn}
+		for _, o := range outages {
+			if knowsMembers || !o.mayHaveLeft {
+				op.Guests = append(op.Guests, o.guest)
+			}
+		}
+		w.Request = fleet.PlanOptions{Op: op}
+		p = sr.planner.Make(sr.req.Spec, w)
+		return w.Paused != "" || (len(op.Guests) == len(outages) && goal.Obstacle(p) == "")
+	})
+	return w, p
+}
+
+// reportRollback reports the event of a step that is not in the run's plan.
+func (pr *progress) reportRollback(e *homelabv1.Event) {
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+		pr.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Guest: e.GetGuest(), Host: e.GetHost(), Text: "rolling back: " + e.GetText()})
+	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
+		pr.warnf(e.GetGuest(), "the rollback failed: %s", remediation.TextIn(e).Fact())
+	case homelabv1.EventKind_EVENT_KIND_CALL, homelabv1.EventKind_EVENT_KIND_NOTE:
+		pr.emit(e)
+	default:
+	}
+}

@@ -1,0 +1,88 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// returnToService brings back the guests that a run has stopped, or whose k3s it has stopped.
+func returnToService(p *planner, op assess.Operation) {
+	var guests []*assess.Guest
+	for _, name := range op.On() {
+		switch g := p.Guest(name); {
+		case g == nil || g.Host == nil:
+			p.noteOn(name, "", noSuchGuest(p, name))
+		case g.Blocked.Blocks() || g.VM == nil:
+			p.block(g, Start, cmp.Or(g.Blocked, noVM()))
+		case hasLeftCluster(p, g):
+			p.block(g, Start, blocker.Refused("the node is no longer in the cluster"))
+		default:
+			guests = append(guests, g)
+		}
+	}
+	returnGuests(p, guests)
+}
+
+// hasLeftCluster reports whether the cluster is seen to lack the Node or the etcd member of a guest that had joined.
+func hasLeftCluster(p *planner, g *assess.Guest) bool {
+	lacksNode := fact.IsYes(p.Cluster.API) && p.Node(g) == nil
+	lacksMember := g.Want.IsServer() && fact.IsYes(p.Cluster.Etcd) && p.EtcdMember(g) == nil
+	return p.LeftWithData(g) || (g.Record.Joined && (lacksNode || lacksMember))
+}
+
+// returnGuests starts the guests or their k3s, as far as that is needed, and waits until they are back.
+func returnGuests(p *planner, guests []*assess.Guest) {
+	for _, g := range guests {
+		switch {
+		case g.Situation == assess.Stopped:
+			if attachRetained(p, g) {
+				startIfPossible(p, g, Interrupted, "the restart was interrupted")
+			}
+		case g.Situation == assess.StillBooting:
+			if d := awaitBoot(p, g); d != nil {
+				d.Starts = true // it counts for the quorum even before it answers
+			}
+		case checkStart(p, g).Blocks():
+			p.block(g, Start, checkStart(p, g))
+		case g.Record.Joined && g.K3sDead() && !p.Desired.Operation.Is(assess.OpUpdate):
+			wake(p, g, RestartK3s, Interrupted, "the node stays in the cluster")
+		}
+	}
+
+	for _, g := range guests { // after all starts, because together they may make a quorum
+		if !p.leftAlone(g) {
+			awaitReady(p, g)
+		}
+	}
+}
+
+// findRevivals returns the decisions that bring Kubernetes back, or nil if it is up or stays down.
+func findRevivals(p *planner) (revivals []*Decision) {
+	if fact.IsYes(p.Cluster.API) || p.Quorum.Missing(p.revives).Blocks() {
+		return nil
+	}
+	for _, s := range p.servers {
+		d := p.last(s, func(d *Decision) bool { return slices.Contains([]Kind{Start, Resume, Reset, RestartK3s}, d.Kind) })
+		if d != nil && rejoinReason(p, s) != "" {
+			revivals = append(revivals, d)
+		}
+	}
+	return revivals
+}
+
+// awaitRevival makes the restart of a working worker wait until this plan has brought Kubernetes back, and drains the node then.
+func awaitRevival(p *planner, d *Decision) {
+	g := d.Guest
+	if !p.InCluster(g) || !g.Record.Joined || g.HoldsCluster() || g.IsDown() {
+		return
+	}
+	for _, revival := range findRevivals(p) {
+		revival.Rejoin = readyAgain
+		d.Needs = append(d.Needs, revival)
+		d.Restarting.DrainVia = revival.Guest
+	}
+}
