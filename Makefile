@@ -35,7 +35,7 @@ GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
 CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
-	web-assets screenshots lint lint-scripts test test-race test-long test-deps fuzz e2e e2e-system ci release-check \
+	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci release-check \
 	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
@@ -131,7 +131,7 @@ release_check = $(call named,test/release-check.txt)
 # Random tests try the same each time, so that only a change can fail them; make nightly tries others.
 test test-race test-long: export RAPID_SEED = 1
 # The compiler, the linker, the linters and the tests are faster when they collect garbage less often.
-build tools releases lint test test-race test-long fuzz: export GOGC = 400
+build tools releases lint test test-race test-long sweep fuzz: export GOGC = 400
 
 # unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
 # The timeout only ends a test that hangs: a package that starts first shares the cores with all others.
@@ -153,6 +153,11 @@ test-race: $(GOTESTSUM)
 long_packages = grep -rlE --include '*_test.go' '^func $(long:^%$$=%)\b' . | sed 's|/[^/]*$$||' | sort -u
 test-long: $(GOTESTSUM)
 	@$(call unit_tests,test-long,$(long_packages),-run '$(long)')
+
+# Each disruptive command and each handler of the agent, with one fault at each step and call in turn.
+sweep: export SWEEP = all
+sweep: $(GOTESTSUM)
+	@$(call unit_tests,sweep,go list ./agent ./controller,-count 1 -run '^TestSweep')
 
 test-deps:
 	test/deps.sh
@@ -212,7 +217,7 @@ release-check: export NO_SKIPS = 1
 release-check: test-deps build releases $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	test/deps.sh release-check
 	@$(call system_tests,release-check,-run '$(release_check)')
-	$(MAKE) --no-print-directory e2e-kubernetes RUN=
+	$(MAKE) --no-print-directory sweep e2e-kubernetes RUN=
 	deploy/packages/twice.sh dist-all
 
 # What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.

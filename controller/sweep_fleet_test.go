@@ -1,0 +1,311 @@
+package controller
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/cli"
+	"github.com/homeiac/homelab/controller/fleettest"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+const (
+	// A stall lasts for sweepStall on the fleet's clock. Each call that it holds up takes sweepTimeout of that.
+	sweepStall   = 30 * time.Second
+	sweepTimeout = 3 * time.Second
+)
+
+// sweptFleet adds to a fakeFleet what an interrupted command meets: guests boot by themselves, k3s can be disabled, etcd can
+// lose its quorum, and hosts and guests can stall. The real hlctl drives it.
+type sweptFleet struct {
+	*fakeFleet
+	c *running
+	// around carries a step out by calling do, and adds a fault.
+	around atomic.Pointer[func(s *homelabv1.Step, do func() error) error]
+
+	// The fleet's mutex guards the rest.
+	halted, servers map[*fakeVM]bool
+	layouts         map[*fakeVM]homelabv1.K3SLayout
+	results         map[string]*agentv1.StepResult // by step
+	stalled         string                         // a host agent or a guest
+	stallLeft       time.Duration
+	lostQuorum      bool
+}
+
+// newSweptFleet returns hosts with one running guest each. k3s-2 has a data disk.
+func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
+	t.Helper()
+	f := &sweptFleet{
+		fakeFleet: newFleet(t), halted: map[*fakeVM]bool{}, servers: map[*fakeVM]bool{},
+		layouts: map[*fakeVM]homelabv1.K3SLayout{}, results: map[string]*agentv1.StepResult{},
+	}
+	f.maintains = true
+	f.keeps = true
+	f.prepared = make(chan string, 1000)
+	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return sweptAgent{a, f} }
+	f.whileWaiting = func() { f.stall("") } // minutes pass
+	f.addHosts(hostNames(hosts))
+
+	f.tune = func(c *Controller) {
+		c.watcher.ObserveEvery = time.Hour
+		c.engine.Timing.Poll = time.Millisecond
+		c.engine.Timing.Answer = sweepStall + 10*time.Second
+		c.engine.Timing.PodLeast = 0
+		c.engine.Timing.EvidenceSlack = time.Minute
+		c.planner.MakePlan = f.planAndWait
+	}
+	f.c = f.up()
+	f.Write("hlctl.yaml", fmt.Appendf(nil, "current: lab\ncontexts:\n  lab: {controllers: [%q], ca: %q, cert: %q, key: %q}\n",
+		f.c.address, f.Path("ca.pem"), f.Path("admin-1.pem"), f.Path("admin-1.key")))
+
+	const second = "    vmid: 202\n"
+	f.Write("homelab.yaml", bytes.Replace(fleettest.Spec(hosts), []byte(second), []byte(second+"    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n"), 1))
+	f.mustRun("apply -f homelab.yaml --yes")
+	return f
+}
+
+// hlctl runs a command until the controller is idle, and returns its exit code and its output. The end of ctx is Ctrl-C.
+func (f *sweptFleet) hlctl(ctx context.Context, args ...string) (int, string) {
+	args = append([]string{"--config", f.Path("hlctl.yaml")}, args...)
+	if i := slices.Index(args, "homelab.yaml"); i >= 0 {
+		args[i] = f.Path("homelab.yaml")
+	}
+	out := must(os.CreateTemp(f.Dir, "out"))
+	defer out.Close()
+
+	code := cli.Main(ctx, args, out, out, out)
+	f.c.reconciler.Wait()
+	return code, "$ hlctl " + strings.Join(args[2:], " ") + "\n" + string(must(os.ReadFile(out.Name())))
+}
+
+func (f *sweptFleet) mustRun(line string) {
+	f.T.Helper()
+	if code, out := f.hlctl(f.T.Context(), strings.Fields(line)...); code != 0 {
+		f.T.Fatalf("exit code = %d, want 0\n%s", code, out)
+	}
+}
+
+// stall makes a host agent or a guest stall. The empty name ends that.
+func (f *sweptFleet) stall(name string) {
+	f.locked(func() {
+		f.stalled = name
+		f.stallLeft = sweepStall
+	})
+}
+
+// timesOut reports whether a call that needs these hosts or guests times out.
+func (f *sweptFleet) timesOut(names ...string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stalled == "" || !slices.Contains(names, f.stalled) {
+		return false
+	}
+
+	f.clock.advance(sweepTimeout)
+	f.stallLeft -= sweepTimeout
+	if f.stallLeft <= 0 {
+		f.stalled = ""
+	}
+	return true
+}
+
+// eachVM calls do with the fleet's mutex held, in the order of hosts and VMIDs.
+func (f *sweptFleet) eachVM(do func(*fakeVM)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, host := range slices.Sorted(maps.Keys(f.agents)) {
+		for _, id := range slices.Sorted(maps.Keys(f.agents[host].vms)) {
+			do(f.agents[host].vms[id])
+		}
+	}
+}
+
+// settle lets the guests and the cluster react to a step.
+func (f *sweptFleet) settle() {
+	f.eachVM(func(vm *fakeVM) {
+		vm.booted = vm.power == homelabv1.Power_POWER_RUNNING
+		works := vm.booted && !f.halted[vm]
+		if node := f.nodes[vm.k3s]; node != nil {
+			node.Ready = truth(works)
+		}
+		if member := f.members[vm.k3s]; member != nil {
+			member.Healthy = truth(works)
+			f.servers[vm] = true
+		}
+	})
+	f.locked(func() { f.lostQuorum = f.lostQuorum || !f.hasQuorum("") })
+}
+
+// hasQuorum reports whether etcd works without a guest. The fleet's mutex is held.
+func (f *sweptFleet) hasQuorum(without string) bool {
+	healthy := 0
+	for name, member := range f.members {
+		if fact.IsYes(member.GetHealthy()) && name != without {
+			healthy++
+		}
+	}
+	return healthy >= k3s.Quorum(len(f.members))
+}
+
+type sweptAgent struct {
+	*fakeAgent
+	swept *sweptFleet
+}
+
+func timedOut(f *homelabv1.Fact) *homelabv1.Fact {
+	f.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
+	return f
+}
+
+func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
+	if a.swept.timesOut(a.Name) {
+		return nil, errNoAnswer
+	}
+
+	resp, err := a.fakeAgent.Observe(ctx, req)
+	for i, look := range resp.GetObservation().GetLooks() {
+		stalls := a.swept.timesOut(look.GetIdentity().GetGuest())
+		a.f.locked(func() {
+			if vm := a.vms[look.GetIdentity().GetVmid()]; stalls {
+				resp.Observation.Looks[i] = a.f.look(&fakeVM{id: look.GetIdentity(), mute: true}, false)
+			} else if vm != nil && vm.k3s != "" {
+				a.swept.correctLook(vm, look.GetK3S())
+			}
+		})
+	}
+	return resp, err
+}
+
+// correctLook adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
+func (f *sweptFleet) correctLook(vm *fakeVM, k *homelabv1.K3SLook) {
+	k.Version = f.nodes[vm.k3s].GetVersion()
+	k.ServerData = truth(f.servers[vm])
+	if layout, adopted := f.layouts[vm]; adopted {
+		k.Installation = &homelabv1.K3SInstallation{Layout: layout, Unit: "k3s.service", Role: homelabv1.Role_ROLE_SERVER, NodeName: vm.k3s, CaHash: caOfToken}
+	}
+	if f.halted[vm] {
+		k.ServerActive = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "inactive", Cause: homelabv1.Cause_CAUSE_K3S_DEAD}
+		k.AgentActive = k.GetServerActive()
+	}
+
+	if k.GetEtcd() != nil && (f.halted[vm] || !f.hasQuorum(f.stalled)) {
+		k.Nodes = &homelabv1.NodesView{Known: fact.Unknown("no response")}
+		k.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("no response")}
+	}
+	for _, member := range k.GetEtcd().GetMembers() {
+		if k3s.EtcdMemberOf(member.GetName(), f.stalled) {
+			member.Healthy = timedOut(fact.No("the etcd member does not respond"))
+		}
+	}
+}
+
+func (a sweptAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
+	if a.swept.timesOut(a.Name) {
+		return nil, errNoAnswer
+	}
+
+	resp, err := a.fakeAgent.Inspect(ctx, req)
+	for guest := range resp.GetGuests() {
+		if a.swept.timesOut(guest) {
+			resp.Guests[guest] = &homelabv1.Packages{Known: timedOut(fact.Unknown("no response"))}
+		}
+	}
+	return resp, err
+}
+
+func (a sweptAgent) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
+	if a.swept.timesOut(a.Name, req.GetWant().GetIdentity().GetGuest()) {
+		return nil, errHostOff
+	}
+	return a.fakeAgent.Credentials(ctx, req)
+}
+
+func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
+	if req.GetStep().GetAction() == homelabv1.Action_ACTION_ADMIT {
+		return a.fakeAgent.Run(req, stream)
+	}
+
+	var result *agentv1.StepResult
+	do := func() (err error) {
+		if err = a.checkReach(req); err == nil {
+			a.f.locked(func() { result, err = a.carryOnce(req) })
+			a.swept.settle()
+		}
+		return err
+	}
+
+	var err error
+	if around := a.swept.around.Load(); around != nil {
+		err = (*around)(req.GetStep(), do)
+	} else {
+		err = do()
+	}
+	if err != nil {
+		return err
+	}
+	return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: result}})
+}
+
+// checkReach returns the error of a step that needs something which stalls.
+func (a sweptAgent) checkReach(req *agentv1.RunRequest) error {
+	f := a.swept
+	needs := []string{cmp.Or(req.GetThrough(), req.GetWant()).GetIdentity().GetGuest()}
+	f.locked(func() {
+		if req.GetThrough() != nil && f.members[f.stalled] != nil && !f.hasQuorum(f.stalled) {
+			needs = append(needs, f.stalled)
+		}
+	})
+
+	switch {
+	case f.timesOut(a.Name):
+		return errHostOff
+	case f.timesOut(needs...):
+		return errdefs.Unknownf("ssh: timeout")
+	}
+	return nil
+}
+
+// carryOnce does a step, unless an earlier attempt has. The fleet's mutex is held.
+func (a sweptAgent) carryOnce(req *agentv1.RunRequest) (result *agentv1.StepResult, err error) {
+	f := a.swept
+	s := req.GetStep()
+	key := fmt.Sprint(req.GetFence().GetRun(), s.GetId())
+	if earlier := f.results[key]; earlier != nil && req.GetRepeats() {
+		return earlier, nil
+	}
+
+	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
+	result = &agentv1.StepResult{}
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_UPDATE:
+		f.nodes[vm.k3s].Version = req.GetK3S().GetVersion()
+	case homelabv1.Action_ACTION_TAKEOVER:
+		f.layouts[vm] = homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
+	case homelabv1.Action_ACTION_RESTART:
+		f.halted[vm] = false
+	default:
+		if result, _, err = a.carry(req); err != nil {
+			return nil, err
+		}
+	}
+
+	if s.GetAction() == homelabv1.Action_ACTION_HALT || action.Of(s.GetAction()).Joins {
+		f.halted[vm] = s.GetAction() == homelabv1.Action_ACTION_HALT
+	}
+	f.results[key] = result
+	return result, nil
+}

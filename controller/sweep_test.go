@@ -1,0 +1,327 @@
+package controller
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// The sweep repeats each disruptive command with one fault at each of its steps. It finds the steps in an undisturbed run.
+// agent/sweep_test.go does the same inside the steps. make sweep runs all points, and make test a seeded sample.
+
+// sweptCommand is a command line, and the fleet on which it runs. The first three guests are servers.
+type sweptCommand struct {
+	guests  int
+	line    string
+	prepare func(*sweptFleet) // may be nil
+	// stops and takesOut name a guest that the command is meant to leave off, or out of the cluster.
+	stops, takesOut string
+}
+
+func withKernels(names ...string) func(*sweptFleet) {
+	return func(f *sweptFleet) { f.offerKernel(names...) }
+}
+
+func afterRunning(line string) func(*sweptFleet) {
+	return func(f *sweptFleet) { f.mustRun(line) }
+}
+
+func withForeignK3s(f *sweptFleet) {
+	f.eachVM(func(vm *fakeVM) { f.layouts[vm] = homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN })
+}
+
+var sweptCommands = []sweptCommand{
+	{guests: 1, line: "guests restart k3s-1"},
+	{guests: 4, line: "guests restart k3s-2 k3s-4"},
+	{guests: 3, line: "guests stop k3s-2", stops: "k3s-2"},
+	{guests: 1, line: "guests recreate k3s-1 --destroy k3s-1"},
+	{guests: 2, line: "guests recreate k3s-2"},
+	{guests: 3, line: "guests recreate k3s-2"},
+	{guests: 4, line: "guests undo k3s-4", prepare: afterRunning("guests recreate k3s-4 --yes")},
+	{guests: 4, line: "guests delete k3s-4 --destroy k3s-4", takesOut: "k3s-4"},
+	{guests: 3, line: "k3s rejoin k3s-2"},
+	{guests: 4, line: "k3s rejoin k3s-4"},
+	{guests: 3, line: "k3s remove k3s-2", takesOut: "k3s-2"},
+	{guests: 3, line: "k3s upgrade v1.35.1+k3s1"},
+	{guests: 3, line: "k3s restore snapshot-0 --confirm lab", prepare: afterRunning("k3s snapshot --yes")},
+	{guests: 3, line: "apply -f homelab.yaml --take-over lab", prepare: withForeignK3s},
+	{guests: 3, line: "hosts drain pve2", stops: "k3s-2"},
+	{guests: 1, line: "hosts reboot pve1"},
+	{guests: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")},
+	{guests: 3, line: "update --hosts", prepare: withKernels("k3s-1", "k3s-2", "pve2", "pve3")},
+}
+
+type sweepFault string
+
+// The stalls "after" a step strike the checks of the next step, or the planning of the next phase.
+const (
+	noFault          sweepFault = ""
+	agentStalls      sweepFault = "agent stalls in"
+	guestStalls      sweepFault = "guest stalls in"
+	agentStallsAfter sweepFault = "agent stalls after"
+	peerStallsAfter  sweepFault = "peer stalls after"
+	replyIsLost      sweepFault = "lost reply of"
+	callFails        sweepFault = "failure of"
+	personCancels    sweepFault = "Ctrl-C in"
+	pauseBegins      sweepFault = "pause in"
+)
+
+var sweepFaults = []sweepFault{agentStalls, guestStalls, agentStallsAfter, peerStallsAfter, replyIsLost, callFails, personCancels, pauseBegins}
+
+func (k sweepFault) endsRun() bool { return k == callFails || k == personCancels || k == pauseBegins }
+
+func TestSweepOfCommandsLeavesNothingDown(t *testing.T) {
+	t.Parallel()
+	whole := os.Getenv("SWEEP") == "all"
+	random := rand.New(rand.NewPCG(1, 1))
+	var points atomic.Int64
+	t.Cleanup(func() { t.Logf("%d points", points.Load()) })
+
+	for _, command := range sweptCommands {
+		if !whole && random.IntN(4) > 0 {
+			continue
+		}
+		sample := random.Int()
+		t.Run(fmt.Sprint(command.line, " of ", command.guests), func(t *testing.T) {
+			t.Parallel()
+			clean := runWithFault(t, command, noFault, "")
+			if clean.code != 0 || len(clean.sent) == 0 {
+				t.Fatalf("exit code = %d after %v, want 0 after some steps\n%s", clean.code, clean.sent, clean.output)
+			}
+
+			all := len(clean.sent) * len(sweepFaults)
+			for i := range all {
+				if !whole && i != sample%all {
+					continue
+				}
+				step := clean.sent[i/len(sweepFaults)]
+				fault := sweepFaults[i%len(sweepFaults)]
+				t.Run(fmt.Sprint(fault, " ", strings.ReplaceAll(step, "/", ":")), func(t *testing.T) {
+					t.Parallel()
+					points.Add(1)
+					runWithFault(t, command, fault, step).check(clean)
+				})
+			}
+		})
+	}
+}
+
+// sweptRun is a command that has met a fault.
+type sweptRun struct {
+	*sweptFleet
+	command sweptCommand
+	fault   sweepFault
+	ctrlC   func()
+
+	sent    []string // the ids of the steps, sorted
+	struck  *homelabv1.Step
+	removed bool // a step has run after which there is no way back
+	code    int
+	output  string
+	state   string
+}
+
+func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step string) *sweptRun {
+	t.Helper()
+	f := newSweptFleet(t, command.guests)
+	if command.prepare != nil {
+		command.prepare(f)
+	}
+	f.clock.advance(time.Hour)
+	f.locked(func() { f.lostQuorum = false })
+
+	ctx, ctrlC := context.WithCancel(t.Context())
+	defer ctrlC()
+	r := &sweptRun{sweptFleet: f, command: command, fault: fault, ctrlC: ctrlC}
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if r.noteSent(s, step) {
+			return r.strike(s, do)
+		}
+		return do()
+	}))
+	r.code, r.output = f.hlctl(ctx, strings.Fields(command.line+" --yes")...)
+
+	f.around.Store(nil)
+	f.stall("")
+	r.state = f.describe()
+	return r
+}
+
+// noteSent records a step, and reports whether it is the first attempt at the step with the id target.
+func (r *sweptRun) noteSent(s *homelabv1.Step, target string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sent = slices.Compact(slices.Sorted(slices.Values(append(r.sent, s.GetId()))))
+	strikes := s.GetId() == target && r.struck == nil
+	if strikes {
+		r.struck = s
+	}
+
+	switch fails := strikes && r.fault == callFails; s.GetAction() {
+	case homelabv1.Action_ACTION_LEAVE:
+		r.removed = r.removed || !fails
+	case homelabv1.Action_ACTION_HALT:
+		r.removed = r.removed || s.GetLeavesFirst() || strings.Contains(r.command.line, "restore")
+	case homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_DESTROY:
+		r.removed = true
+	case homelabv1.Action_ACTION_REBOOT:
+		r.removed = r.removed || fails // it may be under way
+	default:
+	}
+	return strikes
+}
+
+// strike carries a step out with the run's fault.
+func (r *sweptRun) strike(s *homelabv1.Step, do func() error) error {
+	switch r.fault {
+	case agentStalls:
+		r.stall(s.GetHost())
+	case guestStalls:
+		r.stall(cmp.Or(s.GetThrough(), s.GetGuest()))
+	case agentStallsAfter:
+		defer r.stall(s.GetHost())
+	case peerStallsAfter:
+		peer := fmt.Sprint("k3s-", min(r.command.guests, 3))
+		if peer == s.GetGuest() {
+			peer = "k3s-1"
+		}
+		defer r.stall(peer)
+	case replyIsLost:
+		return cmp.Or(do(), errHostOff)
+	case callFails:
+		return errors.New("exit status 255")
+	case personCancels:
+		r.ctrlC()
+		until(r.T, "the stop request", r.hasStopped)
+	case pauseBegins:
+		r.c.pauseNow(r.T, "not now")
+	case noFault:
+	}
+	return do()
+}
+
+// hasStopped reports whether hlctl has reacted to Ctrl-C.
+func (r *sweptRun) hasStopped() bool {
+	return slices.ContainsFunc(must(filepath.Glob(r.Path("out*"))), func(file string) bool {
+		out := must(os.ReadFile(file))
+		return bytes.Contains(out, []byte("Stopping.")) || bytes.Contains(out, []byte("interrupted"))
+	})
+}
+
+func (r *sweptRun) errorf(format string, args ...any) {
+	r.T.Helper()
+	r.T.Errorf("%s\n%s\n%s", fmt.Sprintf(format, args...), r.output, r.describe())
+}
+
+// check compares the run with the undisturbed one, and follows the advice if something is down.
+func (r *sweptRun) check(clean *sweptRun) {
+	switch {
+	case r.struck == nil:
+		r.errorf("the step was not sent")
+	case r.code == 0 && r.state != clean.state:
+		r.errorf("exit 0, but the work is not done; want\n%s", clean.state)
+	case r.code != 0 && !r.fault.endsRun():
+		r.errorf("the fault has changed the outcome")
+	}
+	if r.lostQuorum && !clean.lostQuorum {
+		r.errorf("etcd has lost its quorum")
+	}
+
+	stopped, _ := r.outOfService()
+	hasWayBack := !r.removed && r.fault != pauseBegins
+	if len(stopped) > 0 && hasWayBack {
+		r.errorf("guests were not started again: %v", stopped)
+	} else if len(stopped) > 0 && r.fault != callFails && !strings.Contains(r.output, "out of service: ") {
+		r.errorf("the output does not say what is down")
+	}
+
+	r.recover()
+	if !strings.Contains(r.describe(), "scsi1:of generation 1") && r.command.guests > 1 {
+		r.errorf("the data disk is lost")
+	}
+}
+
+// recover does what a user would: repeat an interrupted update, or else type the first command of doctor.
+func (r *sweptRun) recover() {
+	if r.fault == pauseBegins {
+		r.c.resumeNow(r.T, "")
+	}
+	r.clock.advance(time.Hour)
+
+	stopped, cordoned := r.outOfService()
+	advice := changingCommands(r.c.firstAdvice(r.T))
+	if len(stopped)+len(cordoned) > 0 && len(advice) == 0 {
+		r.errorf("doctor has no command, and these problems: %v", r.c.problems(r.T))
+		return
+	}
+
+	if strings.HasPrefix(r.command.line, "update") && r.fault.endsRun() && r.fault != callFails {
+		if problems := fmt.Sprint(r.c.problems(r.T)); strings.Contains(problems, "failed") {
+			r.errorf("the interruption is called a failure: %s", problems)
+		}
+		if r.typeCommand(strings.Fields(r.command.line)) != 0 || len(r.behind()) > 0 {
+			r.errorf("the same command has not finished the update")
+		}
+	} else if len(stopped)+len(cordoned) > 0 {
+		for _, way := range advice {
+			r.typeCommand(way.Argv())
+		}
+	}
+
+	if stopped, cordoned = r.outOfService(); len(stopped)+len(cordoned) > 0 {
+		r.errorf("in the end, %v are down and %v are cordoned", stopped, cordoned)
+	}
+}
+
+// typeCommand runs a command, and confirms what it asks.
+func (r *sweptRun) typeCommand(args []string) int {
+	if slices.Contains(args, "restore") {
+		args = append(args, "--confirm", "lab")
+	}
+	code, out := r.hlctl(r.T.Context(), append(args, "--yes")...)
+	r.output += out
+	return code
+}
+
+// outOfService returns the guests that are no working nodes, and those that take no pods.
+func (r *sweptRun) outOfService() (stopped, cordoned []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.command.guests {
+		name := fmt.Sprint("k3s-", i+1)
+		switch node := r.nodes[name]; {
+		case name == r.command.stops, name == r.command.takesOut && r.removed:
+		case !fact.IsYes(node.GetReady()):
+			stopped = append(stopped, name)
+		case node.GetCordoned():
+			cordoned = append(cordoned, name)
+		}
+	}
+	return stopped, cordoned
+}
+
+// describe returns all that a command may have changed.
+func (f *sweptFleet) describe() string {
+	var b strings.Builder
+	f.eachVM(func(vm *fakeVM) {
+		node := f.nodes[vm.k3s]
+		fmt.Fprintln(&b, vm.name, "generation", vm.id.GetGeneration(), vm.power, "boots", vm.system.boots, vm.disks, f.layouts[vm],
+			node.GetVersion(), "ready", fact.IsYes(node.GetReady()), "cordoned", node.GetCordoned())
+	})
+	f.locked(func() { fmt.Fprintln(&b, "members", len(f.members), "joins", f.joins, "clusters", f.inits) })
+	fmt.Fprintln(&b, "rebooted", f.rebooted(), "not updated", f.behind())
+	return b.String()
+}
