@@ -1,14 +1,17 @@
 package files
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // References holds the volumes and paths that the PVE cluster's configurations reference.
@@ -33,14 +36,13 @@ func (h *Host) references(except int32, readVM func(path string) (*parse.Config,
 
 // steadily reads the configurations of all guests. A guest can be destroyed or migrated after the list was read. A missing file
 // does not show which happened, so it starts over.
-func steadily[T any](readAll func() (T, error)) (T, error) {
-	const attempts = 5
-	for n := 1; ; n++ {
-		all, err := readAll()
-		if !errors.Is(err, fs.ErrNotExist) || n == attempts {
-			return all, err
-		}
-	}
+func steadily[T any](readAll func() (T, error)) (all T, err error) {
+	const poll, listLag = 10 * time.Millisecond, 500 * time.Millisecond
+	wait.Until(context.Background(), poll, listLag, func() bool {
+		all, err = readAll()
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+	return all, err
 }
 
 func (h *Host) readReferences(except int32, readVM func(path string) (*parse.Config, error), readContainer func(path string) (parse.Container, error)) (*References, error) {
