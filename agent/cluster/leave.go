@@ -158,7 +158,7 @@ func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, membe
 
 	m, err := openEtcd(ctx, sh)
 	if err != nil {
-		return fact.Unknown(err.Error()), nil //nolint:nilerr // the fact reports it
+		return fact.Unknown(err.Error()), nil
 	}
 	defer m.close()
 
