@@ -27,7 +27,7 @@ const (
 	// statInterval is how often the real pvestatd writes .rrd.
 	statInterval = 10 * time.Second
 	// cleanupInterval stands for qmeventd, which hears of a kvm's death at once.
-	cleanupInterval = 200 * time.Millisecond
+	cleanupInterval = 500 * time.Millisecond
 )
 
 // Machine is the rest of one host, which no agent looks after: pvestatd,

@@ -68,7 +68,7 @@ type Options struct {
 	AgentOutput int
 	// Boot and CloudInit are the simulated times of a guest's boot.
 	Boot, CloudInit time.Duration
-	// ImageBytes is the size of a new lab's image; 64 MiB when 0.
+	// ImageBytes is the size of a new lab's image; 8 MiB when 0.
 	ImageBytes int
 	// Bin is the folder of hl-agent, hl-controller and hl-lab; the running program's when empty.
 	Bin string

@@ -23,7 +23,7 @@ import (
 // Sizes of what a lab makes. The image is sparse but for its head, and the disks
 // made from it are sparse too.
 const (
-	imageBytes   = 64 << 20
+	imageBytes   = 8 << 20
 	hostMemory   = 16 << 30
 	hostCPUs     = 8
 	localBytes   = 100 << 30

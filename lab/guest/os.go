@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime/debug"
 
 	"github.com/homeiac/homelab/lab/guest/k3s"
 	"github.com/homeiac/homelab/lab/guest/qga"
@@ -17,9 +16,6 @@ import (
 // guestOS is the child process: it gets its machine, the power button and plugged disks over
 // descriptor 3 and the guest agent's channel on 4.
 func guestOS() int {
-	// Several of these run at once; little garbage is kept.
-	debug.SetGCPercent(50)
-
 	control, err := fileConn(3)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "guest:", err)

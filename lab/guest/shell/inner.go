@@ -52,6 +52,8 @@ func (r *run) call(ctx context.Context, args []string) ([]string, error) {
 	case "eval":
 		// What is declared in there counts for "command -v".
 		_, _ = r.parse("eval", strings.Join(args[1:], " ")) // the builtin reports what is wrong with it
+	case "read":
+		return readAtOnce(ctx, args), nil
 	case "pwd":
 		return append([]string{inner + "pwd"}, args[1:]...), nil
 	case "cd":

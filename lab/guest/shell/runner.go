@@ -103,29 +103,6 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 	return 2
 }
 
-// stdin gives a reader as the file that the interpreter wants. Of a reader that
-// is none, a goroutine copies into a pipe; it ends when the reader does, or at
-// its next write after done.
-func stdin(r io.Reader) (f *os.File, done func(), err error) {
-	switch r := r.(type) {
-	case *os.File:
-		return r, func() {}, nil
-	case nil:
-		f, err := os.Open(os.DevNull)
-		return f, func() { f.Close() }, err
-	default:
-		pr, pw, err := os.Pipe()
-		if err != nil {
-			return nil, nil, err
-		}
-		go func() {
-			_, _ = io.Copy(pw, r) // a broken pipe is the script's end
-			pw.Close()
-		}()
-		return pr, func() { pr.Close() }, nil
-	}
-}
-
 // Killed is the cause of a context that a signal ended.
 type Killed int
 

@@ -12,15 +12,37 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
+
+// disk is the open folder of one disk.
+type disk struct {
+	*os.Root
+	folder *os.File
+}
+
+func openDisk(dir string) (*disk, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	folder, err := root.Open(".")
+	if err != nil {
+		return nil, errors.Join(err, root.Close())
+	}
+	return &disk{root, folder}, nil
+}
+
+func (d *disk) Close() error { return errors.Join(d.folder.Close(), d.Root.Close()) }
 
 // disks are the folders that make up a guest's file system: that of its boot disk, and
 // those of disks that are mounted below it. Each path goes to the folder that it lies in.
 type disks struct {
-	boot *os.Root
+	boot *disk
 
 	mu      sync.RWMutex
-	mounted map[string]*os.Root // by path without the leading slash
+	mounted map[string]*disk // by path without the leading slash
 }
 
 // Mount shows the folder dir, which belongs to another disk, at the guest's path name. The
@@ -34,7 +56,7 @@ func (t *Tree) Mount(name, dir string) error {
 	if err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(dir)
+	root, err := openDisk(dir)
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", name, err)
 	}
@@ -92,7 +114,7 @@ func (t *Tree) Unmount(name string) error {
 	return root.Close()
 }
 
-func (d *disks) at(rel string) (*os.Root, string) {
+func (d *disks) at(rel string) (*disk, string) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	best := ""
@@ -108,7 +130,7 @@ func (d *disks) at(rel string) (*os.Root, string) {
 }
 
 // both is at of two paths, which must lie on the same disk.
-func (d *disks) both(a, b string) (*os.Root, string, string, error) {
+func (d *disks) both(a, b string) (*disk, string, string, error) {
 	r, a := d.at(a)
 	other, b := d.at(b)
 	if r != other {
@@ -128,8 +150,25 @@ func (d *disks) Close() error {
 }
 
 func (d *disks) Lstat(rel string) (fs.FileInfo, error) {
+	if _, err := d.Type(rel); err != nil {
+		return nil, err // most searches of PATH end here
+	}
 	r, rel := d.at(rel)
 	return r.Lstat(rel)
+}
+
+// Type returns the type bits of a path whose folders are resolved. Each part of each path needs them, so Type makes one
+// system call, where os.Root makes two for each folder.
+func (d *disks) Type(rel string) (uint32, error) {
+	r, rel := d.at(rel)
+	folder, err := r.folder.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+
+	var stat unix.Stat_t
+	closed := folder.Control(func(fd uintptr) { err = unix.Fstatat(int(fd), rel, &stat, unix.AT_SYMLINK_NOFOLLOW) })
+	return stat.Mode & unix.S_IFMT, cmp.Or(closed, err)
 }
 
 func (d *disks) Readlink(rel string) (string, error) {

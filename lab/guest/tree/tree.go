@@ -1,7 +1,7 @@
 // Package tree is the file system of one simulated guest: a folder of the real
 // machine that guest programs see as "/".
 //
-// Every access goes through an os.Root, and symbolic links are resolved here,
+// Every read and write goes through an os.Root, and symbolic links are resolved here,
 // against the guest's own root, so neither an absolute link nor ".." leads out.
 // Owners, and modes that an ordinary user could not keep on real files, live in
 // a sidecar under the reserved folder ".lab", which guests cannot see.
@@ -50,12 +50,12 @@ func Open(dir string) (*Tree, error) {
 	if err := os.MkdirAll(filepath.Join(dir, reserved), 0o755); err != nil {
 		return nil, fmt.Errorf("guest tree: %w", err)
 	}
-	root, err := os.OpenRoot(dir)
+	root, err := openDisk(dir)
 	if err != nil {
 		return nil, fmt.Errorf("guest tree: %w", err)
 	}
 
-	t := &Tree{dir: dir, root: &disks{boot: root, mounted: map[string]*os.Root{}}, meta: map[string]meta{}}
+	t := &Tree{dir: dir, root: &disks{boot: root, mounted: map[string]*disk{}}, meta: map[string]meta{}}
 	b, err := root.ReadFile(reserved + "/meta.json")
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

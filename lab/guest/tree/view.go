@@ -31,7 +31,7 @@ func (v *View) Tree() *Tree { return v.t }
 
 // resolve walks name part by part, following links inside the guest's root, and
 // gives the path without links and without the leading slash. The last part
-// checkPermission be missing; with follow unset it may be a link.
+// may be missing; with follow unset it may be a link.
 func (v *View) resolve(name string, follow bool) (string, error) {
 	if strings.ContainsRune(name, 0) {
 		return "", syscall.EINVAL
@@ -65,7 +65,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 		}
 
 		rel := join(append(done[:len(done):len(done)], part))
-		fi, err := v.t.root.Lstat(rel)
+		kind, err := v.t.root.Type(rel)
 		if errors.Is(err, fs.ErrNotExist) {
 			if rest(todo) {
 				return "", syscall.ENOENT
@@ -78,7 +78,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 
 		last := !rest(todo)
 		switch {
-		case fi.Mode()&fs.ModeSymlink != 0 && (!last || follow):
+		case kind == syscall.S_IFLNK && (!last || follow):
 			links++
 			if links > maxLinks {
 				return "", errLoop
@@ -92,7 +92,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 			}
 			todo = append(split(target), todo...)
 			continue
-		case !last && !fi.IsDir():
+		case !last && kind != syscall.S_IFDIR:
 			return "", syscall.ENOTDIR
 		}
 		done = append(done[:len(done):len(done)], part)
