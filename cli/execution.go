@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -55,7 +56,7 @@ func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) 
 	}
 	showHeading(env.Terminal, "\nNext: the remaining work")
 	q.operation.AcceptsPreliminary = false
-	return execute(ctx, env, q, o)
+	return cmp.Or(execute(ctx, env, q, o), err)
 }
 
 // newExecution asks for the plan. The caller closes the connection to the controller.
