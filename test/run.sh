@@ -14,7 +14,7 @@ trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
 
 status=0
-bin/gotestsum --format-hide-empty-pkg --jsonfile "$work/json" --rerun-fails-report "$work/reruns" "$@" || status=$?
+test/thrifty.sh bin/gotestsum --format-hide-empty-pkg --jsonfile "$work/json" --rerun-fails-report "$work/reruns" "$@" || status=$?
 
 touch "$work/json" "$work/reruns"
 sed 's/^/needed a rerun: /' "$work/reruns" | tee "$results.reruns"

@@ -104,15 +104,17 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	// Even a single member waits for an election, which takes up to five ticks at each start. Each tick wakes the
 	// process, so only tests get short ones.
 	c.TickMs = 100
+	c.SnapshotCount = 10_000
 	if noSync {
 		c.TickMs = 5
+		// etcd panics if an election falls into the replay of over 100 entries, which short ticks make likely.
+		c.SnapshotCount = 50
 	}
 	c.ElectionMs = 5 * c.TickMs // the least that etcd allows
 
 	c.BackendBatchInterval = 5 * time.Second // safe, because the raft log has every write that the database lacks
 	c.AutoCompactionMode = embed.CompactorModePeriodic
 	c.AutoCompactionRetention = "1h"
-	c.SnapshotCount = 10_000
 	c.UnsafeNoFsync = noSync
 	c.EnableGRPCGateway = false
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic)))

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -79,7 +80,8 @@ func prepare() error {
 	if err != nil {
 		return err
 	}
-	if err := os.Setenv("TMPDIR", tmp); err != nil {
+	// The programs of several labs share a few cores, so further threads would only cost time.
+	if err := errors.Join(os.Setenv("TMPDIR", tmp), os.Setenv("GOMAXPROCS", "1")); err != nil {
 		return err
 	}
 
