@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestAnAdoptionWritesTheMarkAndLetsTheAgentIn: and nothing else is changed.
@@ -86,7 +87,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if got := l.GetMacs(); len(got) != 1 {
 		t.Errorf("MACs = %v, want 1", got)
 	}
-	wantContains(t, "text", s.result.GetText(), "key was added to ~ubuntu/.ssh/authorized_keys")
+	expect.Contains(t, s.result.GetText(), "key was added to ~ubuntu/.ssh/authorized_keys")
 	if len(scripts) != 2 {
 		t.Fatalf("scripts = %v, want 2 of them", scripts)
 	}
@@ -98,8 +99,8 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
-	wantNone(t, "again: calls", s.calls())
-	wantContains(t, "again: text", s.result.GetText(), "the host agent can log in over SSH")
+	expect.None(t, "again: calls", s.calls())
+	expect.Contains(t, s.result.GetText(), "the host agent can log in over SSH")
 
 	srv.Lock()
 	srv.Authorized = []ssh.PublicKey{guesttest.Parse(t, key.Private).PublicKey()}
@@ -109,7 +110,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if err != nil {
 		t.Fatalf("its SSH server looks elsewhere: %v", err)
 	}
-	wantContains(t, "its SSH server looks elsewhere: text", s.result.GetText(), "add this line to ~ubuntu/.ssh/authorized_keys in the guest: "+w.svc.guests.Keys.AgentLine())
+	expect.Contains(t, s.result.GetText(), "add this line to ~ubuntu/.ssh/authorized_keys in the guest: "+w.svc.guests.Keys.AgentLine())
 
 	w.hyp.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm guest exec: Agent error: Command guest-exec has been disabled: the command is not allowed")
@@ -118,7 +119,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if err != nil {
 		t.Fatalf("its guest agent runs no commands: %v", err)
 	}
-	wantContains(t, "its guest agent runs no commands: text", s.result.GetText(), "guest-exec is blocked")
+	expect.Contains(t, s.result.GetText(), "guest-exec is blocked")
 
 	vm.GuestAgent = fact.No("no answer")
 	s, err = w.do(req)
@@ -128,8 +129,8 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("its agent mute: changed = true, want false")
 	}
-	wantNone(t, "its agent mute: calls", s.calls())
-	wantContains(t, "its agent mute: text", s.result.GetText(), "so the SSH host keys are unknown")
+	expect.None(t, "its agent mute: calls", s.calls())
+	expect.Contains(t, s.result.GetText(), "so the SSH host keys are unknown")
 
 	req.Want.Identity.Mark = "hl1:home:k3s-1:0:ffff"
 	_, err = w.do(req)

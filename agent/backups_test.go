@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // headOnly is an upload that is refused for its first message.
@@ -107,7 +108,7 @@ func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
 		return backup.Agent{Client: own.Client, Place: place}.Keep(ctx, file(0), bytes.NewReader(data), 1)
 	}
 	err = keep(&homelabv1.BackupPlace{Folder: dir})
-	wantError(t, "a folder without the marker", err, errdefs.ErrRefused, "touch "+dir)
+	expect.ErrorOf(t, "a folder without the marker", err, errdefs.ErrRefused, "touch "+dir)
 
 	if err := os.WriteFile(filepath.Join(dir, folderMarker), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -117,5 +118,5 @@ func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
 	}
 
 	err = keep(&homelabv1.BackupPlace{S3Url: "http://127.0.0.1:1/bucket", S3Credentials: filepath.Join(dir, folderMarker)})
-	wantError(t, "credentials outside fileRoots", err, errdefs.ErrRefused, "fileRoots")
+	expect.ErrorOf(t, "credentials outside fileRoots", err, errdefs.ErrRefused, "fileRoots")
 }

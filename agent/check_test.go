@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
@@ -44,7 +45,7 @@ func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 			t.Errorf("%s: calls = %v, want none", name, got)
 		}
 		for _, text := range want {
-			wantErrorText(t, name, err, text)
+			expect.ErrorText(t, name, err, text)
 		}
 	}
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestUserDataIncludesCustomCloudInit(t *testing.T) {
@@ -14,8 +15,8 @@ func TestUserDataIncludesCustomCloudInit(t *testing.T) {
 	req := w.request(createStep)
 	req.Want.CloudInit = "ssh_keys: {ed25519_private: mine}\n"
 	s, err := w.do(req)
-	wantError(t, "a host key of somebody's own", err, errdefs.ErrInvalid, "cloudInit: ssh_keys: homelab generates the SSH host key")
-	wantNone(t, "a host key of somebody's own: calls", s.calls())
+	expect.ErrorOf(t, "a host key of somebody's own", err, errdefs.ErrInvalid, "cloudInit: ssh_keys: homelab generates the SSH host key")
+	expect.None(t, "a host key of somebody's own: calls", s.calls())
 
 	req = w.request(createStep)
 	req.Want.CloudInit = "packages: [git]\nusers: [{name: ubuntu, groups: docker}]\n"
@@ -29,7 +30,7 @@ func TestUserDataIncludesCustomCloudInit(t *testing.T) {
 		if err != nil {
 			t.Fatalf("ReadFile: %v", err)
 		}
-		wantContains(t, "user-data", string(text), want)
+		expect.Contains(t, string(text), want)
 	}
 	id := req.GetWant().GetIdentity()
 	meta, err := os.ReadFile(base + ".meta")

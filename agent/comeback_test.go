@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // wasMember is a guest that holds all that a member holds, and whose k3s starts.
@@ -52,7 +53,7 @@ func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 
 			_, err := w.do(req)
 			if !tc.up {
-				wantError(t, "join", err, context.DeadlineExceeded, "the node did not join within", "flannel-backend")
+				expect.ErrorOf(t, "join", err, context.DeadlineExceeded, "the node did not join within", "flannel-backend")
 			} else if err != nil {
 				t.Errorf("join: %v", err)
 			}
@@ -77,7 +78,7 @@ func TestAServerWhoseNodeWasDeletedWhileItRanIsRestarted(t *testing.T) {
 	if slices.Contains(g.scripts, "clean") {
 		t.Errorf("scripts = %q, want it without clean", g.scripts)
 	}
-	wantContains(t, "config file", g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
+	expect.Contains(t, g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
 }
 
 // TestAMemberUsesTheAddressThatItHas now, whether another server can be asked or not; nothing is installed.
@@ -130,7 +131,7 @@ func TestARenamedMemberIsStillOnlyWaitedFor(t *testing.T) {
 	if err == nil {
 		t.Error("step: got no error, want one")
 	}
-	wantNone(t, "scripts", g.scripts)
+	expect.None(t, "scripts", g.scripts)
 }
 
 func TestAServerThatOnlyItsGuestAgentReachesIsLeftAlone(t *testing.T) {
@@ -146,6 +147,6 @@ func TestAServerThatOnlyItsGuestAgentReachesIsLeftAlone(t *testing.T) {
 	}
 
 	_, err := w.do(req)
-	wantErrorText(t, "step", err, "k3s was not changed")
-	wantNone(t, "scripts", g.scripts)
+	expect.ErrorText(t, "step", err, "k3s was not changed")
+	expect.None(t, "scripts", g.scripts)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/internal/config"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const goodConfig = `
@@ -66,9 +67,9 @@ func TestConfig(t *testing.T) {
 func TestConfigFaultsComeTogether(t *testing.T) {
 	_, _, err := load(t, "name: pve1\nadvertise: pve1.lan\nport: 99999\nsshPort: 0\nseeds: [pve2]\ndriver: ../x\n")
 	for _, want := range []string{"ca is missing", "key is missing", `advertise: "pve1.lan"`, "yaml:3: port: 99999", "yaml:4: sshPort: 0", `seeds: "pve2"`, `driver: "../x"`} {
-		wantErrorText(t, "load", err, want)
+		expect.ErrorText(t, "load", err, want)
 	}
 
 	_, _, err = load(t, goodConfig+"stat: x\n")
-	wantErrorText(t, "unknown key", err, "agent.yaml:10: unknown key stat")
+	expect.ErrorText(t, "unknown key", err, "agent.yaml:10: unknown key stat")
 }

@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -145,13 +146,13 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 			tc.turn(w, req.GetWant())
 
 			s, err := w.do(req)
-			wantErrorText(t, "create", err, tc.want)
+			expect.ErrorText(t, "create", err, tc.want)
 			if k := errdefs.KindOf(err); k != errdefs.ErrRefused && k != errdefs.ErrUnavailable {
 				t.Errorf("kind %q", k)
 			}
-			wantNone(t, "afterwards: calls", s.calls())
-			wantNone(t, "afterwards: driver's calls", w.hyp.calls)
-			wantNone(t, "afterwards: intents", w.svc.intents.List())
+			expect.None(t, "afterwards: calls", s.calls())
+			expect.None(t, "afterwards: driver's calls", w.hyp.calls)
+			expect.None(t, "afterwards: intents", w.svc.intents.List())
 			if _, err := os.Stat(filepath.Join(w.root, "var/lib/vz/snippets")); !os.IsNotExist(err) {
 				t.Error("a snippet was written")
 			}
@@ -232,7 +233,7 @@ func TestACreateThatIsCutOffConverges(t *testing.T) {
 			if len(w.hyp.volumes[201]) != 2 {
 				t.Errorf("left: volumes of VM 201 = %v, want 2 of them", w.hyp.volumes[201])
 			}
-			wantNone(t, "left: intents", w.svc.intents.List())
+			expect.None(t, "left: intents", w.svc.intents.List())
 		})
 	}
 }
@@ -247,7 +248,7 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 	if w.hyp.vms[201] == nil {
 		t.Error("VM 201 is missing")
 	}
-	wantNone(t, "calls", s.calls())
+	expect.None(t, "calls", s.calls())
 
 	// Another guest's unfinished create is not this one's to undo.
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: &homelabv1.Identity{Fleet: "home", Guest: "k3s-9", Vmid: 201}}); err != nil {
@@ -273,7 +274,7 @@ func TestARefusedCreateLeavesNothingOfItsOwn(t *testing.T) {
 	}
 
 	_, err := w.do(w.request(createStep))
-	wantError(t, "create", err, errdefs.ErrRefused, "storage local: 10 GiB needed")
+	expect.ErrorOf(t, "create", err, errdefs.ErrRefused, "storage local: 10 GiB needed")
 	if left, _ := os.ReadDir(filepath.Join(w.root, "var/lib/vz/snippets")); len(left) != 0 {
 		t.Errorf("snippets: left = %v, want none", left)
 	}
@@ -306,12 +307,12 @@ func TestARollbackFreesNothingThatItDidNotSeeHalfBuilt(t *testing.T) {
 	if want := []string{foreign}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}
-	wantNone(t, "calls", s.calls())
-	wantContains(t, "text", s.result.GetText(), foreign)
+	expect.None(t, "calls", s.calls())
+	expect.Contains(t, s.result.GetText(), foreign)
 	if s.result.GetChanged() {
 		t.Error("changed = true, want false")
 	}
-	wantNone(t, "intents", w.svc.intents.List())
+	expect.None(t, "intents", w.svc.intents.List())
 }
 
 // TestARollbackThatIsCutOffGoesOn: between the VM's end and its volumes'.
@@ -343,5 +344,5 @@ func TestARollbackThatIsCutOffGoesOn(t *testing.T) {
 	if want := []string{"before"}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}
-	wantNone(t, "intents", w.svc.intents.List())
+	expect.None(t, "intents", w.svc.intents.List())
 }

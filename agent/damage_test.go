@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/enrol"
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Each damaged file of the agent heals with one line in the log, or gives one message with a command that repairs it.
@@ -59,7 +60,7 @@ func TestADamagedFileHealsOrNamesItsRepair(t *testing.T) {
 				if strings.Count(said, " damaged")+strings.Count(said, `"damaged`) != 1 {
 					t.Errorf("want the damage named once in:\n%v", said)
 				}
-				wantContains(t, "message", said, file, repair)
+				expect.Contains(t, said, file, repair)
 
 				if repair == newSnapshot {
 					return

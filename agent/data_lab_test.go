@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // volumeFile is the file of guest 1's volume in a slot of a VM, on its simulated host.
@@ -101,10 +102,10 @@ func TestAGuestIsMadeAgainWithItsData(t *testing.T) {
 	}
 
 	s := l.do(1, saveStep, next)
-	wantContains(t, "config", string(s.result.GetLearned().GetConfig()), "scsi1: ")
+	expect.Contains(t, string(s.result.GetLearned().GetConfig()), "scsi1: ")
 	l.do(1, stopStep, next)
 	_, err = l.try(1, destroyStep, next)
-	wantErrorText(t, "destroy with its data", err, "is still in VM 201")
+	expect.ErrorText(t, "destroy with its data", err, "is still in VM 201")
 
 	l.do(1, detachStep, next)
 	there(290)

@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // withoutData takes the data disk away from guest k3s-1's VM, as a detach has.
@@ -127,15 +128,15 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 					}
 					continue
 				}
-				wantErrorText(t, "destroy", err, tc.want)
-				wantNone(t, "calls", s.calls())
+				expect.ErrorText(t, "destroy", err, tc.want)
+				expect.None(t, "calls", s.calls())
 				if !proto.Equal(w.hyp.vms[201], vm) {
 					t.Errorf("afterwards: VM 201 = %v, want %v", w.hyp.vms[201], vm)
 				}
 				if !slices.Equal(w.hyp.volumes[201], volumes) {
 					t.Errorf("afterwards: volumes of VM 201 = %v, want %v", w.hyp.volumes[201], volumes)
 				}
-				wantNone(t, "afterwards: intents", w.svc.intents.List())
+				expect.None(t, "afterwards: intents", w.svc.intents.List())
 			}
 		})
 	}
@@ -190,7 +191,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 		t.Fatalf("open[0] volumes before = %q, want %q", got, want)
 	}
 	_, err = w.do(w.recreate(createStep))
-	wantError(t, "a create over what is left", err, errdefs.ErrRefused, "leftovers of the interrupted deletion")
+	expect.ErrorOf(t, "a create over what is left", err, errdefs.ErrRefused, "leftovers of the interrupted deletion")
 
 	// The step itself goes on, as a rollback would.
 	s, err := w.do(w.recreate(destroyStep))
@@ -200,7 +201,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	if want := []string{foreignVolume}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}
-	wantNone(t, "intents", w.svc.intents.List())
+	expect.None(t, "intents", w.svc.intents.List())
 	if got, want := s.calls(), []string{"qm free", "snippet remove"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
@@ -227,7 +228,7 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 	w := begun(t)
 	volumes := slices.Clone(w.hyp.volumes[201])
 	_, err := w.do(w.recreate(rollbackStep))
-	wantError(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
+	expect.ErrorOf(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
 
 	// It runs again: the intent is of no use any more, and would be wrong later.
 	start := w.recreate(startStep)
@@ -236,7 +237,7 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 	if err != nil {
 		t.Fatalf("after a start: %v", err)
 	}
-	wantNone(t, "after a start: intents", w.svc.intents.List())
+	expect.None(t, "after a start: intents", w.svc.intents.List())
 
 	for name, turn := range map[string]func(*world){
 		"a container": func(w *world) {
@@ -291,7 +292,7 @@ func TestADestructionOfAVMThatWentElsewhereIsRefused(t *testing.T) {
 		delete(w.hyp.vms, 201)
 		w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2"}}
 		_, err := w.do(w.recreate(a))
-		wantError(t, a.String(), err, errdefs.ErrRefused, "in use on host pve2")
+		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "in use on host pve2")
 	}
 }
 
@@ -334,10 +335,10 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 			req := w.recreate(detachStep)
 			tc.turn(w, req)
 			s, err := w.do(req)
-			wantErrorText(t, "detach", err, tc.want)
-			wantNone(t, "driver's calls", w.hyp.calls)
-			wantNone(t, "calls", s.calls())
-			wantNone(t, "intents", w.svc.intents.List())
+			expect.ErrorText(t, "detach", err, tc.want)
+			expect.None(t, "driver's calls", w.hyp.calls)
+			expect.None(t, "calls", s.calls())
+			expect.None(t, "intents", w.svc.intents.List())
 		})
 	}
 
@@ -353,7 +354,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 		if w.hyp.vms[290] == nil {
 			t.Error("VM 290 is missing")
 		}
-		wantContains(t, "text", s.result.GetText(), "placeholder VM 290 was not removed, because it has local:290/vm-290-disk-1.raw")
+		expect.Contains(t, s.result.GetText(), "placeholder VM 290 was not removed, because it has local:290/vm-290-disk-1.raw")
 		if slotOf(w.hyp.vms[201], "scsi1") == "" {
 			t.Error("disk scsi1 of VM 201 is missing")
 		}
@@ -388,7 +389,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 		if w.hyp.vms[290] == nil {
 			t.Error("VM 290 is missing")
 		}
-		wantNone(t, "driver's calls", w.hyp.calls)
+		expect.None(t, "driver's calls", w.hyp.calls)
 	})
 }
 
@@ -487,7 +488,7 @@ func TestLeftoversThatWereNamedAreFreed(t *testing.T) {
 	if want := []string{foreignVolume}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}
-	wantNone(t, "intents", w.svc.intents.List())
+	expect.None(t, "intents", w.svc.intents.List())
 }
 
 // TestDetachRemovesTheRemainsOfAnEarlierPlaceholder: its destruction was cut off, and then the
@@ -513,6 +514,6 @@ func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
 		if got := w.hyp.data[slotOf(w.hyp.vms[290], "scsi1")]; got != precious {
 			t.Errorf("content of the data disk = %v, want %v", got, precious)
 		}
-		wantNone(t, "intents", w.svc.intents.List())
+		expect.None(t, "intents", w.svc.intents.List())
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // slowQM is a driver whose starts take a while, and its qm goes on when the call ends.
@@ -96,7 +97,7 @@ func TestAnAgentThatEndsWaitsForWhatWorksOnAVMAndForNothingElse(t *testing.T) {
 		if got := e.at.Sub(began); got != 0 {
 			t.Errorf("the wait: duration = %v, want 0", got)
 		}
-		wantError(t, "the wait", e.err, errdefs.ErrUnavailable, "the host agent is shutting down")
+		expect.ErrorOf(t, "the wait", e.err, errdefs.ErrUnavailable, "the host agent is shutting down")
 		if len(f.list()) != 1 {
 			t.Errorf("in flight meanwhile: %v", f.list())
 		}
@@ -124,7 +125,7 @@ func TestAQMThatHangsIsLeftAliveWhenTheAgentEnds(t *testing.T) {
 		if got := e.at.Sub(began); got != step.StopGrace {
 			t.Errorf("the start: duration = %v, want %v", got, step.StopGrace)
 		}
-		wantError(t, "the start", e.err, errdefs.ErrUnavailable, "still at work")
+		expect.ErrorOf(t, "the start", e.err, errdefs.ErrUnavailable, "still at work")
 		<-f.over
 	})
 }

@@ -9,6 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A restored Node is Ready, with the version of its snapshot, before its kubelet has said anything.
@@ -27,7 +28,7 @@ func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
 			req := w.joinRequest(joinStep)
 			req.Want.JoinTimeout = durationpb.New(runsOut)
 			_, err := w.do(req)
-			wantErrorText(t, "join", err, "the node status is stale")
+			expect.ErrorText(t, "join", err, "the node status is stale")
 		})
 	}
 }
@@ -40,7 +41,7 @@ func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
 	g.journal = `level=fatal msg="kubelet exited: failed to parse kubelet flag: unknown flag: --max-pod"`
 	for _, a := range []homelabv1.Action{joinStep, homelabv1.Action_ACTION_SOAK} {
 		_, err := w.do(w.joinRequest(a))
-		wantError(t, a.String(), err, errdefs.ErrRefused, "correct kubelet-arg")
+		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "correct kubelet-arg")
 	}
 }
 
@@ -64,7 +65,7 @@ func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
 	if strings.Contains(config, "secrets-encryption") {
 		t.Errorf("config = %q, want it without secrets-encryption", config)
 	}
-	wantContains(t, "config", config, "cluster-domain: home.arpa")
+	expect.Contains(t, config, "cluster-domain: home.arpa")
 }
 
 func TestARecreationDoesNotBeginWithoutTheFilesOfK3s(t *testing.T) {
@@ -73,5 +74,5 @@ func TestARecreationDoesNotBeginWithoutTheFilesOfK3s(t *testing.T) {
 	req := w.joinRequest(homelabv1.Action_ACTION_SAVE)
 	req.Reinstalls = true
 	_, err := w.do(req)
-	wantError(t, "save", err, errdefs.ErrRefused, "is not k3s "+release)
+	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "is not k3s "+release)
 }

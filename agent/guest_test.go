@@ -25,6 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // inside is what the checks of a guest show; a good one without k3s by default.
@@ -203,7 +204,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 			tc.turn(w, in, req.GetWant())
 
 			_, err := w.do(req)
-			wantErrorText(t, "boot", err, tc.want)
+			expect.ErrorText(t, "boot", err, tc.want)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Errorf("boot: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), tc.kind)
 			}
@@ -262,7 +263,7 @@ func TestBootGoesThroughTheGuestAgentWhenSSHIsMute(t *testing.T) {
 		return &driverv1.ExecResponse{Stdout: []byte(out.String())}, nil
 	}
 	s := w.must(bootStep)
-	wantContains(t, "text", s.result.GetText(), "guest agent only (ssh at 127.0.0.1:1: refused")
+	expect.Contains(t, s.result.GetText(), "guest agent only (ssh at 127.0.0.1:1: refused")
 }
 
 // observe asks for a look into guest k3s-1.
@@ -346,7 +347,7 @@ func TestALookTellsWhatIsInside(t *testing.T) {
 	if got := l.GetK3S().GetServerData(); !fact.IsUnknown(got) {
 		t.Errorf("mute: k3s server data = %v, want unknown", got)
 	}
-	wantContains(t, "mute: SSH reason", l.GetSsh().GetReason(), "refused")
+	expect.Contains(t, l.GetSsh().GetReason(), "refused")
 
 	// A foreign VM at that VMID is not looked into.
 	w.hyp.vms[201].Uuid = "other"
@@ -524,7 +525,7 @@ func TestVerifyCommandsMustSucceed(t *testing.T) {
 
 	req.Want.Verify = []string{"true", "test -e /dev/dri/renderD128"}
 	_, err = w.do(req)
-	wantError(t, "verify", err, errdefs.ErrRefused, ".verify[1]: exit 127\n  $ test -e /dev/dri/renderD128\n  not found")
+	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, ".verify[1]: exit 127\n  $ test -e /dev/dri/renderD128\n  not found")
 }
 
 func TestAVerifyCommandIsRepeatedUntilItsTimeLimit(t *testing.T) {
@@ -553,7 +554,7 @@ func TestAVerifyCommandIsRepeatedUntilItsTimeLimit(t *testing.T) {
 	req.Want.Verify = []string{"never"}
 	req.Want.VerifyTimeout = durationpb.New(time.Nanosecond)
 	_, err = w.do(req)
-	wantError(t, "verify", err, errdefs.ErrRefused, "(timeouts.verify)")
+	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, "(timeouts.verify)")
 }
 
 // TestALookAtACloneTellsNothingOfTheGuest: a clone answers at the guest's address
@@ -581,7 +582,7 @@ func TestALookAtACloneTellsNothingOfTheGuest(t *testing.T) {
 	if got := l.GetBooted(); !fact.IsNo(got) {
 		t.Errorf("booted = %v, want no", got)
 	}
-	wantContains(t, "booted reason", l.GetBooted().GetReason(), "0123456789abcdef")
+	expect.Contains(t, l.GetBooted().GetReason(), "0123456789abcdef")
 	k := l.GetK3S()
 	for name, f := range map[string]*homelabv1.Fact{
 		"looked": k.GetLooked(), "data": k.GetServerData(), "unit": k.GetServerActive(), "nodes": k.GetNodes().GetKnown(), "etcd": k.GetEtcd().GetKnown(),

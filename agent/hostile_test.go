@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // hostile are texts that are more than a name where a file's name, an argument, a
@@ -304,7 +305,7 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 	if n < 1000 {
 		t.Errorf("requests tried = %v, want at least 1000", n)
 	}
-	wantNone(t, "driver's calls", w.hyp.calls)
+	expect.None(t, "driver's calls", w.hyp.calls)
 	if diff := cmp.Diff(before, tree(t, dir)); diff != "" {
 		t.Errorf("files changed: %s", diff)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestForeignInstallationIsNotUpdatedOrMovedPastAnObstacle(t *testing.T) {
@@ -14,12 +15,12 @@ func TestForeignInstallationIsNotUpdatedOrMovedPastAnObstacle(t *testing.T) {
 	l.mustHold(1, "echo 'https-listen-port: 7443' >"+k3s.ConfigPath)
 
 	s, err := l.try(1, updateStep, l.asServer)
-	wantError(t, "update", err, errdefs.ErrRefused, "another tool has installed k3s")
-	wantNone(t, "update: calls", s.calls())
+	expect.ErrorOf(t, "update", err, errdefs.ErrRefused, "another tool has installed k3s")
+	expect.None(t, "update: calls", s.calls())
 
 	s, err = l.try(1, takeoverStep, l.asServer)
-	wantError(t, "takeover", err, errdefs.ErrRefused, "cannot be taken over: https-listen-port")
-	wantNone(t, "takeover: calls", s.calls())
+	expect.ErrorOf(t, "takeover", err, errdefs.ErrRefused, "cannot be taken over: https-listen-port")
+	expect.None(t, "takeover: calls", s.calls())
 }
 
 func TestCleanRunsTheUninstallScriptsOfBothRoles(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -283,8 +284,8 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("again: changed = true, want false")
 	}
-	wantNone(t, "again: scripts", g.scripts)
-	wantNone(t, "again: calls", s.calls())
+	expect.None(t, "again: scripts", g.scripts)
+	expect.None(t, "again: calls", s.calls())
 
 	// A restart of an unfinished init keeps the token: k3s's data hangs on it.
 	g.unit = "activating"
@@ -311,8 +312,8 @@ func TestAMemberThatComesBackKeepsItsVersion(t *testing.T) {
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}
-	wantNone(t, "scripts", g.scripts)
-	wantContains(t, "text", s.result.GetText(), release)
+	expect.None(t, "scripts", g.scripts)
+	expect.Contains(t, s.result.GetText(), release)
 }
 
 func TestJoinPutsTheTokenIntoAFileOnly(t *testing.T) {
@@ -326,7 +327,7 @@ func TestJoinPutsTheTokenIntoAFileOnly(t *testing.T) {
 	if got := g.files[k3s.TokenPath]; got != string(w.joinRequest(joinStep).GetToken())+"\n" {
 		t.Errorf("token file %q", got)
 	}
-	wantContains(t, "config file", g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
+	expect.Contains(t, g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
 
 	for _, e := range s.events {
 		if strings.Contains(e.String(), "secret") {
@@ -346,7 +347,7 @@ func TestJoinPutsTheTokenIntoAFileOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wantContains(t, "text", s.result.GetText(), ", etcd member")
+	expect.Contains(t, s.result.GetText(), ", etcd member")
 	if got, want := s.result.GetLearned().GetAddresses(), []string{"127.0.0.1"}; !slices.Equal(got, want) {
 		t.Errorf("addresses = %q, want %q", got, want)
 	}
@@ -442,12 +443,12 @@ func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
 			tc.turn(g, req)
 
 			s, err := w.do(req)
-			wantErrorText(t, "join", err, tc.want)
+			expect.ErrorText(t, "join", err, tc.want)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Errorf("join: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), tc.kind)
 			}
-			wantNone(t, "afterwards: scripts", g.scripts)
-			wantNone(t, "afterwards: calls", s.calls())
+			expect.None(t, "afterwards: scripts", g.scripts)
+			expect.None(t, "afterwards: calls", s.calls())
 		})
 	}
 }
@@ -479,7 +480,7 @@ func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
 		}
 
 		_, err := w.do(w.joinRequest(joinStep))
-		wantError(t, fmt.Sprintf("%s, exit %s", tc.journal, tc.exit), err, tc.kind, tc.reason, "k3s was stopped")
+		expect.ErrorOf(t, fmt.Sprintf("%s, exit %s", tc.journal, tc.exit), err, tc.kind, tc.reason, "k3s was stopped")
 		if g.unit != "inactive" {
 			t.Errorf("unit = %q, want inactive", g.unit)
 		}
@@ -548,7 +549,7 @@ func TestAServerWithAVoteIsLeftRunning(t *testing.T) {
 	req := w.joinRequest(joinStep)
 	req.Want.JoinTimeout = durationpb.New(runsOut)
 	_, err := w.do(req)
-	wantErrorText(t, "join", err, "the node is not Ready: KubeletNotReady", "k3s is left running, because this server counts towards the etcd quorum")
+	expect.ErrorText(t, "join", err, "the node is not Ready: KubeletNotReady", "k3s is left running, because this server counts towards the etcd quorum")
 	if g.unit != "active" {
 		t.Errorf("unit = %q, want active", g.unit)
 	}

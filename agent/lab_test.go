@@ -34,6 +34,7 @@ import (
 	"github.com/homeiac/homelab/lab/labtest"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestMain makes this binary the lab's programs too: a host's usr/sbin/qm is a
@@ -313,7 +314,7 @@ func TestFromNothingToACluster(t *testing.T) {
 	l.agents[2].cluster.Arch = k3s.AMD64
 	l.inGuest(3, "systemctl stop ssh")
 	s := l.do(3, joinStep, through, asAgent, l.fetchRelease(3))
-	wantContains(t, "text", s.result.GetText(), "copied from its host")
+	expect.Contains(t, s.result.GetText(), "copied from its host")
 	if ssh := l.look(3).GetSsh(); fact.IsYes(ssh) {
 		t.Errorf("SSH still works: %v", ssh)
 	}
@@ -379,7 +380,7 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 		r.K3S.ServerUrl = "https://" + balancer
 		r.Want.JoinTimeout = durationpb.New(6 * time.Second)
 	})
-	wantErrorText(t, "join", err, "k3s was stopped")
+	expect.ErrorText(t, "join", err, "k3s was stopped")
 	if !slices.ContainsFunc(s.events, func(e *homelabv1.Event) bool { return e.GetText() == "waiting for promotion from etcd learner" }) {
 		t.Errorf("events %v", s.events)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -183,8 +184,8 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 		req := w.through(leaveStep, 3, c)
 		turn(req)
 		s, err := w.do(req)
-		wantErrorText(t, "leave", err, want)
-		wantNone(t, "calls", s.calls())
+		expect.ErrorText(t, "leave", err, want)
+		expect.None(t, "calls", s.calls())
 		c.silent = false
 		if got := c.members(); !slices.Equal(got, all) {
 			t.Errorf("%s: members = %v, want %v", want, got, all)
@@ -201,7 +202,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 	// A Node whose finalizer does not end: what has been done stays done.
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "delete node") }
 	s, err := w.do(w.through(leaveStep, 3, c))
-	wantError(t, "leave", err, errdefs.ErrUnavailable, "cannot confirm that Node object k3s-3 was deleted")
+	expect.ErrorOf(t, "leave", err, errdefs.ErrUnavailable, "cannot confirm that Node object k3s-3 was deleted")
 	if !slices.Equal(s.calls(), []string{"etcd remove-member"}) && !slices.Equal(s.calls(), []string{"etcd remove-member", "node delete"}) {
 		t.Errorf("calls = %q, want the member's removal, and at most the Node's deletion after it", s.calls())
 	}
@@ -235,7 +236,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("once more: changed = true, want false")
 	}
-	wantNone(t, "once more: calls", s.calls())
+	expect.None(t, "once more: calls", s.calls())
 
 	// Of the two that are left one is lost: without quorum nothing leaves.
 	c.etcd[1].Stop()
@@ -243,7 +244,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 	if err == nil {
 		t.Error("below quorum: got no error, want one")
 	}
-	wantNone(t, "below quorum: calls", s.calls())
+	expect.None(t, "below quorum: calls", s.calls())
 	if c.nodes["k3s-2"] == "" {
 		t.Error("below quorum: nodes[k3s-2] is missing")
 	}
@@ -280,7 +281,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	if err != nil {
 		t.Fatalf("a dead kubelet: %v", err)
 	}
-	wantContains(t, "a dead kubelet: text", s.result.GetText(), "not drained completely: not evicted: home/web (drain k3s-2: exit 1: error: timed out")
+	expect.Contains(t, s.result.GetText(), "not drained completely: not evicted: home/web (drain k3s-2: exit 1: error: timed out")
 
 	delete(c.nodes, "k3s-2")
 	s, err = w.do(w.through(drainStep, 2, c))
@@ -290,14 +291,14 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("no Node: changed = true, want false")
 	}
-	wantNone(t, "no Node: calls", s.calls())
+	expect.None(t, "no Node: calls", s.calls())
 
 	c.nodes["k3s-2"] = "uid-other"
 	s, err = w.do(w.through(drainStep, 2, c))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another Node: got %v, want ErrRefused", err)
 	}
-	wantNone(t, "another Node: calls", s.calls())
+	expect.None(t, "another Node: calls", s.calls())
 
 	c.silent = true
 	if _, err = w.do(w.through(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
@@ -306,7 +307,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 
 	req := w.through(leaveStep, 1, c)
 	_, err = w.do(req)
-	wantError(t, "cannot remove itself", err, errdefs.ErrRefused, "cannot remove itself")
+	expect.ErrorOf(t, "cannot remove itself", err, errdefs.ErrRefused, "cannot remove itself")
 }
 
 func TestALostQuorumIsToldWithItsArithmetic(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestASlowCheckHidesNoOther: on a loaded guest one of them may never end.
@@ -54,7 +55,7 @@ func TestASlowCheckHidesNoOther(t *testing.T) {
 	if got := l.GetBooted(); !fact.IsUnknown(got) {
 		t.Errorf("booted = %v, want unknown", got)
 	}
-	wantContains(t, "booted reason", l.GetBooted().GetReason(), "no response within")
+	expect.Contains(t, l.GetBooted().GetReason(), "no response within")
 }
 
 // A login costs a slow guest seconds. Like each sudo, it writes to the guest's journal.

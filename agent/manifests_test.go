@@ -7,6 +7,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const manifestPath = k3s.ManifestsDir + "hl-db.yaml"
@@ -34,7 +35,7 @@ func TestOnlyAnUpdateThatNamesAnObjectTakesItOutOfAManifest(t *testing.T) {
 	req.ListsDeletes = true
 	req.Step.Changes = []*homelabv1.Change{{Setting: "k3s.manifests.db", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
 	_, err = w.do(req)
-	wantError(t, "an update that names nothing", err, errdefs.ErrRefused, "configmap/web")
+	expect.ErrorOf(t, "an update that names nothing", err, errdefs.ErrRefused, "configmap/web")
 	if len(g.scripts) > 0 {
 		t.Fatalf("an update that names nothing: scripts = %v, want none", g.scripts)
 	}

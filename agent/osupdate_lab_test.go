@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/lab/guest/apt"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // offer gives a machine of the lab its updates.
@@ -71,8 +72,8 @@ func onTheHost(r *agentv1.RunRequest) {
 
 func mustRefuse(t *testing.T, s *stream, err error, text string) {
 	t.Helper()
-	wantError(t, "step", err, errdefs.ErrRefused, text)
-	wantNone(t, "calls", s.calls())
+	expect.ErrorOf(t, "step", err, errdefs.ErrRefused, text)
+	expect.None(t, "calls", s.calls())
 }
 
 func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
@@ -113,7 +114,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	if !fact.IsNo(known) {
 		t.Errorf("with a repository that is down: known = %v, want no", known)
 	}
-	wantContains(t, "with a repository that is down: known reason", known.GetReason(), "repository http://mirror.lab.example/debian fails")
+	expect.Contains(t, known.GetReason(), "repository http://mirror.lab.example/debian fails")
 	mirror.Down = false
 	mirror.InstallFails = true
 	l.offer("k3s-1", mirror)
@@ -166,7 +167,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	if got := s.result.GetLearned().GetRebootNeeded(); got != reason {
 		t.Errorf("again: reboot needed = %v, want %v", got, reason)
 	}
-	wantNone(t, "again: calls", s.calls())
+	expect.None(t, "again: calls", s.calls())
 
 	for _, a := range []homelabv1.Action{homelabv1.Action_ACTION_STOP, startStep, bootStep} {
 		l.do(1, a)
@@ -206,13 +207,13 @@ func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
 	if got := p.GetKnown(); !fact.IsNo(got) {
 		t.Errorf("with the enterprise repository: known = %v, want no", got)
 	}
-	wantContains(t, "with the enterprise repository: known reason", p.GetKnown().GetReason(), "enterprise.proxmox.com/debian/pve fails: 401 Unauthorized; it needs a subscription")
+	expect.Contains(t, p.GetKnown().GetReason(), "enterprise.proxmox.com/debian/pve fails: 401 Unauthorized; it needs a subscription")
 	s, err := l.try(1, install, onTheHost, confirming(p))
 	mustRefuse(t, s, err, "new major release (pve-manager 9.2.11 -> 10.0.1)")
 
 	l.offer("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Kernel}, DKMSFails: true})
 	_, err = l.try(1, install, onTheHost)
-	wantErrorText(t, "without the module", err, "DKMS has not built r8125 for it, so do not reboot this host")
+	expect.ErrorText(t, "without the module", err, "DKMS has not built r8125 for it, so do not reboot this host")
 	thisBoot := func(r *agentv1.RunRequest) { r.Step.BootId = first.GetBootId() }
 	s, err = l.try(1, reboot, onTheHost, thisBoot)
 	mustRefuse(t, s, err, "dkms autoinstall -k 6.17.2-2-pve")

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // fleetCA gives certificates of one fleet.
@@ -122,7 +123,7 @@ func TestAnImageComesFromAnotherAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantContains(t, "text", s.result.GetText(), "from pve1")
+	expect.Contains(t, s.result.GetText(), "from pve1")
 	if got, want := s.calls(), []string{"image fetch"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
@@ -277,7 +278,7 @@ func TestPullStopsAtAgentShutdown(t *testing.T) {
 		select {
 		case <-s.sent:
 		case err := <-ended:
-			wantError(t, "Pull", err, errdefs.ErrUnavailable, "the host agent is shutting down")
+			expect.ErrorOf(t, "Pull", err, errdefs.ErrUnavailable, "the host agent is shutting down")
 			return
 		}
 	}

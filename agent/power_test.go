@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
@@ -77,7 +78,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			if err != nil {
 				t.Fatalf("stop: %v", err)
 			}
-			wantContains(t, "text", s.result.GetText(), tc.text)
+			expect.Contains(t, s.result.GetText(), tc.text)
 			if got, want := s.result.GetChanged(), len(tc.stops) > 0; got != want {
 				t.Errorf("changed = %v, want %v", got, want)
 			}
@@ -103,7 +104,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			if s.result.GetChanged() {
 				t.Error("again: changed = true, want false")
 			}
-			wantNone(t, "again: driver's stops", w.hyp.stops)
+			expect.None(t, "again: driver's stops", w.hyp.stops)
 		})
 	}
 }
@@ -148,7 +149,7 @@ func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("stop: got %v, want ErrUnavailable", err)
 	}
-	wantNone(t, "driver's stops", w.hyp.stops)
+	expect.None(t, "driver's stops", w.hyp.stops)
 
 	req := w.request(stopStep)
 	req.Force = true
@@ -156,7 +157,7 @@ func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("forced, and nobody knows whether it has a process: got %v, want ErrUnavailable", err)
 	}
-	wantNone(t, "forced, and nobody knows whether it has a process: driver's stops", w.hyp.stops)
+	expect.None(t, "forced, and nobody knows whether it has a process: driver's stops", w.hyp.stops)
 }
 
 func TestResetAndResume(t *testing.T) {
@@ -173,7 +174,7 @@ func TestResetAndResume(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("one that runs: changed = true, want false")
 	}
-	wantNone(t, "one that runs: calls", s.calls())
+	expect.None(t, "one that runs: calls", s.calls())
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_PAUSED
 	s = w.must(resumeStep)
@@ -266,7 +267,7 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 
 		req.Soak = durationpb.New(time.Hour)
 		_, err := w.do(req)
-		wantError(t, tc.name, err, errdefs.ErrRefused, tc.want)
+		expect.ErrorOf(t, tc.name, err, errdefs.ErrRefused, tc.want)
 
 		g.mu.Lock()
 		g.pki = kept
@@ -278,11 +279,11 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 	_, err = w.do(req)
-	wantError(t, "stopped", err, errdefs.ErrRefused, "VM 201 is stopped")
+	expect.ErrorOf(t, "stopped", err, errdefs.ErrRefused, "VM 201 is stopped")
 
 	w.hyp.vms[201].Uuid = "other"
 	_, err = w.do(req)
-	wantError(t, "another VM", err, errdefs.ErrRefused, "is not guest k3s-1")
+	expect.ErrorOf(t, "another VM", err, errdefs.ErrRefused, "is not guest k3s-1")
 }
 
 func TestASoakOutlastsASilentAPI(t *testing.T) {
@@ -320,7 +321,7 @@ func TestASoakWithoutK3sWantsTheGuestToAnswer(t *testing.T) {
 
 	srv.Stop()
 	_, err := w.do(req)
-	wantError(t, "mute", err, errdefs.ErrRefused, "refused")
+	expect.ErrorOf(t, "mute", err, errdefs.ErrRefused, "refused")
 }
 
 // unitsGuest is a guest in which k3s runs or lies, as UnitsScript and the probe tell.
@@ -402,7 +403,7 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("without k3s: changed = true, want false")
 	}
-	wantNone(t, "without k3s: calls", s.calls())
+	expect.None(t, "without k3s: calls", s.calls())
 
 	g.unit = "active"
 	g.enabled = true
@@ -423,7 +424,7 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("again: changed = true, want false")
 	}
-	wantNone(t, "again: calls", s.calls())
+	expect.None(t, "again: calls", s.calls())
 
 	g.enabled = true // stopped, but it would start with the guest
 	s = w.must(halt)
@@ -443,7 +444,7 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 	if s.result.GetChanged() {
 		t.Error("without k3s: changed = true, want false")
 	}
-	wantNone(t, "without k3s: calls", s.calls())
+	expect.None(t, "without k3s: calls", s.calls())
 
 	g.unit = "active"
 	g.version = release
@@ -453,8 +454,8 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 	g.enabled = true
 	g.files[markerPath] = "x"
 	s, err := w.do(w.request(clean))
-	wantError(t, "one that runs", err, errdefs.ErrRefused, "k3s is active or enabled")
-	wantNone(t, "one that runs: calls", s.calls())
+	expect.ErrorOf(t, "one that runs", err, errdefs.ErrRefused, "k3s is active or enabled")
+	expect.None(t, "one that runs: calls", s.calls())
 	if !g.data {
 		t.Error("one that runs: data = false, want true")
 	}
@@ -477,8 +478,8 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 
 	g.data = true
 	s, err = w.do(w.request(clean))
-	wantError(t, "data without an uninstall script", err, errdefs.ErrRefused, "no uninstall script")
-	wantNone(t, "data without an uninstall script: calls", s.calls())
+	expect.ErrorOf(t, "data without an uninstall script", err, errdefs.ErrRefused, "no uninstall script")
+	expect.None(t, "data without an uninstall script: calls", s.calls())
 }
 
 // TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin, when there is nothing to lose.
@@ -508,7 +509,7 @@ func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 	} {
 		turn(true)
 		s, err := w.do(w.joinRequest(joinStep))
-		wantError(t, name, err, errdefs.ErrRefused, "remove it first")
+		expect.ErrorOf(t, name, err, errdefs.ErrRefused, "remove it first")
 		if len(g.scripts) != 0 {
 			t.Errorf("%s: scripts = %v, want none", name, g.scripts)
 		}

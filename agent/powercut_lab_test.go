@@ -8,6 +8,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum: after a power cut k3s waits for the
@@ -44,7 +45,7 @@ func TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum(t *testing.T) {
 	if got := look.GetCloudInit(); !fact.IsYes(got) {
 		t.Errorf("cloud init = %v, want yes", got)
 	}
-	wantContains(t, "text", text, "running")
+	expect.Contains(t, text, "running")
 
 	l.do(2, startStep)
 	l.do(2, bootStep)

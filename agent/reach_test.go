@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // impostor is a machine that answers SSH at the guest's address with another host
@@ -72,7 +73,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	impostor(t, w, in)
 
 	s := w.must(bootStep)
-	wantContains(t, "text", s.result.GetText(), "guest agent only", "host key")
+	expect.Contains(t, s.result.GetText(), "guest agent only", "host key")
 
 	r, err := w.svc.Credentials(t.Context(), &agentv1.CredentialsRequest{Want: w.want(), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN})
 	if err != nil {
@@ -100,7 +101,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	req.Want = nil
 	req.Step.Guest = ""
 	_, err = w.do(req)
-	wantError(t, "snapshot", err, errdefs.ErrUnavailable, "etcd can only be reached over SSH", "another machine answers there")
+	expect.ErrorOf(t, "snapshot", err, errdefs.ErrUnavailable, "etcd can only be reached over SSH", "another machine answers there")
 
 	// The agent's guest is compared as well.
 	in.machineID = "ffff"
@@ -170,7 +171,7 @@ func TestALookSaysHowSSHFailed(t *testing.T) {
 	if got := l.GetSshWhy(); got != "machine" {
 		t.Errorf("another hostname: SSH why = %q, want machine", got)
 	}
-	wantContains(t, "another hostname: booted reason", l.GetBooted().GetReason(), "its hostname is ubuntu")
+	expect.Contains(t, l.GetBooted().GetReason(), "its hostname is ubuntu")
 
 	in.cloudInit = `{"status":"running"}`
 	w.svc.cluster.Looker = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // it was seen to be done already

@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -177,7 +178,7 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 			if c.kind == "" && err == nil {
 				return
 			}
-			wantError(t, "save", err, c.kind, "pvesr delete 201-0")
+			expect.ErrorOf(t, "save", err, c.kind, "pvesr delete 201-0")
 			if c.name == "replication job" && !slices.Equal(w.hyp.checked.GetMoveSlots(), []string{"scsi1"}) {
 				t.Errorf("checked: %v", w.hyp.checked)
 			}
@@ -192,7 +193,7 @@ func TestAHookScriptThatIsGoneIsRefusedBeforeTheStop(t *testing.T) {
 	req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
 	req.Want.Hardware.Hookscript = "local:snippets/gone.sh"
 	_, err := w.do(req)
-	wantError(t, "save", err, errdefs.ErrRefused, "gone.sh")
+	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "gone.sh")
 }
 
 // TestAStorageThatThisHostHasNotGotBlocksNothing: storage.cfg is one for all hosts.
@@ -408,7 +409,7 @@ func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
 
 		w.put("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
 		s, err := w.do(w.recreate(a))
-		wantError(t, a.String(), err, errdefs.ErrRefused, "no quorum")
+		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "no quorum")
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", a, got)
 		}
@@ -457,7 +458,7 @@ func TestAGuestOfAPackedImageThatCannotBeUnpackedIsNotTouched(t *testing.T) {
 			}
 			continue
 		}
-		wantError(t, a.String(), err, errdefs.ErrRefused, "cannot be unpacked")
+		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "cannot be unpacked")
 		if got := s.calls(); len(got) > 0 {
 			t.Errorf("%s: calls = %v, want none", a, got)
 		}

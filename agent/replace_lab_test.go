@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // member is what the cluster has of guest n, as k3s-1 tells it.
@@ -80,7 +81,7 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 		t.Errorf("serving names %q", names)
 	}
 	config := l.look(1).GetK3S().GetConfigYaml()
-	wantContains(t, "config", config, "cluster-init: true")
+	expect.Contains(t, config, "cluster-init: true")
 	if strings.Contains(config, "token") {
 		t.Errorf("config = %q, want it without token", config)
 	}
@@ -98,10 +99,10 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 	ref.Needed = 2
 	l.do(1, drainStep, l.about(3, ref))
 	s, err := l.try(1, leaveStep, l.about(3, ref))
-	wantErrorText(t, "a member that runs", err, "is still running")
-	wantNone(t, "a member that runs: calls", s.calls())
+	expect.ErrorText(t, "a member that runs", err, "is still running")
+	expect.None(t, "a member that runs: calls", s.calls())
 	s = l.do(3, stopStep)
-	wantContains(t, "stop: text", s.result.GetText(), "shut down")
+	expect.Contains(t, s.result.GetText(), "shut down")
 	l.do(1, leaveStep, l.about(3, ref))
 
 	next := func(r *agentv1.RunRequest) {

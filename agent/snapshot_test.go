@@ -14,6 +14,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func (w *world) listed() []*homelabv1.Snapshot {
@@ -95,7 +96,7 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wantNone(t, "calls", s.calls())
+	expect.None(t, "calls", s.calls())
 	if !slices.ContainsFunc(s.events, func(e *homelabv1.Event) bool {
 		return e.GetCall().GetProgram() == "etcd" && e.GetCall().GetArgs()[0] == "snapshot"
 	}) {

@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestAnOlderRunIsRefusedAlsoAfterARestart(t *testing.T) {
@@ -70,7 +71,7 @@ func TestAPausedHostChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := w.do(w.request(fetchStep))
-	wantError(t, "fetch", err, errdefs.ErrRefused, "disk swap")
+	expect.ErrorOf(t, "fetch", err, errdefs.ErrRefused, "disk swap")
 }
 
 func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
@@ -93,7 +94,7 @@ func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
 	<-entered
 
 	_, err := w.do(w.request(createStep))
-	wantError(t, "the same step", err, errdefs.ErrBusy, "ACTION_CREATE/pve1/k3s-1 of run 1")
+	expect.ErrorOf(t, "the same step", err, errdefs.ErrBusy, "ACTION_CREATE/pve1/k3s-1 of run 1")
 	if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("another step of the guest: %v", err)
 	}
@@ -143,7 +144,7 @@ func TestAStepThatPanicsFailsAlone(t *testing.T) {
 	if got := err.Error(); strings.Contains(got, "bug") {
 		t.Errorf("error = %q, want it without bug", got)
 	}
-	wantContains(t, "error", err.Error(), "internal error")
+	expect.Contains(t, err.Error(), "internal error")
 
 	w.hyp.at = func(string) error { return nil }
 	w.must(createStep)
@@ -186,7 +187,7 @@ func TestAHostWithoutQuorumIsNotChangedInTheMiddleOfARun(t *testing.T) {
 	w.put("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
 	for _, req := range []*agentv1.RunRequest{w.request(fetchStep), w.joinRequest(joinStep)} {
 		s, err := w.do(req)
-		wantError(t, req.GetStep().GetId(), err, errdefs.ErrRefused, "no quorum")
+		expect.ErrorOf(t, req.GetStep().GetId(), err, errdefs.ErrRefused, "no quorum")
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", req.GetStep().GetId(), got)
 		}

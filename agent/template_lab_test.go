@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -98,11 +99,11 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	l := newLab(t, 1)
 	linked := asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
 	_, err := l.try(1, templateStep, l.asTemplate)
-	wantErrorText(t, "without its image", err, "must be downloaded first")
+	expect.ErrorText(t, "without its image", err, "must be downloaded first")
 
 	l.do(1, fetchStep)
 	_, err = l.try(1, createStep, linked)
-	wantErrorText(t, "without its template", err, "template 9000")
+	expect.ErrorText(t, "without its template", err, "template 9000")
 	if _, intents := l.seen(9000); len(intents) != 0 {
 		t.Errorf("what was refused left %v", intents)
 	}
@@ -117,7 +118,7 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 
 	l.run++
 	again := l.do(1, templateStep, l.asTemplate)
-	wantNone(t, "again: calls", again.calls())
+	expect.None(t, "again: calls", again.calls())
 	if again.result.GetChanged() {
 		t.Errorf("again: result = %v, want no change", again.result)
 	}
@@ -138,7 +139,7 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	if vm.GetHalfBuilt() {
 		t.Error("clone: half built = true, want false")
 	}
-	wantNone(t, "clone: intents", intents)
+	expect.None(t, "clone: intents", intents)
 
 	l.do(1, startStep)
 	l.do(1, bootStep)
@@ -148,9 +149,9 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 
 	l.run++
 	s = l.do(1, createStep, linked)
-	wantNone(t, "again: calls", s.calls())
+	expect.None(t, "again: calls", s.calls())
 	_, err = l.try(1, pruneStep, l.asTemplate)
-	wantErrorText(t, "prune with a clone", err, "201 (k3s-1)")
+	expect.ErrorText(t, "prune with a clone", err, "201 (k3s-1)")
 
 	// It is made again while its image is gone: the template serves as well.
 	images, _ := filepath.Glob(filepath.Join(l.dir, "hosts/pve1/root/var/lib/vz/template/homelab/*"))
@@ -234,7 +235,7 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 			}
 			if step == createStep {
 				_, err := l.try(1, createStep, about)
-				wantErrorText(t, "create over the half-built VM", err, "is incomplete")
+				expect.ErrorText(t, "create over the half-built VM", err, "is incomplete")
 			}
 
 			l.do(1, rollbackStep, about)
@@ -253,7 +254,7 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 			if vm.GetHalfBuilt() {
 				t.Error("half built = true, want false")
 			}
-			wantNone(t, "intents", intents)
+			expect.None(t, "intents", intents)
 		})
 	}
 }
@@ -270,7 +271,7 @@ func TestAFailedCloneTellsProxmoxsOwnReason(t *testing.T) {
 		req.Want.Hardware.Hookscript = "local:snippets/not-there.sh"
 	}
 	_, err := l.try(1, createStep, hooked)
-	wantError(t, "what can be seen is refused before", err, errdefs.ErrRefused, "the hook script local:snippets/not-there.sh is not there")
+	expect.ErrorOf(t, "what can be seen is refused before", err, errdefs.ErrRefused, "the hook script local:snippets/not-there.sh is not there")
 	vm, intents := l.seen(201)
 	if vm != nil {
 		t.Fatalf("VM = %v, want none", vm)
@@ -286,7 +287,7 @@ func TestAFailedCloneTellsProxmoxsOwnReason(t *testing.T) {
 	for range 2 {
 		l.run++
 		_, err := l.try(1, createStep, odd)
-		wantErrorText(t, "create", err, "qm set 201: ", "net0")
+		expect.ErrorText(t, "create", err, "qm set 201: ", "net0")
 		if errors.Is(err, errdefs.ErrUnavailable) {
 			t.Errorf("create: got %v, want another kind than ErrUnavailable", err)
 		}
@@ -350,7 +351,7 @@ func TestAPruneThatIsCutOffIsFinished(t *testing.T) {
 	if len(left) != 0 {
 		t.Errorf("left = %v, want none", left)
 	}
-	wantNone(t, "intents", svc.intents.List())
+	expect.None(t, "intents", svc.intents.List())
 }
 
 // TestAnISOFileThatIsInADriveIsNotPruned, whosever the VM is, and also when it is
@@ -380,7 +381,7 @@ func TestAnISOFileThatIsInADriveIsNotPruned(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := l.try(1, pruneStep, named)
-		wantError(t, "prune while a VM has it in its drive", err, errdefs.ErrRefused, "VM 310")
+		expect.ErrorOf(t, "prune while a VM has it in its drive", err, errdefs.ErrRefused, "VM 310")
 	}
 
 	if err := os.Remove(conf); err != nil {

@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/lab/disk"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestAnOldSystemDiskIsKeptAndComesBack by the real driver on a simulated host: with its files, its
@@ -89,7 +90,7 @@ func TestAnOldSystemDiskIsKeptAndComesBack(t *testing.T) {
 	l.do(1, attachStep, as(2, 1, first))
 	l.do(1, startStep, as(2, 1, nil))
 	s := l.do(1, bootStep, as(2, 1, nil))
-	wantContains(t, "boot: text", s.result.GetText(), "reached over SSH")
+	expect.Contains(t, s.result.GetText(), "reached over SSH")
 	wantContent(root(201, "photos"), precious)
 	wantContent(root(201, "boots"), uuid+"-1\n")
 	wantContent(root(291, "boots"), uuid+"-2\n")
@@ -106,7 +107,7 @@ func TestAnOldSystemDiskIsKeptAndComesBack(t *testing.T) {
 		return err
 	}
 	err = free(first)
-	wantErrorText(t, "free before its time", err, "retains a disk until")
+	expect.ErrorText(t, "free before its time", err, "retains a disk until")
 	if err := free(second); err != nil {
 		t.Error(err)
 	}

@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 type statusRequest = controllerv1.StatusRequest
@@ -252,8 +253,8 @@ func TestAViewerIsToldWhatFailedAndNothingOutOfAGuest(t *testing.T) {
 		t.Errorf("an admin is not told: %s", got)
 	}
 	got := hears(c.viewer)
-	wantAbsent(t, got, said)
-	wantContains(t, got, "not booted within 5m")
+	expect.Absent(t, got, said)
+	expect.Contains(t, got, "not booted within 5m")
 	if got := hears(c.client); !strings.Contains(got, said) {
 		t.Errorf("an admin is not told any more: %s", got)
 	}

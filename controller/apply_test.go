@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
@@ -100,7 +101,7 @@ func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Kubeconfig: %v", err)
 	}
-	wantContains(t, string(config.GetKubeconfig()), "https://10.0.0.11:6443")
+	expect.Contains(t, string(config.GetKubeconfig()), "https://10.0.0.11:6443")
 }
 
 func TestAnotherPlanIsShownAndNotCarriedOut(t *testing.T) {
@@ -168,7 +169,7 @@ func TestASecondApplyAtOnceIsRefused(t *testing.T) {
 	}
 
 	second := c.apply(t.Context(), fleettest.Spec(1), "", true)
-	wantError(t, second.err, errdefs.ErrBusy, "admin@admin-1")
+	expect.Error(t, second.err, errdefs.ErrBusy, "admin@admin-1")
 
 	close(goOn)
 	(<-first).mustFailNothing(t)
@@ -281,7 +282,7 @@ func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 		t.Fatal("summary.SomethingHealthy = false, want true")
 	}
 	failed := o.failures()
-	wantContains(t, failed, "create k3s-4 on pve4", "hlctl status")
+	expect.Contains(t, failed, "create k3s-4 on pve4", "hlctl status")
 
 	f.start("pve4")
 	f.at = func(string, string, *homelabv1.Step) {}
@@ -372,7 +373,7 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 		t.Errorf("no %q in\n%s", want, strings.Join(said, "\n"))
 	}
 	end := said[len(said)-1]
-	wantContains(t, end, goesOn)
+	expect.Contains(t, end, goesOn)
 	if want := "the command was cancelled"; !strings.HasSuffix(end, want) {
 		t.Errorf("end = %q, want it to end with %q", end, want)
 	}
@@ -481,7 +482,7 @@ func TestACommandForAGuestWhoseHostDoesNotAnswerSaysWhichHost(t *testing.T) {
 		_, err = s.Recv()
 	}
 	const want = "refuses the connection; on the host: systemctl status hl-agent"
-	wantError(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, errdefs.ErrUnavailable)
 	if got, want := err.Error(), "guest k3s-1 on pve1: "; !strings.HasPrefix(got, want) {
 		t.Errorf("error = %q, want it to begin with %q", got, want)
 	}

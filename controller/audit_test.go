@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // audit is what the audit says, oldest first, without what is random in it. The end
@@ -105,7 +106,7 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 		if got != want {
 			t.Errorf("entry %d = %+v, want %+v", i, got, want)
 		}
-		wantContains(t, e.GetText(), want.text)
+		expect.Contains(t, e.GetText(), want.text)
 
 		if e.GetController() != "controller-1" {
 			t.Errorf("entry %d is by %q, want controller-1", i, e.GetController())
@@ -116,7 +117,7 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 		if e.GetTime() == nil || e.GetEnded() == nil {
 			t.Errorf("entry %d = %v, want a start and an end", i, e)
 		}
-		wantAbsent(t, e.String(), "hunter2", k3sToken)
+		expect.Absent(t, e.String(), "hunter2", k3sToken)
 	}
 
 	if _, err := c.viewer.ListAudit(ctx, &controllerv1.ListAuditRequest{}); !errors.Is(err, errdefs.ErrDenied) {

@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func (a *fakeAgent) ResolveChannel(_ context.Context, req *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
@@ -51,7 +52,7 @@ func TestOneHostWithInternetResolvesAChannelOnce(t *testing.T) {
 		if err == nil {
 			t.Fatal("got no error, want one")
 		}
-		wantContains(t, err.Error(), want)
+		expect.Contains(t, err.Error(), want)
 		if got, want := err.Error(), "k3s: {version: "+channel.Example()+"}"; !strings.HasSuffix(got, want) {
 			t.Errorf("error = %q, want it to end with %q", got, want)
 		}

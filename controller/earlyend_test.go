@@ -8,6 +8,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // These points of the sweep each test one rule, so make test always runs them.
@@ -85,7 +86,7 @@ func TestFailedStartIsAFaultUntilAPersonWantsTheGuestOff(t *testing.T) {
 
 	f.c.mustHaveProblem(t, "cluster-down", true)
 	f.c.mustHaveProblem(t, "guest-stopped:k3s-1", true)
-	wantContains(t, fmt.Sprint(f.c.problemList(t)), "cannot allocate memory")
+	expect.Contains(t, fmt.Sprint(f.c.problemList(t)), "cannot allocate memory")
 
 	f.mustRun("guests stop k3s-1 --yes")
 	f.c.mustHaveProblem(t, "guest-stopped:k3s-1", false)
@@ -101,7 +102,7 @@ func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 	if code != 0 || len(f.members) != 2 {
 		t.Errorf("exit code %d with %d members, want 0 with 2\n%s", code, len(f.members), out)
 	}
-	wantAbsent(t, out, "waiting")
+	expect.Absent(t, out, "waiting")
 }
 
 func TestStallChangesNoOutcome(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // repairing is withDisk with the policy repair, and without patience.
@@ -94,7 +95,7 @@ func TestARepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	})
 
 	o := c.ask(t.Context(), req)
-	wantError(t, o.err, errdefs.ErrRefused, "it would now destroy k3s-2 on pve2")
+	expect.Error(t, o.err, errdefs.ErrRefused, "it would now destroy k3s-2 on pve2")
 	if got := f.repairs(); got != "start reset" {
 		t.Errorf("repairs = %q, want %q", got, "start reset")
 	}

@@ -17,6 +17,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const goalID = "the-goal"
@@ -205,7 +206,7 @@ func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 	if again.GetForgetsCluster() {
 		t.Error("again.ForgetsCluster = true, want false")
 	}
-	wantContains(t, again.GetNotes()[0].GetText(), "was interrupted and is resumed")
+	expect.Contains(t, again.GetNotes()[0].GetText(), "was interrupted and is resumed")
 }
 
 func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
@@ -215,7 +216,7 @@ func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
 		t.Error("there is no goal yet")
 	}
 	o := c.ask(t.Context(), req)
-	wantError(t, o.err, errdefs.ErrRefused)
+	expect.Error(t, o.err, errdefs.ErrRefused)
 	if f.ran("check") {
 		t.Error("the check step was sent, want none")
 	}
@@ -369,7 +370,7 @@ func TestASecondPartDestroysNothingThatWasNotShown(t *testing.T) {
 	})
 
 	o := c.ask(t.Context(), req)
-	wantError(t, o.err, errdefs.ErrRefused, "destroy k3s-3")
+	expect.Error(t, o.err, errdefs.ErrRefused, "destroy k3s-3")
 	if got, want := o.err.Error(), "hlctl apply -f homelab.yaml"; !strings.HasSuffix(got, want) {
 		t.Errorf("error = %q, want it to end with %q", got, want)
 	}

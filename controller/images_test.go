@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const opRecreateOutdated = controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED
@@ -360,7 +361,7 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 	if got := req.GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("req.Want.Image.Sha256 = %v, want %v", got, newDigest)
 	}
-	wantContains(t, req.GetStep().GetReason(), "not on any reachable host")
+	expect.Contains(t, req.GetStep().GetReason(), "not on any reachable host")
 }
 
 func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
@@ -383,7 +384,7 @@ func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
 	if o.summary.GetFailed() != 1 {
 		t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
 	}
-	wantContains(t, o.failures(), newDigest, oldDigest)
+	expect.Contains(t, o.failures(), newDigest, oldDigest)
 	if f.agents["pve3"].vms[203] != vm {
 		t.Error("it was destroyed")
 	}
@@ -418,8 +419,8 @@ func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 
 	planned := f.fetches()["pve3"].GetStep().GetReason()
 	told := o.notes()
-	wantContains(t, planned, "no host has the previously downloaded build")
-	wantContains(t, told, "has a new file")
+	expect.Contains(t, planned, "no host has the previously downloaded build")
+	expect.Contains(t, told, "has a new file")
 
 	if o := c.apply(t.Context(), listed(3), "", true); len(o.plan.GetSteps()) != 0 {
 		t.Errorf("the next apply does something: %v", o.plan)

@@ -9,6 +9,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // openFleet is a fleet of one server whose Spec names a channel. All channels name release.
@@ -113,5 +114,5 @@ func TestARefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
 	if got := f.chosen(); got != "v1.35.0+k3s1" {
 		t.Errorf("chosen = %q, want v1.35.0+k3s1", got)
 	}
-	wantContains(t, notes, "nothing else is changed")
+	expect.Contains(t, notes, "nothing else is changed")
 }

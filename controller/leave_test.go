@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // without is a Spec that names a guest no more; its host stays.
@@ -146,7 +147,7 @@ func TestAWaitThatReachedItsLimitIsToldOnce(t *testing.T) {
 	if tries != 1 {
 		t.Errorf("tries = %v, want 1", tries)
 	}
-	wantContains(t, texts, "not reachable within 30s")
+	expect.Contains(t, texts, "not reachable within 30s")
 	if errors.Is(o.err, errdefs.ErrUnavailable) {
 		t.Errorf("error = %v, want another kind than unavailable", o.err)
 	}

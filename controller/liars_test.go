@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // host is how the controller shows a host.
@@ -69,7 +70,7 @@ func TestAnAgentThatSaysItIsAnotherHostIsNotBelieved(t *testing.T) {
 	if answersState(h.GetState()) {
 		t.Errorf("state = %s, want a host that does not answer", h.GetState())
 	}
-	wantContains(t, h.GetReason(), `the host agent of pve3 reports the name "pve1", so its responses are ignored`)
+	expect.Contains(t, h.GetReason(), `the host agent of pve3 reports the name "pve1", so its responses are ignored`)
 }
 
 func answersState(s homelabv1.HostState) bool {
@@ -95,7 +96,7 @@ func TestAnAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 	if answersState(h.GetState()) {
 		t.Errorf("state = %s, want a host that does not answer", h.GetState())
 	}
-	wantContains(t, h.GetReason(), "should be agent@pve2 but is agent@pve1")
+	expect.Contains(t, h.GetReason(), "should be agent@pve2 but is agent@pve1")
 	if h.GetAddress() != before {
 		t.Errorf("the address %s was taken from the gossip alone, it was %s", h.GetAddress(), before)
 	}
@@ -163,7 +164,7 @@ func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
 func TestAnObservationNamesItsHost(t *testing.T) {
 	t.Parallel()
 	err := fleet.CheckObservedHost(&homelabv1.Observation{Host: "pve1"}, "pve2")
-	wantError(t, err, errdefs.ErrDenied, "pve1", "pve2")
+	expect.Error(t, err, errdefs.ErrDenied, "pve1", "pve2")
 	if err := fleet.CheckObservedHost(nil, "pve2"); !errors.Is(err, errdefs.ErrDenied) {
 		t.Error(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // An administrator or Proxmox HA migrates a VM, and the Spec follows.
@@ -277,5 +278,5 @@ func TestARenameThatComesTooLateHidesNoVM(t *testing.T) {
 	o := c.apply(t.Context(), late, "", true)
 	notes := o.notes()
 	o.mustRun(t)
-	wantContains(t, notes, "hlctl guests delete k3s-4")
+	expect.Contains(t, notes, "hlctl guests delete k3s-4")
 }

@@ -11,6 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // oneServer makes k3s-2 an agent.
@@ -128,7 +129,7 @@ func TestASnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) 
 	if f.ran("destroy") {
 		t.Error("the destroy step was sent, want none")
 	}
-	wantContains(t, text, "hlctl k3s restore SNAPSHOT")
+	expect.Contains(t, text, "hlctl k3s restore SNAPSHOT")
 	if record := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec)); record.GetRestoration() != nil {
 		t.Errorf("the record still has the snapshot: %v", record)
 	}

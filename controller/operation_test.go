@@ -17,6 +17,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -82,7 +83,7 @@ func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 
 	c.apply(t.Context(), fleettest.Spec(3), "", true)
 	o := c.operate(t, opStart, "nobody")
-	wantError(t, o.err, errdefs.ErrNotFound, "k3s-1, k3s-2, k3s-3")
+	expect.Error(t, o.err, errdefs.ErrNotFound, "k3s-1, k3s-2, k3s-3")
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
 		t.Fatalf("ListRuns: %v", err)
@@ -180,7 +181,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 	c := whole(t, f)
 	before := c.guest(t, "k3s-2")
 	o := c.operate(t, opDestroy, "")
-	wantError(t, o.err, errdefs.ErrRefused, "--destroy lab")
+	expect.Error(t, o.err, errdefs.ErrRefused, "--destroy lab")
 	if len(f.steps) != 0 {
 		t.Fatalf("steps = %v, want none", f.steps)
 	}
@@ -219,7 +220,7 @@ func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	o := c.operate(t, opDelete, "k3s-2")
-	wantError(t, o.err, errdefs.ErrRefused, "--destroy k3s-2")
+	expect.Error(t, o.err, errdefs.ErrRefused, "--destroy k3s-2")
 	if len(f.steps) != 0 {
 		t.Fatalf("steps = %v, want none", f.steps)
 	}
@@ -345,7 +346,7 @@ func (r *running) shows(t *testing.T, guests int, dropped ...string) {
 		if g.GetVmid() == 0 {
 			t.Error("the dropped guest has no VMID")
 		}
-		wantContains(t, g.GetReason(), "hlctl guests delete "+g.GetName())
+		expect.Contains(t, g.GetReason(), "hlctl guests delete "+g.GetName())
 	}
 	if len(status.GetGuests()) != guests {
 		t.Errorf("status.Guests = %v, want %v of them", status.GetGuests(), guests)
@@ -496,7 +497,7 @@ func TestSnapshotsOfAllHostsAreListedNewestFirst(t *testing.T) {
 	if u[0].GetHost() != "pve3" {
 		t.Errorf("unknown host = %q, want pve3", u[0].GetHost())
 	}
-	wantContains(t, u[0].GetText(), "host agent unavailable")
+	expect.Contains(t, u[0].GetText(), "host agent unavailable")
 
 	orphans, err := c.viewer.Orphans(t.Context(), &controllerv1.OrphansRequest{})
 	if err != nil {
@@ -536,7 +537,7 @@ func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
 	}
 
 	o := c.operate(t, opStart, "k3s-1")
-	wantError(t, o.err, errdefs.ErrBusy, "admin@admin-1")
+	expect.Error(t, o.err, errdefs.ErrBusy, "admin@admin-1")
 
 	close(goOn)
 	(<-first).did(t)

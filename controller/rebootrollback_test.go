@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // sharedHost returns a fleet whose pve1 has a new kernel, the only server k3s-1, and trial-1 of a second Spec.
@@ -146,7 +147,7 @@ func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
 			if got := down.Worst(); got != problem.Critical {
 				t.Errorf("worst outage = %v, want %v\n%v", got, problem.Critical, all)
 			}
-			wantAbsent(t, fmt.Sprint(all), "on purpose")
+			expect.Absent(t, fmt.Sprint(all), "on purpose")
 		})
 	}
 }
@@ -209,7 +210,7 @@ func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
 			if uncordoned {
 				t.Error("a Node was uncordoned during the reboot, want no rollback")
 			}
-			wantAbsent(t, said, "not reboot")
+			expect.Absent(t, said, "not reboot")
 			if got := f.rebooted(); len(got) != 1 {
 				t.Errorf("rebooted = %v, want one", got)
 			}
@@ -217,8 +218,8 @@ func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
 			if got := during.Worst(); got == problem.Critical {
 				t.Errorf("worst problem during the reboot = %v, want anything but %v", got, problem.Critical)
 			}
-			wantAbsent(t, said, "undrain")
-			wantContains(t, said, "rebooted by run")
+			expect.Absent(t, said, "undrain")
+			expect.Contains(t, said, "rebooted by run")
 		})
 	}
 }

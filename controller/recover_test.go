@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // lose drops all that a controller remembers; it must be down.
@@ -187,7 +188,7 @@ func TestAGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 			if len(f.agents["pve1"].vms) != 1 {
 				t.Errorf("pve1.vms = %v, want one", f.agents["pve1"].vms)
 			}
-			wantContains(t, notes, c.says)
+			expect.Contains(t, notes, c.says)
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // withDisk is a Spec of three servers that are recreated when they are unwell, the
@@ -232,7 +233,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	if got := strings.Count(waiting, "\n"); got != 1 {
 		t.Errorf("waiting events = %v, want 1\n%v", got, waiting)
 	}
-	wantContains(t, waiting, "unwellAfter")
+	expect.Contains(t, waiting, "unwellAfter")
 	if !f.agents["pve2"].asked["stop/pve2/k3s-2"].GetForce() {
 		t.Error("a guest that hangs was asked to shut down")
 	}
@@ -400,7 +401,7 @@ func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
 	if want := "drain/pve1/k3s-2"; slices.Contains(f.steps, want) {
 		t.Errorf("steps = %v, want no %v", f.steps, want)
 	}
-	wantContains(t, failed, "quorum")
+	expect.Contains(t, failed, "quorum")
 }
 
 // A stop that got no answer is not sent again before it was looked once more: the
@@ -434,7 +435,7 @@ func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	if sent != 1 {
 		t.Errorf("stop requests = %v, want 1", sent)
 	}
-	wantContains(t, failed, "quorum")
+	expect.Contains(t, failed, "quorum")
 }
 
 func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
@@ -506,7 +507,7 @@ func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T
 	if want := "drain/pve1/k3s-2"; slices.Contains(f.steps, want) {
 		t.Errorf("steps = %v, want no %v", f.steps, want)
 	}
-	wantContains(t, failed, "data that the plan did not list")
+	expect.Contains(t, failed, "data that the plan did not list")
 }
 
 // Something in the cluster may rely on the name eth0, which only the network data of Proxmox gives.
@@ -530,7 +531,7 @@ func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 	if !gotOurs() {
 		t.Error("a recreation that a person asked for: the guest has the network data of Proxmox, want ours")
 	}
-	wantContains(t, fmt.Sprint(o.plan.GetNotes()), "flannel-iface: eth0")
+	expect.Contains(t, fmt.Sprint(o.plan.GetNotes()), "flannel-iface: eth0")
 
 	repair()
 	if !gotOurs() {

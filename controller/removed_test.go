@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // host is what Status says of a host; nil when it does not name it.
@@ -79,7 +80,7 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	if got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE {
 		t.Errorf("the Spec names it: got.State = %v, want HOST_STATE_AGENT_GONE", got.GetState())
 	}
-	wantContains(t, got.GetReason(), "apply a Spec that does not name it, or add it again: hlctl hosts add")
+	expect.Contains(t, got.GetReason(), "apply a Spec that does not name it, or add it again: hlctl hosts add")
 
 	// The last that was seen of it is forgotten, so that its VMIDs are free; also by a
 	// controller that starts afresh.
@@ -109,7 +110,7 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	if got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE {
 		t.Errorf("after a restart: got.State = %v, want HOST_STATE_AGENT_GONE", got.GetState())
 	}
-	wantContains(t, got.GetReason(), "removed")
+	expect.Contains(t, got.GetReason(), "removed")
 
 	// Enrolled again it is as before.
 	f.stop("pve3")

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
@@ -29,14 +30,14 @@ func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 	if got := cluster.GetVoterCount().GetAll(); got != 4 {
 		t.Errorf("servers = %d, want 4", got)
 	}
-	wantContains(t, cluster.GetRehearsal().GetRemark().GetText(), "outside the Spec: pi")
-	wantContains(t, c.ask(t.Context(), req).plan.String(), "pi (10.0.0.99) may be running", "--despite pi")
+	expect.Contains(t, cluster.GetRehearsal().GetRemark().GetText(), "outside the Spec: pi")
+	expect.Contains(t, c.ask(t.Context(), req).plan.String(), "pi (10.0.0.99) may be running", "--despite pi")
 	if f.ran("halt") {
 		t.Error("k3s was stopped, want a refusal")
 	}
 
 	req.Operation.Despite = []string{"pie"}
-	wantError(t, c.ask(t.Context(), req).err, errdefs.ErrNotFound, "pie is not a server outside the Spec")
+	expect.Error(t, c.ask(t.Context(), req).err, errdefs.ErrNotFound, "pie is not a server outside the Spec")
 }
 
 func TestRehearsalNeedsOneUsableCopyOfTheSnapshot(t *testing.T) {

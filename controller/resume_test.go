@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // reconcileOnce does what the controller does by itself after a check, and waits for its runs.
@@ -202,7 +203,7 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	if f.ran("halt") {
 		t.Error("the halt step was sent, want none")
 	}
-	wantContains(t, said, "because it was confirmed")
+	expect.Contains(t, said, "because it was confirmed")
 	c.mustStayIdle(t)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func applySelftest(t *testing.T, c *running) {
@@ -117,6 +118,6 @@ func TestAnUpdateLeavesOutTheGuestsOfASelftest(t *testing.T) {
 
 	update := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE}
 	text := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: update, AllParts: true})).GetPlan().String()
-	wantContains(t, text, "home-1")
-	wantAbsent(t, text, "probe")
+	expect.Contains(t, text, "home-1")
+	expect.Absent(t, text, "probe")
 }

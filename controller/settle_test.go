@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // waits is a planner whose evidence against the first guest must last until what
@@ -69,7 +70,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	if waiting[0].GetGuest() != "k3s-1" {
 		t.Errorf("waiting[0].Guest = %q, want k3s-1", waiting[0].GetGuest())
 	}
-	wantContains(t, waiting[0].GetText(), "it is silent")
+	expect.Contains(t, waiting[0].GetText(), "it is silent")
 	if got := waiting[0].GetLimit().AsDuration(); got <= 0 {
 		t.Errorf("waiting[0].Limit.AsDuration = %v, want more than 0", got)
 	}

@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // plainSpec returns a Spec on three hosts whose guests NAME-1 to NAME-n have data disks, and form no cluster. Their VMIDs and
@@ -165,7 +166,7 @@ func TestTheProtectListOfASpecAppliesToAll(t *testing.T) {
 	c.apply(t.Context(), append(plainSpec("home", 210, 3), "protect: [221, 224]\n"...), "", true)
 	for _, o := range []outcome{c.operate(t, opDelete, "trial-1", "trial-1"), c.apply(t.Context(), bytes.Replace(plainSpec("trial", 220, 4), []byte("pve4"), []byte("pve1"), 1), "", true)} {
 		all := fmt.Sprint(o.err, o.plan.GetNotes())
-		wantContains(t, all, "is in the protect list of Spec home")
+		expect.Contains(t, all, "is in the protect list of Spec home")
 		if len(o.plan.GetSteps()) > 0 {
 			t.Errorf("plan.Steps = %v, want none", o.plan.GetSteps())
 		}
@@ -282,7 +283,7 @@ func TestANewGuestLeavesTheMemoryThatAnotherSpecNeedsAfterAPowerCut(t *testing.T
 
 	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: large("trial", 220), Yes: true, NewSpec: "trial"})
 	notes := fmt.Sprint(o.plan.GetNotes())
-	wantContains(t, notes, "40 GiB for stopped guests of other Specs")
+	expect.Contains(t, notes, "40 GiB for stopped guests of other Specs")
 	if got := must(c.Specs(t.Context())).All; len(got) != 1 {
 		t.Errorf("stored Specs = %v, want one", got)
 	}
@@ -299,7 +300,7 @@ func TestARunIsRefusedIfAnotherSpecHasTakenAGuestsNameSinceItsCheck(t *testing.T
 	}
 
 	o := c.apply(t.Context(), append(plainSpec("trial", 220, 3), web+", k3s: {role: server}}\nk3s: {version: stable}\n"...), "", true)
-	wantError(t, o.err, errdefs.ErrRefused, "Spec home already has web")
+	expect.Error(t, o.err, errdefs.ErrRefused, "Spec home already has web")
 	if owner := must(c.Specs(t.Context())).Owner("web"); owner == nil || owner.Name != "home" {
 		t.Error("web does not belong to home")
 	}

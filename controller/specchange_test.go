@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A file for a staging cluster is applied where production runs.
@@ -161,6 +162,6 @@ func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
 	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", guest("toy", "207", "")), Yes: true, NewSpec: "trial"}).did(t)
 	o := c.operate(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial")
 	steps := fmt.Sprint(stepIDs(o))
-	wantContains(t, steps, "destroy/pve1/toy")
-	wantAbsent(t, steps, "/db")
+	expect.Contains(t, steps, "destroy/pve1/toy")
+	expect.Absent(t, steps, "/db")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
@@ -112,8 +113,8 @@ func TestAGoalThatHasFailedShowsNoOutputOfAGuest(t *testing.T) {
 	f.fail = func(*homelabv1.Step) error { return errors.New("apt has failed. The end of its log:\ns3cret") }
 	c.ask(t.Context(), updateOf())
 	state := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().String()
-	wantContains(t, state, "apt has failed")
-	wantAbsent(t, state, "s3cret")
+	expect.Contains(t, state, "apt has failed")
+	expect.Absent(t, state, "s3cret")
 }
 
 func TestAGoalThatHasFailedIsNotSettledByHeal(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/enrol"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // revoke revokes a certificate.
@@ -113,16 +114,16 @@ func TestAFurtherControllerEnrolsWithATokenOfItsOwnAndItsKeys(t *testing.T) {
 	var endpoints []string
 	e := enrol.Request{Controller: "127.0.0.1:1", Token: token, Config: filepath.Join(dir, "c.yaml"), State: dir, Out: io.Discard}
 	err := Enrol(t.Context(), e, endpoints)
-	wantError(t, err, errdefs.ErrInvalid, "agent@pve7")
+	expect.Error(t, err, errdefs.ErrInvalid, "agent@pve7")
 
 	id := pki.Identity{Fleet: fleetName, Role: pki.RoleController, Name: "c2"}
 	mine := must(pki.NewToken(id, strings.Repeat("00", 32)))
 	e.Token = mine.Text()
 	err = Enrol(t.Context(), e, endpoints)
-	wantError(t, err, errdefs.ErrInvalid, "--etcd-endpoints")
+	expect.Error(t, err, errdefs.ErrInvalid, "--etcd-endpoints")
 
 	// Without the keys that nobody gives it, it does not even ask.
 	endpoints = []string{"https://192.0.2.1:2379"}
 	err = Enrol(t.Context(), e, endpoints)
-	wantError(t, err, errdefs.ErrInvalid, "fleet.key")
+	expect.Error(t, err, errdefs.ErrInvalid, "fleet.key")
 }

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The lengths of a silence, in looks into servers and steps through them. A blip outlasts all attempts of a step.
@@ -74,7 +75,7 @@ func TestABlipOfTheAPIEndsNoRun(t *testing.T) {
 			if o.summary.GetApiSilent() {
 				t.Error("summary.ApiSilent = true, want false")
 			}
-			wantContains(t, said, "does not respond")
+			expect.Contains(t, said, "does not respond")
 		})
 	}
 }
@@ -95,8 +96,8 @@ func TestAServerThatDiesDuringABlipKeepsTheNextFromStopping(t *testing.T) {
 	if f.cordoned("k3s-1") {
 		t.Error("k3s-1 is cordoned, want it schedulable")
 	}
-	wantContains(t, failed, "quorum")
-	wantAbsent(t, failed, "timed out after")
+	expect.Contains(t, failed, "quorum")
+	expect.Absent(t, failed, "timed out after")
 }
 
 func TestACheckThatStaysUnknownFailsWithAWayOut(t *testing.T) {
@@ -107,7 +108,7 @@ func TestACheckThatStaysUnknownFailsWithAWayOut(t *testing.T) {
 	if f.sent("stop") {
 		t.Error("the stop step was sent, want none")
 	}
-	wantContains(t, failed, "timed out after", "hlctl status")
+	expect.Contains(t, failed, "timed out after", "hlctl status")
 }
 
 func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
@@ -120,7 +121,7 @@ func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
 	if o.err == nil {
 		t.Fatal("got no error, want one")
 	}
-	wantContains(t, o.err.Error(), "whether Proxmox keeps its quorum")
+	expect.Contains(t, o.err.Error(), "whether Proxmox keeps its quorum")
 	if f.sent("drain") {
 		t.Error("the drain step was sent, want none")
 	}

@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const day = 24 * time.Hour
@@ -93,7 +94,7 @@ func TestALaterPartRemovesNoPackageThatThePlanDidNotName(t *testing.T) {
 		f.locked(func() { f.agents["pve2"].system.removals = []string{"zfs-zed"} })
 	})
 	o := c.ask(t.Context(), updateOfAll())
-	wantError(t, o.err, errdefs.ErrRefused, "was not in the confirmed plan")
+	expect.Error(t, o.err, errdefs.ErrRefused, "was not in the confirmed plan")
 	f.mustBeBehind("pve2")
 }
 

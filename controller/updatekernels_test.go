@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func (f *fakeFleet) changeSystem(machine string, change func(*fakeSystem)) {
@@ -80,7 +81,7 @@ func TestAFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
 		if got := o.summary.GetFailed() + o.summary.GetSkipped(); got > 0 {
 			t.Errorf("failed or skipped steps = %v, want 0", got)
 		}
-		wantContains(t, said, "old kernels of "+names[0]+" were not removed")
+		expect.Contains(t, said, "old kernels of "+names[0]+" were not removed")
 		f.mustBeBehind()
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -215,7 +216,7 @@ func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
 	o := c.operate(t, opRestart, "k3s-1")
 	o.did(t)
 	notes := o.notes()
-	wantContains(t, notes, "hlctl hosts upgrade")
+	expect.Contains(t, notes, "hlctl hosts upgrade")
 	if len(o.summary.GetOverrides()) != 1 {
 		t.Errorf("summary.Overrides = %v, want one", o.summary.GetOverrides())
 	}

@@ -144,7 +144,7 @@ func wall(from, to string, test bool) string {
 		return "" // looks at the whole
 	case from == "test/kubernetes/hl-lab" && at == "lab":
 		return "" // it is the lab, with another guest OS
-	case at == "gen":
+	case at == "gen", test && to == "test/expect":
 		return ""
 	case at == "internal":
 		if of == "gen" {

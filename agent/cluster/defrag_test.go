@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestOnlyNoSpaceLeavesAMemberItsVote(t *testing.T) {
@@ -71,7 +72,7 @@ func TestDefragNeedsRoomAndLeavesCorruptRaised(t *testing.T) {
 	srv.Unlock()
 	quiet := func(*homelabv1.Event) {}
 	_, err := s.defrag(t.Context(), &agentv1.RunRequest{Want: want}, quiet)
-	wantError(t, "with 1 KiB free", err, errdefs.ErrRefused, "larger disk")
+	expect.ErrorOf(t, "with 1 KiB free", err, errdefs.ErrRefused, "larger disk")
 
 	sh, err := s.Guests.Open(t.Context(), want)
 	if err != nil {

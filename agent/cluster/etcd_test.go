@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
@@ -88,7 +89,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 		t.Fatal("there is no learner")
 	}
 	err = m.promote(t.Context(), m.localMembers(t.Context())[learner].ID, "127.0.0.1", func(*homelabv1.Event) {})
-	wantErrorText(t, "promote a learner that never started", err, "in sync with leader")
+	expect.ErrorText(t, "promote a learner that never started", err, "in sync with leader")
 
 	v = etcdView(t.Context(), sh)
 	if got := v.GetMembers(); len(got) != 2 {

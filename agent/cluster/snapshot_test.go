@@ -221,7 +221,7 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	expect := func(want string) {
+	wantList := func(want string) {
 		t.Helper()
 		all, err := k.List()
 		var got []string
@@ -248,9 +248,9 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 		keep("trial"+n, "", trial, 1) // for an older controller
 		keep("copy"+n, "c", home, 1)  // a cluster that was restored from a snapshot of home
 	}
-	expect("copy2:c trial2:b home2:a home1:a lost:")
+	wantList("copy2:c trial2:b home2:a home1:a lost:")
 	keep("home3", home, trial, 2) // with a new CA
-	expect("home3:a copy2:c trial2:b home2:a lost:")
+	wantList("home3:a copy2:c trial2:b home2:a lost:")
 
 	sum := k.find("trial2").GetSha256()
 	for _, name := range []string{"home2", "trial2", "trial2"} {
@@ -258,7 +258,7 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	expect("home3:a copy2:c home2:a lost:")
+	wantList("home3:a copy2:c home2:a lost:")
 	if left, _ := filepath.Glob(filepath.Join(k.Dir, "trial*")); len(left) > 0 {
 		t.Errorf("left = %v, want none", left)
 	}

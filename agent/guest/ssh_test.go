@@ -19,6 +19,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // server is a guest into which the key of the target may log in.
@@ -294,7 +295,7 @@ func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "QEMU guest agent is not running")
 	}
 	_, err = guest.Open(t.Context(), target, a, id, guest.Identity{})
-	wantErrorText(t, "the error must tell both ways", err, "refused", "guest agent: QEMU guest agent is not running")
+	expect.ErrorText(t, "the error must tell both ways", err, "refused", "guest agent: QEMU guest agent is not running")
 }
 
 func TestNothingRunsOnTheWrongMachine(t *testing.T) {
@@ -323,7 +324,7 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 
 		for _, who := range []guest.Identity{{Hostname: "k3s-2"}, {MachineID: "other"}} {
 			_, err := guest.Open(t.Context(), target, a, nil, who)
-			wantError(t, fmt.Sprintf("%v", who), err, errdefs.ErrDenied, "another machine")
+			expect.ErrorOf(t, fmt.Sprintf("%v", who), err, errdefs.ErrDenied, "another machine")
 		}
 
 		a.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestAChannelsVersionIsTheEndOfItsRedirect(t *testing.T) {
@@ -24,8 +25,8 @@ func TestAChannelsVersionIsTheEndOfItsRedirect(t *testing.T) {
 	s, _, _ := store(t, nil)
 	for channel, want := range map[k3s.Channel]string{"stable": "v1.35.2+k3s1", "latest": "v1.36.0+k3s1", "v1.99": ""} {
 		got, err := s.ResolveChannel(t.Context(), server.URL, channel)
-		must(t, "ResolveChannel", err)
-		wantEqual(t, "version of "+string(channel), got, want)
+		expect.NoError(t, "ResolveChannel", err)
+		expect.Equal(t, "version of "+string(channel), got, want)
 	}
 
 	if _, err := s.ResolveChannel(t.Context(), server.URL, "v1.34"); err == nil || !strings.Contains(err.Error(), "instead of a release") {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The lists are as distributions publish them.
@@ -87,11 +88,11 @@ func TestListsOfChecksums(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			got, err := image.FromList(strings.NewReader(tc.list), tc.file)
 			if tc.err == "" {
-				must(t, "FromList", err)
+				expect.NoError(t, "FromList", err)
 			} else {
-				wantError(t, err, errdefs.ErrRefused, tc.err)
+				expect.Error(t, err, errdefs.ErrRefused, tc.err)
 			}
-			wantEqual(t, "digests", got, tc.want)
+			expect.Equal(t, "digests", got, tc.want)
 		})
 	}
 }

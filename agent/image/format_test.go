@@ -18,6 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func vmdk(description string) []byte {
@@ -183,8 +184,8 @@ func TestACompressedImageIsKeptAsPublishedAndUnpackedWhileItIsUsed(t *testing.T)
 				t.Fatal(err)
 			}
 			g.wantStored(src, packed)
-			wantEqual(t, "compression", img.Record.Compression, kind)
-			wantEqual(t, "format", img.Record.Format, "raw")
+			expect.Equal(t, "compression", img.Record.Compression, kind)
+			expect.Equal(t, "format", img.Record.Format, "raw")
 			if want := ".raw." + kind; !strings.HasSuffix(img.Path, want) {
 				t.Errorf("path = %s, want the suffix %s", img.Path, want)
 			}
@@ -199,9 +200,9 @@ func TestACompressedImageIsKeptAsPublishedAndUnpackedWhileItIsUsed(t *testing.T)
 				t.Fatal(err)
 			}
 			again, releaseAgain, err := g.s.Importable(t.Context(), img, -1)
-			must(t, "the second Importable", err)
-			wantEqual(t, "the second path", again, path)
-			wantEqual(t, "extension", filepath.Ext(path), ".raw")
+			expect.NoError(t, "the second Importable", err)
+			expect.Equal(t, "the second path", again, path)
+			expect.Equal(t, "extension", filepath.Ext(path), ".raw")
 
 			local := filepath.Join(g.to.Local, filepath.Base(path))
 			release()
@@ -214,11 +215,11 @@ func TestACompressedImageIsKeptAsPublishedAndUnpackedWhileItIsUsed(t *testing.T)
 			}
 
 			listed := onlyImage(t, g.to)
-			wantEqual(t, "unpacked bytes", listed.GetUnpackedBytes(), 2<<20)
-			wantEqual(t, "virtual bytes", listed.GetVirtualBytes(), 2<<20)
+			expect.Equal(t, "unpacked bytes", listed.GetUnpackedBytes(), 2<<20)
+			expect.Equal(t, "virtual bytes", listed.GetVirtualBytes(), 2<<20)
 
 			_, _, err = g.s.Importable(t.Context(), img, 1<<20)
-			wantError(t, err, errdefs.ErrRefused, "1048576 bytes are available")
+			expect.Error(t, err, errdefs.ErrRefused, "1048576 bytes are available")
 			if _, err := os.Stat(local); !os.IsNotExist(err) {
 				t.Errorf("%s is left: %v", local, err)
 			}
@@ -255,15 +256,15 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 	}
 
 	_, err = g.s.VerifyUnpack(t.Context(), img, 1<<20)
-	wantError(t, err, errdefs.ErrRefused, "exceeds 1 MiB")
+	expect.Error(t, err, errdefs.ErrRefused, "exceeds 1 MiB")
 
 	for range 2 { // also when it was proved already
 		img, err = g.s.VerifyUnpack(t.Context(), img, 4<<20)
-		must(t, "VerifyUnpack", err)
-		wantEqual(t, "virtual bytes", img.Record.Virtual, 2<<20)
-		wantEqual(t, "proved", img.Record.Proved, true)
+		expect.NoError(t, "VerifyUnpack", err)
+		expect.Equal(t, "virtual bytes", img.Record.Virtual, 2<<20)
+		expect.Equal(t, "proved", img.Record.Proved, true)
 	}
-	wantEqual(t, "listed virtual bytes", onlyImage(t, g.to).GetVirtualBytes(), 2<<20)
+	expect.Equal(t, "listed virtual bytes", onlyImage(t, g.to).GetVirtualBytes(), 2<<20)
 	if left, _ := filepath.Glob(filepath.Join(g.to.Local, "*.unpacked.*")); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
@@ -274,7 +275,7 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = g.s.VerifyUnpack(t.Context(), cut, 4<<20)
-	wantError(t, err, errdefs.ErrRefused, "cannot be unpacked")
+	expect.Error(t, err, errdefs.ErrRefused, "cannot be unpacked")
 }
 
 func TestAnISOFileLiesWhereProxmoxLooksForIt(t *testing.T) {
@@ -289,11 +290,11 @@ func TestAnISOFileLiesWhereProxmoxLooksForIt(t *testing.T) {
 	}
 
 	file := "noble-" + sum(content)[:12] + ".iso"
-	wantEqual(t, "path", img.Path, "/var/lib/vz/template/iso/"+file)
-	wantEqual(t, "volume", img.Volume, "local:iso/"+file)
+	expect.Equal(t, "path", img.Path, "/var/lib/vz/template/iso/"+file)
+	expect.Equal(t, "volume", img.Volume, "local:iso/"+file)
 	listed := onlyImage(t, g.to)
-	wantEqual(t, "type", listed.GetType(), homelabv1.ImageType_IMAGE_TYPE_ISO)
-	wantEqual(t, "format", listed.GetFormat(), "iso")
+	expect.Equal(t, "type", listed.GetType(), homelabv1.ImageType_IMAGE_TYPE_ISO)
+	expect.Equal(t, "format", listed.GetFormat(), "iso")
 
 	g.clean()
 	if err := g.s.Remove(sum(content), g.to); err != nil {
@@ -306,9 +307,9 @@ func TestAnISOFileLiesWhereProxmoxLooksForIt(t *testing.T) {
 	// storage.cfg may say content-dirs iso=isos.
 	g.to = image.FolderOf(t.TempDir(), "local", "/var/lib/vz", "/var/lib/vz/isos")
 	img, err = g.fetch(src)
-	must(t, "Fetch", err)
-	wantEqual(t, "path", img.Path, "/var/lib/vz/isos/"+file)
-	wantEqual(t, "volume", img.Volume, "local:iso/"+file)
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "path", img.Path, "/var/lib/vz/isos/"+file)
+	expect.Equal(t, "volume", img.Volume, "local:iso/"+file)
 }
 
 func TestARecordOfAnOlderAgentIsRead(t *testing.T) {
@@ -327,6 +328,6 @@ func TestARecordOfAnOlderAgentIsRead(t *testing.T) {
 	}
 
 	img, ok := image.Find(&homelabv1.ImageSource{Name: "noble", Sha256: sum(content)}, g.to)
-	wantEqual(t, "found", ok, true)
-	wantEqual(t, "proof", img.Record.Proof(), homelabv1.Verification_VERIFICATION_SPEC)
+	expect.Equal(t, "found", ok, true)
+	expect.Equal(t, "proof", img.Record.Proof(), homelabv1.Verification_VERIFICATION_SPEC)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/agent/image"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Whatever comes from the network is read without a panic, and what is said of it
@@ -25,10 +26,10 @@ func FuzzChecksumList(f *testing.F) {
 			t.Error("FromList returned nothing, want a digest or an error")
 		}
 		if d.SHA256 != "" {
-			wantEqual(t, "length of the SHA-256", len(d.SHA256), 64)
+			expect.Equal(t, "length of the SHA-256", len(d.SHA256), 64)
 		}
 		if d.SHA512 != "" {
-			wantEqual(t, "length of the SHA-512", len(d.SHA512), 128)
+			expect.Equal(t, "length of the SHA-512", len(d.SHA512), 128)
 		}
 	})
 }

@@ -24,6 +24,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func raw(size int) []byte {
@@ -88,26 +89,26 @@ func TestFetchAFileAndFindItAgain(t *testing.T) {
 	var told int64
 	img, changed, err := fetch(t.Context(), s, src, to, -1, func(n, total int64) {
 		told = n
-		wantEqual(t, "total", total, int64(len(content)))
+		expect.Equal(t, "total", total, int64(len(content)))
 	})
-	must(t, "Fetch", err)
-	wantEqual(t, "changed", changed, true)
-	wantEqual(t, "the last progress", told, int64(len(content)))
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "changed", changed, true)
+	expect.Equal(t, "the last progress", told, int64(len(content)))
 
 	want := "/var/lib/vz/template/homelab/noble-" + sum(content)[:12] + ".raw"
-	wantEqual(t, "path", img.Path, want)
-	wantEqual(t, "format", img.Record.Format, "raw")
-	wantEqual(t, "verified", img.Record.Verified, true)
+	expect.Equal(t, "path", img.Path, want)
+	expect.Equal(t, "format", img.Record.Format, "raw")
+	expect.Equal(t, "verified", img.Record.Verified, true)
 	wantFile(t, filepath.Join(to.Local, filepath.Base(want)), content)
 
 	_, changed, err = fetch(t.Context(), s, src, to, -1, quiet)
-	must(t, "the second Fetch", err)
-	wantEqual(t, "changed by the second Fetch", changed, false)
+	expect.NoError(t, "the second Fetch", err)
+	expect.Equal(t, "changed by the second Fetch", changed, false)
 
 	listed := onlyImage(t, to)
-	wantEqual(t, "SHA-256", listed.GetSha256(), sum(content))
-	wantEqual(t, "storage", listed.GetStorage(), "local")
-	wantEqual(t, "bytes", listed.GetBytes(), int64(len(content)))
+	expect.Equal(t, "SHA-256", listed.GetSha256(), sum(content))
+	expect.Equal(t, "storage", listed.GetStorage(), "local")
+	expect.Equal(t, "bytes", listed.GetBytes(), int64(len(content)))
 	left, _ := filepath.Glob(filepath.Join(to.Local, ".*"))
 	if len(left) > 0 {
 		t.Errorf("left over: %v", left)
@@ -161,8 +162,8 @@ func TestFindIgnoresAModifiedOrTruncatedImage(t *testing.T) {
 	}
 
 	_, changed, err := fetch(t.Context(), s, src, to, -1, quiet)
-	must(t, "Fetch", err)
-	wantEqual(t, "fetched again", changed, true)
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "fetched again", changed, true)
 }
 
 func TestFetchRefusesFilesThatAreNotDiskImages(t *testing.T) {
@@ -185,9 +186,9 @@ func TestFetchRefusesFilesThatAreNotDiskImages(t *testing.T) {
 
 	s, url, to := store(t, qcow2(0, 0))
 	img, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, quiet)
-	must(t, "Fetch", err)
-	wantEqual(t, "format", img.Record.Format, "qcow2")
-	wantEqual(t, "extension", filepath.Ext(img.Path), ".qcow2")
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "format", img.Record.Format, "qcow2")
+	expect.Equal(t, "extension", filepath.Ext(img.Path), ".qcow2")
 }
 
 func TestFilesOutsideOfTheRootsAreNotRead(t *testing.T) {
@@ -264,8 +265,8 @@ func TestHTTP(t *testing.T) {
 				return
 			}
 
-			wantEqual(t, "verified", img.Record.Verified, true)
-			wantEqual(t, "SHA-256", img.Record.SHA256, sum(content))
+			expect.Equal(t, "verified", img.Record.Verified, true)
+			expect.Equal(t, "SHA-256", img.Record.SHA256, sum(content))
 			if strings.Contains(img.Record.URL, "secret") {
 				t.Errorf("the record tells a secret: %s", img.Record.URL)
 			}
@@ -279,7 +280,7 @@ func TestHTTP(t *testing.T) {
 func TestAnImageLargerThanTheRoomIsRefusedBeforeAnyChange(t *testing.T) {
 	s, url, to := store(t, raw(1<<20))
 	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, 1<<19, quiet)
-	wantError(t, err, errdefs.ErrRefused, "it needs 1048576 bytes, storage local has 524288 free")
+	expect.Error(t, err, errdefs.ErrRefused, "it needs 1048576 bytes, storage local has 524288 free")
 	if _, err := os.Stat(to.Local); !os.IsNotExist(err) {
 		t.Error("something was written")
 	}
@@ -320,7 +321,7 @@ func TestAServerThatNeverStopsDoesNotFillTheDisk(t *testing.T) {
 	defer srv.Close()
 	s, _, to := store(t, nil)
 	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: srv.URL + "/noble.img"}, to, 3<<20, quiet)
-	wantError(t, err, errdefs.ErrRefused, "3145728 bytes")
+	expect.Error(t, err, errdefs.ErrRefused, "3145728 bytes")
 	if left, _ := os.ReadDir(to.Local); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
@@ -418,7 +419,7 @@ func TestOpenExplainsALinkOutOfTheFileRoots(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err := s.Open(t.Context(), link)
-	wantError(t, err, errdefs.ErrRefused, "is a link that leads out of "+filepath.Dir(link))
+	expect.Error(t, err, errdefs.ErrRefused, "is a link that leads out of "+filepath.Dir(link))
 }
 
 func TestRefreshDownloadsTheSourceAgain(t *testing.T) {
@@ -435,15 +436,15 @@ func TestRefreshDownloadsTheSourceAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	img, changed, _, err := s.Fetch(t.Context(), job)
-	must(t, "Fetch", err)
-	wantEqual(t, "changed without Refresh", changed, false)
-	wantEqual(t, "SHA-256 without Refresh", img.Record.SHA256, sum(older))
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "changed without Refresh", changed, false)
+	expect.Equal(t, "SHA-256 without Refresh", img.Record.SHA256, sum(older))
 
 	job.Refresh = true
 	img, changed, _, err = s.Fetch(t.Context(), job)
-	must(t, "Fetch", err)
-	wantEqual(t, "changed with Refresh", changed, true)
-	wantEqual(t, "SHA-256 with Refresh", img.Record.SHA256, sum(newer))
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "changed with Refresh", changed, true)
+	expect.Equal(t, "SHA-256 with Refresh", img.Record.SHA256, sum(newer))
 
 	for _, content := range [][]byte{older, newer} {
 		known := &homelabv1.ImageSource{Name: "noble", Url: url, Sha256: sum(content)}
@@ -467,8 +468,8 @@ func TestTwoAddressesThatDifferInTheirQueryAreTwoFiles(t *testing.T) {
 	for query, content := range files {
 		src := from(srv.URL + "/get?" + query)
 		img, err := g.fetch(src)
-		must(t, "Fetch", err)
-		wantEqual(t, "SHA-256 of "+query, img.Record.SHA256, sum(content))
+		expect.NoError(t, "Fetch", err)
+		expect.Equal(t, "SHA-256 of "+query, img.Record.SHA256, sum(content))
 		g.wantStored(src, content)
 	}
 

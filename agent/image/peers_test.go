@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // host is another host's store as a peer: what is between them is left out.
@@ -111,8 +112,8 @@ func TestAFileComesFromAPeer(t *testing.T) {
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
 	from, _, err := g.pull(known(content), pve2)
-	must(t, "pull", err)
-	wantEqual(t, "sender", from, "pve2")
+	expect.NoError(t, "pull", err)
+	expect.Equal(t, "sender", from, "pve2")
 	g.wantStored(known(content), content)
 }
 
@@ -223,17 +224,17 @@ func TestTheFirstPeerHasAMomentToBegin(t *testing.T) {
 
 	other := &host{name: "pve4", g: has.g}
 	from, _, err := g.pull(known(content), late, other)
-	wantEqual(t, "error of the pull", err, nil)
-	wantEqual(t, "sender", from, "pve2")
-	wantEqual(t, "requests to pve4", len(other.offsets()), 0)
+	expect.Equal(t, "error of the pull", err, nil)
+	expect.Equal(t, "sender", from, "pve2")
+	expect.Equal(t, "requests to pve4", len(other.offsets()), 0)
 	begin()
 	all.Wait()
 
 	g.s = image.New(nil).Hurry(2e9, 1e9)
 	g.to.Local = t.TempDir()
 	from, _, err = g.pull(known(content), &host{name: "pve5", g: newGround(t)}, other)
-	must(t, "pull", err)
-	wantEqual(t, "sender if the first peer never begins", from, "pve4")
+	expect.NoError(t, "pull", err)
+	expect.Equal(t, "sender if the first peer never begins", from, "pve4")
 }
 
 func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
@@ -289,8 +290,8 @@ func TestAPeerThatBreaksOffIsFollowedByTheNext(t *testing.T) {
 	pve2.dies = megs / 2
 
 	from, _, err := g.pull(known(content), pve2, pve3)
-	must(t, "pull", err)
-	wantEqual(t, "senders", from, "pve2, pve3")
+	expect.NoError(t, "pull", err)
+	expect.Equal(t, "senders", from, "pve2, pve3")
 	g.wantStored(known(content), content)
 	if got := pve3.offsets(); len(got) != 1 || got[0] != megs/2 {
 		t.Errorf("offsets asked of pve3 = %v, want only %d", got, megs/2)
@@ -311,15 +312,15 @@ func TestAPeerThatLiesIsNamedAndNotAskedAgain(t *testing.T) {
 	pve2.lies = flip
 
 	from, liars, err := g.pull(known(content), pve2, pve3)
-	must(t, "pull", err)
-	wantEqual(t, "sender", from, "pve3")
+	expect.NoError(t, "pull", err)
+	expect.Equal(t, "sender", from, "pve3")
 	g.wantStored(known(content), content)
-	wantEqual(t, "number of liars", len(liars), 1)
+	expect.Equal(t, "number of liars", len(liars), 1)
 	prefix, suffix := "pve2 sent data with the wrong checksum: SHA-256 ", ", should be "+sum(content)
 	if text := liars["pve2"]; !strings.HasPrefix(text, prefix) || !strings.HasSuffix(text, suffix) {
 		t.Errorf("report = %q, want %q...%q", text, prefix, suffix)
 	}
-	wantEqual(t, "requests to pve2", len(pve2.offsets()), 1)
+	expect.Equal(t, "requests to pve2", len(pve2.offsets()), 1)
 }
 
 func TestALiarAmongSeveralIsFound(t *testing.T) {
@@ -332,10 +333,10 @@ func TestALiarAmongSeveralIsFound(t *testing.T) {
 	pve3.lies = flip
 
 	from, liars, err := g.pull(known(content), pve2, pve3, pve4)
-	must(t, "pull", err)
-	wantEqual(t, "sender", from, "pve4")
+	expect.NoError(t, "pull", err)
+	expect.Equal(t, "sender", from, "pve4")
 	g.wantStored(known(content), content)
-	wantEqual(t, "number of reports", len(liars), 2)
+	expect.Equal(t, "number of reports", len(liars), 2)
 	if want := "the data from pve2 and pve3 has the wrong checksum"; !strings.Contains(liars[""], want) {
 		t.Errorf("reports = %v, want one with %q", liars, want)
 	}
@@ -384,7 +385,7 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 		}
 		at = append(at, p)
 	}
-	wantEqual(t, "concurrent uploads", len(at), 8)
+	expect.Equal(t, "concurrent uploads", len(at), 8)
 
 	if err := pve2.g.s.Remove(sum(content), pve2.g.to); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("removed while it was read: %v", err)
@@ -419,7 +420,7 @@ func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 	for mine, other := range map[*host]*host{one: two, two: one} {
 		both.Go(func() {
 			_, _, err := mine.g.pull(src, whole, other)
-			wantError(t, err, errdefs.ErrUnavailable, "512 KiB of 1 MiB")
+			expect.Error(t, err, errdefs.ErrUnavailable, "512 KiB of 1 MiB")
 		})
 	}
 	both.Wait()
@@ -506,8 +507,8 @@ func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
 	}
 
 	close(answer)
-	wantEqual(t, "error of Ready", file.Ready(t.Context()), nil)
-	wantEqual(t, "bytes", file.Bytes, megs)
+	expect.Equal(t, "error of Ready", file.Ready(t.Context()), nil)
+	expect.Equal(t, "bytes", file.Bytes, megs)
 	if err := <-fetched; err != nil {
 		t.Error(err)
 	}

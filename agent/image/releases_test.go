@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/agent/image"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func k3sFile(url, sha256 string) *homelabv1.ImageSource {
@@ -37,7 +38,7 @@ func TestAHostKeepsTheTwoReleasesThatItUsedLast(t *testing.T) {
 	for _, folder := range releases.Folders() {
 		kept = append(kept, folder.Storage)
 	}
-	wantEqual(t, "releases", strings.Join(kept, " "), "v2 v3")
+	expect.Equal(t, "releases", strings.Join(kept, " "), "v2 v3")
 }
 
 func TestAFileOfK3sThatRotsIsNotHandedOut(t *testing.T) {
@@ -57,8 +58,8 @@ func TestAFileOfK3sThatRotsIsNotHandedOut(t *testing.T) {
 	}
 
 	_, changed, err := fetch(t.Context(), s, k3sFile(url, sum(content)), releases.Folder("v1"), -1, quiet)
-	must(t, "Fetch", err)
-	wantEqual(t, "fetched again", changed, true)
+	expect.NoError(t, "Fetch", err)
+	expect.Equal(t, "fetched again", changed, true)
 }
 
 func TestOnlyAWrongChecksumOfK3sIsTheFaultOfItsSource(t *testing.T) {
@@ -76,7 +77,7 @@ func TestOnlyAWrongChecksumOfK3sIsTheFaultOfItsSource(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Fatalf("Fetch of %q = %v, want an error with %q", c.content, err, c.want)
 		}
-		wantEqual(t, "SourceFault of "+c.content, image.SourceFault(src, err), c.fault)
-		wantEqual(t, "stored files", len(image.List([]image.Folder{to})), 0)
+		expect.Equal(t, "SourceFault of "+c.content, image.SourceFault(src, err), c.fault)
+		expect.Equal(t, "stored files", len(image.List([]image.Folder{to})), 0)
 	}
 }

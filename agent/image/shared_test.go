@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // On shared storage the agents of two hosts have one folder. Both began the same part,
@@ -40,8 +41,8 @@ func TestSharedStorageIsFilledByOneHost(t *testing.T) {
 			Source: src, To: pve2.to, Peers: []image.Peer{&host{name: "pve1", g: pve1}}, WAN: true,
 			Progress: func(image.Progress) { once.Do(func() { close(goOn) }) },
 		})
-		wantEqual(t, "error on pve2", err, nil)
-		wantEqual(t, "changed on pve2", changed, false)
+		expect.Equal(t, "error on pve2", err, nil)
+		expect.Equal(t, "changed on pve2", changed, false)
 	})
 
 	all.Wait()

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // noise is an image without holes.
@@ -197,10 +198,10 @@ func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T
 	if len(parts) != 1 {
 		t.Fatalf("parts = %v, want one", parts)
 	}
-	wantEqual(t, "done bytes", parts[0].GetDoneBytes(), megs/2)
-	wantEqual(t, "bytes", parts[0].GetBytes(), megs)
-	wantEqual(t, "active", parts[0].GetActive(), false)
-	wantEqual(t, "SHA-256", parts[0].GetSha256(), sum(content))
+	expect.Equal(t, "done bytes", parts[0].GetDoneBytes(), megs/2)
+	expect.Equal(t, "bytes", parts[0].GetBytes(), megs)
+	expect.Equal(t, "active", parts[0].GetActive(), false)
+	expect.Equal(t, "SHA-256", parts[0].GetSha256(), sum(content))
 
 	known.Mirrors = []string{serve(t, again)}
 	if _, err := g.again().fetch(known); err != nil {
@@ -336,7 +337,7 @@ func TestAnswersOfServers(t *testing.T) {
 		if status == 500 {
 			attempts = 5
 		}
-		wantEqual(t, fmt.Sprint("requests with status ", status), len(s.Requests()), attempts)
+		expect.Equal(t, fmt.Sprint("requests with status ", status), len(s.Requests()), attempts)
 	}
 
 	// All of them are named, and one that refused counts.
@@ -359,7 +360,7 @@ func TestUserAndPasswordAreSentAndNeverTold(t *testing.T) {
 	url := strings.Replace(serve(t, s), "https://", "https://me:hush@", 1)
 	src := from(url)
 	img, err := g.fetch(src)
-	must(t, "Fetch", err)
+	expect.NoError(t, "Fetch", err)
 	if strings.Contains(img.Record.URL, "hush") {
 		t.Fatalf("recorded URL = %s, want no password", img.Record.URL)
 	}
@@ -580,8 +581,8 @@ func TestCheckRefusesBeforeTheBodyIsRead(t *testing.T) {
 		return 0, errdefs.Errorf(errdefs.ErrRefused, "no room for it")
 	}})
 	g.refused(err, "no room for it")
-	wantEqual(t, "bytes", seen.Bytes, 1<<30)
-	wantEqual(t, "format", seen.Format, "raw")
-	wantEqual(t, "virtual bytes", seen.VirtualBytes, 1<<30)
-	wantEqual(t, "requests", len(s.Requests()), 1)
+	expect.Equal(t, "bytes", seen.Bytes, 1<<30)
+	expect.Equal(t, "format", seen.Format, "raw")
+	expect.Equal(t, "virtual bytes", seen.VirtualBytes, 1<<30)
+	expect.Equal(t, "requests", len(s.Requests()), 1)
 }

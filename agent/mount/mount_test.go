@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -77,7 +78,7 @@ func TestAnythingUnclearIsRefusedBeforeAChange(t *testing.T) {
 		"stop the programs that use it":  {disk: filled, fstab: line("/srv", "xfs", "defaults"), mounts: "/dev/sdb /srv xfs\n", busy: true},
 	} {
 		_, err := Apply(t.Context(), &g, Request{Guest: "db", Folders: map[string]string{"scsi1": "/srv/data"}})
-		wantError(t, "Apply", err, errdefs.ErrRefused, want)
+		expect.ErrorOf(t, "Apply", err, errdefs.ErrRefused, want)
 		if len(g.changes) > 0 {
 			t.Errorf("changes = %v, want none", g.changes)
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var stride = flag.Int("stride", 23, "kill a move on real file systems at every nth point")
@@ -208,7 +209,7 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 		g.do(spoil)
 		want := g.files()
 		_, err := Prepare(t.Context(), g, g.request(photos))
-		wantError(t, "Prepare", err, errdefs.ErrRefused, says)
+		expect.ErrorOf(t, "Prepare", err, errdefs.ErrRefused, says)
 		same(says, want)
 		g.do(`! grep stop systemctl && { umount /run/shown; [ ! -e pid ] || kill "$(cat pid)"; rm -f pid; }`)
 	}
@@ -228,7 +229,7 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 	g.fill()
 	g.before = [2]string{`''verify'`, "echo bleach | dd of=" + photos + "/.hidden status=none; touch -d 2020-02-02 " + photos + "/.hidden"}
 	_, err := g.move()
-	wantErrorText(t, "a file that changes during the copy", err, "the copy differs")
+	expect.ErrorText(t, "a file that changes during the copy", err, "the copy differs")
 	if got, want := g.do("cat systemctl /etc/fstab"), "start --no-block k3s.service\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("a file that changes during the copy: calls of systemctl, and fstab = %q, want the suffix %q", got, want)
 	}

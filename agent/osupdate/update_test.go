@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/guestos/packages"
 	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // section is a part of a script's output.
@@ -89,13 +90,13 @@ func TestAnInstallationIsJudgedByThePackagesNotByItsExitCode(t *testing.T) {
 
 	apt = &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + section("unfinished", "libc6")}
 	_, err = installOn(t, apt.machine())
-	wantErrorText(t, "libc6 is only unpacked", err, "not set up")
+	expect.ErrorText(t, "libc6 is only unpacked", err, "not set up")
 }
 
 func TestAnInterruptedInstallationIsNoSuccess(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate, job: endedJob(""), after: noUpdates}
 	_, err := installOn(t, apt.machine())
-	wantErrorText(t, "installOn", err, "was interrupted")
+	expect.ErrorText(t, "installOn", err, "was interrupted")
 }
 
 func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
@@ -116,7 +117,7 @@ func TestAnInstallationFailsIfTheNextKernelLacksAModule(t *testing.T) {
 	lacks := section("running", "6.8.0-1") + section("files", "1 1 /boot/vmlinuz-6.8.0-2") + section("dkms", "nvidia/550, 6.8.0-1, x86_64: installed")
 	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + lacks}
 	_, err := installOn(t, apt.machine())
-	wantErrorText(t, "installOn", err, "has not built nvidia")
+	expect.ErrorText(t, "installOn", err, "has not built nvidia")
 }
 
 func TestNoDownloadStartsAfterAnInterruptedDpkg(t *testing.T) {
@@ -140,7 +141,7 @@ func TestALockThatIsNeverReleasedFailsTheInstallation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		apt := &fakeApt{before: oneUpdate, lockedUntil: time.Now().Add(time.Hour)}
 		_, err := installOn(t, apt.machine())
-		wantErrorText(t, "installOn", err, "timed out", "apt (process 812) holds the dpkg lock on web")
+		expect.ErrorText(t, "installOn", err, "timed out", "apt (process 812) holds the dpkg lock on web")
 		if apt.started {
 			t.Error("apt started = true, want false")
 		}

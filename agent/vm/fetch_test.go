@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestFetchProgressShowsTheRecentRate(t *testing.T) {
@@ -34,5 +35,5 @@ func TestFetchProgressShowsTheRecentRate(t *testing.T) {
 func TestK3sMustNotFillTheRootFileSystem(t *testing.T) {
 	s := &Images{Name: "pve1", Host: host.New(t.TempDir()), Releases: "/"}
 	_, err := s.roomForK3s(image.FileInfo{Bytes: 1 << 60})
-	wantError(t, "roomForK3s", err, errdefs.ErrRefused, "would fill the root file system of pve1")
+	expect.ErrorOf(t, "roomForK3s", err, errdefs.ErrRefused, "would fill the root file system of pve1")
 }

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestTheRoomForAnImageAndWhatIsMadeOfIt(t *testing.T) {
@@ -97,7 +98,7 @@ func TestAStorageThatHangsEndsAFetchOfThatHostAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Images{Driver: stuck{}}
 		_, err := s.storagesNow(t.Context())
-		wantError(t, "storagesNow", err, errdefs.ErrRefused, "pvesm status")
+		expect.ErrorOf(t, "storagesNow", err, errdefs.ErrRefused, "pvesm status")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)

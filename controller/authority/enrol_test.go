@@ -27,6 +27,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/enrol"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func (r *running) token(t *testing.T, req *controllerv1.CreateTokenRequest) *controllerv1.CreateTokenResponse {
@@ -117,8 +118,8 @@ func TestAnEmptyHostEnrolsWithOnePastedToken(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Trust: %v", err)
 	}
-	wantContains(t, trust.String(), `"pve7"`)
-	wantAbsent(t, trust.String(), must(pki.ParseToken(token.GetToken())).Text())
+	expect.Contains(t, trust.String(), `"pve7"`)
+	expect.Absent(t, trust.String(), must(pki.ParseToken(token.GetToken())).Text())
 }
 
 func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
@@ -136,7 +137,7 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := newStranger(t).enrol(token.GetEnrol(), token.GetToken(), nil)
-	wantError(t, err, errdefs.ErrDenied, "hlctl token create")
+	expect.Error(t, err, errdefs.ErrDenied, "hlctl token create")
 
 	late := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve8", Ttl: durationpb.New(time.Minute)})
 	clk.add(time.Minute)
@@ -190,7 +191,7 @@ func TestATokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 
 	token := ours.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	_, err := newStranger(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
-	wantError(t, err, errdefs.ErrDenied, "nothing was sent to it")
+	expect.Error(t, err, errdefs.ErrDenied, "nothing was sent to it")
 
 	// An agent that listens there is below the root and no controller.
 	_, err = newStranger(t).enrol(f.agents["pve1"].Address(), token.GetToken(), nil)
@@ -355,7 +356,7 @@ func TestATokenForAControllerIsForStoresThatAreShared(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
 	_, err := c.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: "c2", Role: pki.RoleController})
-	wantError(t, err, errdefs.ErrRefused, "etcd.endpoints")
+	expect.Error(t, err, errdefs.ErrRefused, "etcd.endpoints")
 }
 
 func TestOneOfTwoTokensForANameGivesACertificate(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // aged gives a name of the fleet a certificate that ends when it is said.
@@ -108,7 +109,7 @@ func TestARevokedCertificateIsNotRenewed(t *testing.T) {
 	old := pki.Serial(creds.Leaf())
 	c.revokeNow(t, old)
 	_, err = renew(t, c.enrolAddress, creds)
-	wantError(t, err, errdefs.ErrDenied, "revoked")
+	expect.Error(t, err, errdefs.ErrDenied, "revoked")
 
 	// By its holder, the one that it was renewed to goes too.
 	if err := creds.SetCertificate(resp.GetCertificate()); err != nil {

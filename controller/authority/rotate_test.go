@@ -23,6 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // twoLevels gives each agent and the controller a bundle of its own and a certificate of
@@ -435,7 +436,7 @@ func TestARevokedControllerStaysRevokedInARotation(t *testing.T) {
 	go func() { ended <- f.serve(ctx, listens) }()
 	select {
 	case err := <-ended:
-		wantError(t, err, errdefs.ErrInvalid, "was revoked")
+		expect.Error(t, err, errdefs.ErrInvalid, "was revoked")
 	case again := <-listens:
 		t.Errorf("it serves, with certificate %s in the place of %s", pki.Serial(again.creds.Leaf()), revoked)
 		cancel()
@@ -455,7 +456,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	// Before, the thief is whoever they like, but no rotation is theirs.
 	thief := admin{f, must(pki.NextCA(f.CA.Certificate(), time.Hour, clk.now().Add(time.Minute))), []byte("guessed")}
 	_, err := thief.offer(c.client)
-	wantError(t, err, errdefs.ErrDenied, "fleet's key")
+	expect.Error(t, err, errdefs.ErrDenied, "fleet's key")
 
 	known := f.Serial("pve1")
 	a := f.rotating(clk)
@@ -530,7 +531,7 @@ func TestARootWhoseKeyIsLostGivesWayByAFileOnTheControllersHost(t *testing.T) {
 	root := a.next.Certificate()
 	req := &controllerv1.OfferRootRequest{Root: a.next.Cert(), Proof: pki.OfferProof(a.key, root)}
 	_, err := c.client.OfferRoot(t.Context(), req)
-	wantError(t, err, errdefs.ErrDenied, newRootFile)
+	expect.Error(t, err, errdefs.ErrDenied, newRootFile)
 
 	req.Voucher = must(a.next.Endorse(root))
 	if _, err := c.client.OfferRoot(t.Context(), req); !errors.Is(err, errdefs.ErrDenied) {
@@ -561,8 +562,8 @@ func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 
 	a := f.rotating(clk)
 	_, err := a.offer(c.client)
-	wantError(t, err, errdefs.ErrUnavailable, "controller-2")
-	wantAbsent(t, err.Error(), "controller-1")
+	expect.Error(t, err, errdefs.ErrUnavailable, "controller-2")
+	expect.Absent(t, err.Error(), "controller-1")
 	if n := len(must(c.roots())); n != 1 {
 		t.Errorf("got %d roots, want 1", n)
 	}

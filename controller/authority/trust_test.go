@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // unknown is the serial number of a certificate that nobody has seen.
@@ -190,7 +191,7 @@ func TestARevokedControllerSignsNoList(t *testing.T) {
 	}
 
 	_, err := c.revoke(t.Context(), unknown)
-	wantError(t, err, errdefs.ErrInvalid, "was revoked")
+	expect.Error(t, err, errdefs.ErrInvalid, "was revoked")
 	text, _, err := c.store.Trust.Revocations(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -242,7 +243,7 @@ func TestTheIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
 		t.Errorf("while pve1 needs it: revoked = %v, want %v", got, want)
 	}
 	_, err = remove()
-	wantError(t, err, errdefs.ErrNotFound, "agent@pve1", "hlctl trust revoke "+ca)
+	expect.Error(t, err, errdefs.ErrNotFound, "agent@pve1", "hlctl trust revoke "+ca)
 
 	issued("1b", pki.RoleAgent, "pve1", "controller-1", now.Add(time.Minute))
 	got, err = remove()

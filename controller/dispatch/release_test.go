@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // releaseRun returns the release of a run with steps for k3s-1, which is a member on pve1, and the run's notes.
@@ -84,7 +85,7 @@ func TestTheGuestOfAnOldAgentDownloadsK3sByItself(t *testing.T) {
 
 	rel, _ = releaseRun(t, spec.Source{Script: spec.DefaultScript, ReleaseImages: true}, nil, homelabv1.Action_ACTION_CHECK)
 	_, err = rel.await(t.Context(), rel.run.steps[0])
-	wantError(t, err, errdefs.ErrRefused, "hlctl hosts upgrade")
+	expect.Error(t, err, errdefs.ErrRefused, "hlctl hosts upgrade")
 }
 
 func TestAStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var digestA = records.Image{SHA256: strings.Repeat("ab", 32)}
@@ -26,18 +27,6 @@ func mustJoin(t *testing.T, tr *transfer, host string) role {
 		t.Fatalf("join(%s): %v", host, err)
 	}
 	return r
-}
-
-func wantError(t *testing.T, err, kind error, parts ...string) {
-	t.Helper()
-	if !errors.Is(err, kind) {
-		t.Fatalf("error = %v, want %v", err, kind)
-	}
-	for _, part := range parts {
-		if !strings.Contains(err.Error(), part) {
-			t.Errorf("error = %q, want it to contain %q", err, part)
-		}
-	}
 }
 
 // wantFirstPeer checks that a host copies from peers only, and which of them it asks first.
@@ -200,7 +189,7 @@ func TestASourceAtFaultIsAskedOnce(t *testing.T) {
 	tr.sourceFailed("pve1", "it is an HTML page, not an image")
 	tr.leave("pve1")
 	_, err := tr.join(t.Context(), "pve2", nil, nil)
-	wantError(t, err, errdefs.ErrRefused, "HTML page", "pve1")
+	expect.Error(t, err, errdefs.ErrRefused, "HTML page", "pve1")
 }
 
 func TestChecksumListIsReadOnceEvenIfIncomplete(t *testing.T) {
@@ -229,7 +218,7 @@ func TestChecksumListIsReadOnceEvenIfIncomplete(t *testing.T) {
 			lists++
 			return records.Image{}, errdefs.Errorf(errdefs.ErrRefused, "the list does not name noble.img")
 		})
-		wantError(t, err, errdefs.ErrRefused)
+		expect.Error(t, err, errdefs.ErrRefused)
 	}
 	if lists != 2 {
 		t.Errorf("the incomplete list was read %d times, want once", lists-1)
@@ -302,7 +291,7 @@ func TestTransferGivesUpOnAStalledSource(t *testing.T) {
 
 	for _, host := range []string{"pve1", "pve2"} {
 		_, err := tr.join(t.Context(), host, nil, nil)
-		wantError(t, err, errdefs.ErrUnavailable, "pve1 tried the download 3 times: 6 MiB of 8 MiB came")
+		expect.Error(t, err, errdefs.ErrUnavailable, "pve1 tried the download 3 times: 6 MiB of 8 MiB came")
 	}
 }
 

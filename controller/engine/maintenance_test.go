@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var webMachine = records.GuestMachine("web")
@@ -79,8 +80,8 @@ func runningKernel(version string) *homelabv1.Packages {
 func succeed(t *testing.T, mr *maintenanceRecords, steps ...*homelabv1.Step) {
 	t.Helper()
 	for _, s := range steps {
-		wantError(t, "storeStepBegin", mr.storeStepBegin(s), nil)
-		wantError(t, "storeStepEnd", mr.storeStepEnd(s, nil), nil)
+		expect.ErrorOf(t, "storeStepBegin", mr.storeStepBegin(s), nil)
+		expect.ErrorOf(t, "storeStepEnd", mr.storeStepEnd(s, nil), nil)
 	}
 }
 
@@ -98,12 +99,12 @@ func TestMaintenanceRecordsTheEndOfAnInstallation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mr, f := newMaintenance(t, nil)
 			if !c.unsent {
-				wantError(t, "storeStepBegin", mr.storeStepBegin(installKernel()), nil)
-				wantEqual(t, "Run", f.stored[webMachine].Run, 7)
+				expect.ErrorOf(t, "storeStepBegin", mr.storeStepBegin(installKernel()), nil)
+				expect.Equal(t, "Run", f.stored[webMachine].Run, 7)
 			}
 
-			wantError(t, "storeStepEnd", mr.storeStepEnd(installKernel(), c.failure), c.failure)
-			wantEqual(t, "State", f.stored[webMachine].State, c.want)
+			expect.ErrorOf(t, "storeStepEnd", mr.storeStepEnd(installKernel(), c.failure), c.failure)
+			expect.Equal(t, "State", f.stored[webMachine].State, c.want)
 		})
 	}
 }
@@ -131,7 +132,7 @@ func TestMaintenanceChecksTheKernelAfterABoot(t *testing.T) {
 			if err := mr.storeStepEnd(boot, nil); (err != nil) != c.fails {
 				t.Errorf("%s: storeStepEnd = %v, want an error: %t", name, err, c.fails)
 			}
-			wantEqual(t, name+": State", f.stored[webMachine].State, c.want)
+			expect.Equal(t, name+": State", f.stored[webMachine].State, c.want)
 		})
 	}
 }
@@ -145,8 +146,8 @@ func TestMaintenanceBlamesAnUpdateOnlyForTheSystemThatGotIt(t *testing.T) {
 		}
 
 		err := mr.storeStepEnd(webStep(homelabv1.Action_ACTION_BOOT), context.DeadlineExceeded)
-		wantError(t, "storeStepEnd", err, context.DeadlineExceeded)
-		wantEqual(t, fmt.Sprintf("recreated %t: Down", recreated), f.stored[webMachine].Down, !recreated)
+		expect.ErrorOf(t, "storeStepEnd", err, context.DeadlineExceeded)
+		expect.Equal(t, fmt.Sprintf("recreated %t: Down", recreated), f.stored[webMachine].Down, !recreated)
 	}
 }
 
@@ -159,8 +160,8 @@ func TestMaintenanceStopsAtAHostThatBootsItsOldKernel(t *testing.T) {
 			&homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, Host: "pve1"},
 		)
 
-		wantEqual(t, kernel+": complete", mr.end(fleet.State{}, nil, true), complete)
-		wantEqual(t, kernel+": flawless", mr.progress.flawless(), complete)
+		expect.Equal(t, kernel+": complete", mr.end(fleet.State{}, nil, true), complete)
+		expect.Equal(t, kernel+": flawless", mr.progress.flawless(), complete)
 	}
 }
 
@@ -171,7 +172,7 @@ func TestMaintenanceForgetsOnlyDeletedGuests(t *testing.T) {
 		guests := map[string]records.Guest{"web": {UUID: "u", Deleted: deleted}}
 
 		mr.forgetDeleted(fleet.State{Stored: fleet.Stored{Guests: guests, Maintenance: f.stored}})
-		wantEqual(t, "forgotten", len(f.stored) == 0, deleted)
+		expect.Equal(t, "forgotten", len(f.stored) == 0, deleted)
 	}
 }
 
@@ -181,6 +182,6 @@ func TestMaintenanceWritesNothingOnceTheRunLockIsLost(t *testing.T) {
 	_, mr.lock = locked(t)
 	mr.lock.Unlock()
 
-	wantError(t, "storeStepBegin", mr.storeStepBegin(installKernel()), store.ErrLockLost)
-	wantEqual(t, "number of records", len(f.stored), 0)
+	expect.ErrorOf(t, "storeStepBegin", mr.storeStepBegin(installKernel()), store.ErrLockLost)
+	expect.Equal(t, "number of records", len(f.stored), 0)
 }

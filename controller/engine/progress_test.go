@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -10,6 +9,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // recordedProgress returns a progress, and the texts of its events.
@@ -34,28 +34,13 @@ func rebootStage(kind assess.OperationKind) *assess.Operation {
 	return &assess.Operation{Kind: kind, Host: "pve1", Maintenance: &assess.MaintenanceStage{Reboot: &assess.Reboot{BootID: "boot-1"}}}
 }
 
-func wantEqual[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s = %v, want %v", what, got, want)
-	}
-}
-
-// wantError accepts no error if want is nil.
-func wantError(t *testing.T, call string, got, want error) {
-	t.Helper()
-	if !errors.Is(got, want) {
-		t.Fatalf("%s: error = %v, want %v", call, got, want)
-	}
-}
-
 func TestRestartIsNeedlessUnlessTheInstallationAsksForIt(t *testing.T) {
 	pr, _ := recordedProgress()
 	stop := webStep(homelabv1.Action_ACTION_STOP)
 	stop.IfRebootNeeded = true
-	wantEqual(t, "needless at first", pr.leaveOutIfNeedless(stop), true)
-	wantEqual(t, "flawless", pr.flawless(), true)
+	expect.Equal(t, "needless at first", pr.leaveOutIfNeedless(stop), true)
+	expect.Equal(t, "flawless", pr.flawless(), true)
 
 	pr.learnOfReboot(webStep(homelabv1.Action_ACTION_INSTALL), &agentv1.StepResult{Learned: &agentv1.Learned{RebootNeeded: "for a kernel"}})
-	wantEqual(t, "needless with a new kernel", pr.leaveOutIfNeedless(stop), false)
+	expect.Equal(t, "needless with a new kernel", pr.leaveOutIfNeedless(stop), false)
 }

@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // fakeDrain is a drained host whose guest web is cordoned.
@@ -81,10 +82,10 @@ func TestRollbackUndoesADrainOnlyWhileTheGuestsRun(t *testing.T) {
 
 			rb.undoDrains(fleet.State{Stored: fleet.Stored{Drained: c.before}}, p)
 
-			wantEqual(t, "drained", f.drained, c.drained)
-			wantEqual(t, "cordoned", f.cordoned, c.cordoned)
-			wantEqual(t, "cordon recorded", f.recorded, c.cordoned)
-			wantEqual(t, "warnings", len(*events), c.warnings)
+			expect.Equal(t, "drained", f.drained, c.drained)
+			expect.Equal(t, "cordoned", f.cordoned, c.cordoned)
+			expect.Equal(t, "cordon recorded", f.recorded, c.cordoned)
+			expect.Equal(t, "warnings", len(*events), c.warnings)
 		})
 	}
 }
@@ -103,7 +104,7 @@ func TestRollbackEndsTheDrainWhenTheGuestsAreBack(t *testing.T) {
 		rb, f := newRollback(t, pr)
 
 		rb.end(fleet.State{}, c.lastStage)
-		wantEqual(t, name+": drained", f.drained, c.drained)
-		wantEqual(t, name+": skipped", pr.sum.GetSkipped(), c.skipped)
+		expect.Equal(t, name+": drained", f.drained, c.drained)
+		expect.Equal(t, name+": skipped", pr.sum.GetSkipped(), c.skipped)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const podTimeout = 2 * time.Minute
@@ -97,9 +98,9 @@ func TestWorkloadsAreAwaitedUntilTheirDeadline(t *testing.T) {
 			cluster.backAt = began.Add(c.backAfter)
 
 			_, v := g.carryOut(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
-			wantError(t, name, v.err, c.err)
-			wantEqual(t, name+": wait", time.Since(began), c.waits)
-			wantEqual(t, name+": overdue workloads", len(cluster.moved.Missing()), c.overdue)
+			expect.ErrorOf(t, name, v.err, c.err)
+			expect.Equal(t, name+": wait", time.Since(began), c.waits)
+			expect.Equal(t, name+": overdue workloads", len(cluster.moved.Missing()), c.overdue)
 		})
 	}
 }
@@ -110,8 +111,8 @@ func TestWorkloadsAreNotOverdueAfterAPause(t *testing.T) {
 		g.poller.pauseReason = func() string { return "paused" }
 
 		_, v := g.carryOut(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
-		wantError(t, "carryOut", v.err, stoppedError("paused"))
-		wantEqual(t, "overdue workloads", len(cluster.moved.Missing()), 0)
+		expect.ErrorOf(t, "carryOut", v.err, stoppedError("paused"))
+		expect.Equal(t, "overdue workloads", len(cluster.moved.Missing()), 0)
 	})
 }
 
@@ -120,8 +121,8 @@ func TestWorkloadsOfEarlierRunsBlockOnlyOtherGuests(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g, cluster := newGuard(t, nil)
 			_, v := g.carryOut(&homelabv1.Step{Guest: guest, Gated: true}, cluster.send)
-			wantError(t, guest, v.err, want)
-			wantEqual(t, guest+": sent", cluster.sent == 1, want == nil)
+			expect.ErrorOf(t, guest, v.err, want)
+			expect.Equal(t, guest+": sent", cluster.sent == 1, want == nil)
 		})
 	}
 }
@@ -133,14 +134,14 @@ func TestWorkloadBudgetRefusesAStopOrCountsAsOverridden(t *testing.T) {
 
 	stop.KeepsBudgets = true
 	_, v := g.carryOut(stop, cluster.send)
-	wantEqual(t, "deferred outside a window", g.deferRestart(stop, v.err), false)
-	wantError(t, "a stop that keeps budgets", refuseIfKept(stop, v.err), errdefs.ErrRefused)
-	wantEqual(t, "steps sent", cluster.sent, 0)
+	expect.Equal(t, "deferred outside a window", g.deferRestart(stop, v.err), false)
+	expect.ErrorOf(t, "a stop that keeps budgets", refuseIfKept(stop, v.err), errdefs.ErrRefused)
+	expect.Equal(t, "steps sent", cluster.sent, 0)
 
 	stop.KeepsBudgets = false
 	_, v = g.carryOut(stop, cluster.send)
-	wantError(t, "a stop that overrides budgets", v.err, nil)
-	wantEqual(t, "overrides", len(g.progress.sum.GetOverrides()), 1)
+	expect.ErrorOf(t, "a stop that overrides budgets", v.err, nil)
+	expect.Equal(t, "overrides", len(g.progress.sum.GetOverrides()), 1)
 }
 
 func TestWorkloadJobDefersARestartForTwoWindows(t *testing.T) {
@@ -150,7 +151,7 @@ func TestWorkloadJobDefersARestartForTwoWindows(t *testing.T) {
 
 	for i, deferred := range []bool{true, true, false} {
 		_, v := g.carryOut(guardedStop(), cluster.send)
-		wantEqual(t, fmt.Sprint("deferred in window ", i+1), g.deferRestart(guardedStop(), v.err), deferred)
+		expect.Equal(t, fmt.Sprint("deferred in window ", i+1), g.deferRestart(guardedStop(), v.err), deferred)
 	}
-	wantEqual(t, "steps sent", cluster.sent, 1)
+	expect.Equal(t, "steps sent", cluster.sent, 1)
 }

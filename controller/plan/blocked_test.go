@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // threeServers is a world of three servers that are well.
@@ -260,16 +261,16 @@ func TestMemberRefNamesTheNodeAndEtcdMember(t *testing.T) {
 	w := threeServers(t)
 	stop(w, "pve2", 202)
 	ref := assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("k3s-2")
-	wantEqual(t, "Node", ref.GetNode(), "k3s-2")
-	wantEqual(t, "etcd id", ref.GetEtcdId(), w.Members["k3s-2"].ID)
-	wantEqual(t, "needed votes", ref.GetNeeded(), 2)
+	expect.Equal(t, "Node", ref.GetNode(), "k3s-2")
+	expect.Equal(t, "etcd id", ref.GetEtcdId(), w.Members["k3s-2"].ID)
+	expect.Equal(t, "needed votes", ref.GetNeeded(), 2)
 	if got := ref.GetEtcdName(); !strings.HasPrefix(got, "k3s-2-") {
 		t.Errorf("etcd name = %q, want the prefix k3s-2-", got)
 	}
 
 	ref = assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("nobody")
-	wantEqual(t, "Node of an unknown guest", ref.GetNode(), "")
-	wantEqual(t, "etcd id of an unknown guest", ref.GetEtcdId(), "")
+	expect.Equal(t, "Node of an unknown guest", ref.GetNode(), "")
+	expect.Equal(t, "etcd id of an unknown guest", ref.GetEtcdId(), "")
 }
 
 // A symptom goes on while somebody looks, begins again after a gap and with
@@ -444,10 +445,10 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 	if len(f) != 2 {
 		t.Fatalf("findings = %v, want 2", f)
 	}
-	wantEqual(t, "first finding", f[0].Kind, "certificate")
-	wantContains(t, f[0].Text, "192.168.4.79")
-	wantEqual(t, "second finding", f[1].Kind, "config")
-	wantContains(t, f[1].Text, "k3s-2: not set")
+	expect.Equal(t, "first finding", f[0].Kind, "certificate")
+	expect.Contains(t, f[0].Text, "192.168.4.79")
+	expect.Equal(t, "second finding", f[1].Kind, "config")
+	expect.Contains(t, f[1].Text, "k3s-2: not set")
 }
 
 // etcd takes one learner at a time, so a server that never got into the cluster is
@@ -502,8 +503,8 @@ func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 	w.Memory["k3s-3"] = r
 	w.Spec.Guests["k3s-3"].OnUnhealthy = spec.PolicyRestart
 
-	wantEqual(t, "the apply succeeds", w.Apply(w.Plan(), well), true)
-	wantEqual(t, "the Node is cordoned", w.Members["k3s-3"].Cordoned, false)
+	expect.Equal(t, "the apply succeeds", w.Apply(w.Plan(), well), true)
+	expect.Equal(t, "the Node is cordoned", w.Members["k3s-3"].Cordoned, false)
 	if p := w.Plan(); len(p.GetSteps()) > 0 {
 		t.Errorf("the second apply does something: %s", render(p))
 	}
@@ -519,8 +520,8 @@ func TestADetachedDataDiskIsNotReplacedByAnEmptyOne(t *testing.T) {
 
 	w.Spec.Guests["k3s-2"].DataDisks = disks
 	p := w.Plan()
-	wantContains(t, render(p), "attach/pve2/k3s-2")
-	wantLacks(t, render(p), "change/pve2/k3s-2")
+	expect.Contains(t, render(p), "attach/pve2/k3s-2")
+	expect.Absent(t, render(p), "change/pve2/k3s-2")
 
 	w.Apply(p, well)
 	w.Watch(time.Hour)
@@ -539,7 +540,7 @@ func TestANodeWithoutCorosyncIsTheOnlyOneAffected(t *testing.T) {
 	w.Hosts["pve3"].NoCorosync = true
 	p := w.Plan()
 	for _, n := range p.GetNotes() {
-		wantLacks(t, n.GetText(), "so none of them is changed")
+		expect.Absent(t, n.GetText(), "so none of them is changed")
 		if n.GetHost() != "pve3" && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_UNCHANGED {
 			t.Fatalf("want only pve3 to be affected, got:\n%s", render(p))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Each test here combines two features that are simple by themselves.
@@ -38,14 +39,14 @@ func healthyFleet() *plantest.World {
 	return w
 }
 
-// expect checks the ids of the steps that begin with a prefix, and that the plan's wording contains a text.
-func expect(t *testing.T, p *homelabv1.Plan, prefix string, ids []string, text string) {
+// wantStepsAndText checks the ids of the steps that begin with a prefix, and that the plan's wording contains a text.
+func wantStepsAndText(t *testing.T, p *homelabv1.Plan, prefix string, ids []string, text string) {
 	t.Helper()
 	got := slices.DeleteFunc(stepIDs(p), func(id string) bool { return !strings.HasPrefix(id, prefix) })
 	if !slices.Equal(got, ids) {
 		t.Errorf("steps = %q, want %q:\n%s", got, ids, render(p))
 	}
-	wantContains(t, prose(p), text)
+	expect.Contains(t, prose(p), text)
 }
 
 func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
@@ -59,7 +60,7 @@ func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
 	w.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
 	w.Spec.Images["noble"].SHA256 = "bb"
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
-	expect(t, p, "s", []string{
+	wantStepsAndText(t, p, "s", []string{
 		"soak/pve2/k3s-2", "save/pve2/k3s-2", "stop/pve2/k3s-2", "start/pve2/k3s-2",
 		"soak/pve2/k3s-2/again", "save/pve3/k3s-3", "stop/pve3/k3s-3", "start/pve3/k3s-3",
 	}, "")
@@ -75,7 +76,7 @@ func TestHealDoesNotFinishAFirstApply(t *testing.T) {
 	})
 	w.Run(w.Hosts["pve3"].VMs[203])
 	w.Watch(time.Hour)
-	expect(t, w.PlanWith(healing), "", nil, "to create it: hlctl apply")
+	wantStepsAndText(t, w.PlanWith(healing), "", nil, "to create it: hlctl apply")
 }
 
 func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
@@ -84,8 +85,8 @@ func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
 		h.PVE = ""
 	}
 	w.Spec.Guests["k3s-3"].Host = "pve1"
-	expect(t, w.Plan(), "destroy", []string{"destroy/pve3/k3s-3"}, "")
-	expect(t, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true }), "", nil, "the move requires recreating the VM (postponed by --no-restart)")
+	wantStepsAndText(t, w.Plan(), "destroy", []string{"destroy/pve3/k3s-3"}, "")
+	wantStepsAndText(t, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true }), "", nil, "the move requires recreating the VM (postponed by --no-restart)")
 }
 
 func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
@@ -99,7 +100,7 @@ func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
 			}
 		}
 	}
-	expect(t, s.plan(), "join/pve2", []string{"join/pve2/k3s-2", "join/pve2/k3s-5"}, "k3s needs a restart (postponed by --no-restart)")
+	wantStepsAndText(t, s.plan(), "join/pve2", []string{"join/pve2/k3s-2", "join/pve2/k3s-5"}, "k3s needs a restart (postponed by --no-restart)")
 }
 
 func TestAnUpgradeIsCheckedAlsoAfterAnotherUpdate(t *testing.T) {
@@ -107,14 +108,14 @@ func TestAnUpgradeIsCheckedAlsoAfterAnotherUpdate(t *testing.T) {
 	r := s.want.Guests["k3s-1"] // it has the new version already
 	r.Updating = true
 	s.want.Guests["k3s-1"] = r
-	expect(t, s.plan(), "check", []string{"check/pve1/agent"}, "the interrupted update of k3s")
+	wantStepsAndText(t, s.plan(), "check", []string{"check/pve1/agent"}, "the interrupted update of k3s")
 }
 
 func TestNoClusterIsCreatedOnADrainedHost(t *testing.T) {
 	w := twoServers()
 	p := w.PlanWith(func(want *assess.Desired) { want.Drained = map[string]records.Drain{"pve1": {At: w.Now}} })
-	expect(t, p, "init", []string{"init/pve2/k3s-2"}, "")
-	expect(t, p, "join", []string{"join/pve3/k3s-3"}, "")
+	wantStepsAndText(t, p, "init", []string{"init/pve2/k3s-2"}, "")
+	wantStepsAndText(t, p, "join", []string{"join/pve3/k3s-3"}, "")
 }
 
 func TestOneNewServerGivesEveryNodeItsRole(t *testing.T) {
@@ -123,7 +124,7 @@ func TestOneNewServerGivesEveryNodeItsRole(t *testing.T) {
 	for _, g := range w.Spec.Guests {
 		g.K3s.Labels = map[string]string{"node-role.kubernetes.io/worker": "true"}
 	}
-	expect(t, w.Plan(), "label", []string{"label/pve1/k3s-1", "label/pve1/k3s-2", "label/pve1/k3s-3"}, "")
+	wantStepsAndText(t, w.Plan(), "label", []string{"label/pve1/k3s-1", "label/pve1/k3s-2", "label/pve1/k3s-3"}, "")
 }
 
 func TestARestartDoesNotStopAGuestThatItCannotStart(t *testing.T) {
@@ -135,7 +136,7 @@ func TestARestartDoesNotStopAGuestThatItCannotStart(t *testing.T) {
 		}
 	}
 	s.want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: guest}
-	expect(t, s.plan(), "", nil, "to restore the disk: hlctl guests undo "+guest)
+	wantStepsAndText(t, s.plan(), "", nil, "to restore the disk: hlctl guests undo "+guest)
 }
 
 func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
@@ -144,7 +145,7 @@ func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
 	w.Dropped["k3s-2"] = w.Spec.Guests["k3s-2"]
 	delete(w.Spec.Guests, "k3s-2")
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpStart, Guest: "k3s-2"} })
-	expect(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
+	wantStepsAndText(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
 }
 
 func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
@@ -163,7 +164,7 @@ func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
 		want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated}
 		want.Destroy = map[string]bool{"k3s-1": true}
 	})
-	expect(t, p, "leave", []string{"leave/pve2/k3s-1", "leave/pve2/k3s-4"}, "")
+	wantStepsAndText(t, p, "leave", []string{"leave/pve2/k3s-1", "leave/pve2/k3s-4"}, "")
 }
 
 func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
@@ -176,7 +177,7 @@ func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
 		w.Spec.Guests[name].OnUnhealthy = spec.PolicyRecreate
 	}
 	w.Hosts["pve0000"].MemoryBytes = 7 << 30
-	expect(t, w.Plan(), "destroy", []string{"destroy/pve0001/guest-00004"}, "2 GiB for guests of this plan")
+	wantStepsAndText(t, w.Plan(), "destroy", []string{"destroy/pve0001/guest-00004"}, "2 GiB for guests of this plan")
 }
 
 func TestNoAgentIsUpgradedWhileItsServersCannotBe(t *testing.T) {
@@ -185,6 +186,6 @@ func TestNoAgentIsUpgradedWhileItsServersCannotBe(t *testing.T) {
 	w.Spec.K3s.Version = "v1.36.0+k3s1"
 	w.Hosts["pve0001"].Paused = true
 	p := w.Plan()
-	wantLacks(t, prose(p), "update/pve0000/guest-00003")
-	wantContains(t, prose(p), "servers are upgraded first, and guest-00001 is not upgraded in this plan")
+	expect.Absent(t, prose(p), "update/pve0000/guest-00003")
+	expect.Contains(t, prose(p), "servers are upgraded first, and guest-00001 is not upgraded in this plan")
 }

@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // checkWaysOut wants each note to name exactly the ways out that it carries, each on lines of its own.
@@ -22,7 +23,7 @@ func checkWaysOut(t *testing.T, p *homelabv1.Plan) {
 			}
 			rest = before + "\n" + after
 		}
-		wantLacks(t, rest, ": hlctl ", ": qm set ") // commands that exist only as text
+		expect.Absent(t, rest, ": hlctl ", ": qm set ") // commands that exist only as text
 	}
 }
 

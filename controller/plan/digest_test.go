@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestTheDigestOfASpecCoversEachOfItsEqualGuests(t *testing.T) {
@@ -42,5 +43,5 @@ func TestSpecDigestIgnoresEmptyOptionsAfterAnEqualGuest(t *testing.T) {
 	want := plan.SpecDigest(sp)
 
 	sp.Guests["b"].DiskOptions = spec.Options{}
-	wantEqual(t, "digest", plan.SpecDigest(sp), want)
+	expect.Equal(t, "digest", plan.SpecDigest(sp), want)
 }

@@ -18,7 +18,7 @@ func TestNothingGoesDownForARebootWhileDpkgIsLocked(t *testing.T) {
 	host.Busy = "apt (process 812) holds the dpkg lock on pve1"
 	host.PackagesLocked = true
 	p := plan.Make(want, s.seen, s.now)
-	expect(t, p, "", []string{"stop/pve1/nas", "reboot/pve1"}, "")
+	wantStepsAndText(t, p, "", []string{"stop/pve1/nas", "reboot/pve1"}, "")
 
 	check := func(when string, truth homelabv1.Truth) {
 		t.Helper()

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var changesAddress = regexp.MustCompile(`\baddress \S+ -> `)
@@ -95,7 +96,7 @@ func TestHealMovesNoFiles(t *testing.T) {
 	}
 	story := tell(t, archive)
 	story.want.HealOnly = true
-	wantLacks(t, graph(plan.Make(story.want, story.seen, story.now)), "move/", "drain/")
+	expect.Absent(t, graph(plan.Make(story.want, story.seen, story.now)), "move/", "drain/")
 }
 
 func TestARestoreWithoutAFirstServerIsAFinding(t *testing.T) {
@@ -120,12 +121,12 @@ func TestARestoreWarnsOfTheSnapshotOfAnotherSpec(t *testing.T) {
 	story := tell(t, archive)
 	story.want.Operation.Snapshot.Guest = "trial-1"
 	story.want.OfOthers = map[string]bool{"trial-1": true}
-	wantContains(t, prose(plan.Make(story.want, story.seen, story.now)), "to another cluster: it was taken from trial-1")
+	expect.Contains(t, prose(plan.Make(story.want, story.seen, story.now)), "to another cluster: it was taken from trial-1")
 
 	story.want.Operation.OtherSpec = "trial"
 	p := plan.Make(story.want, story.seen, story.now)
-	wantEqual(t, "number of names to confirm", len(p.GetByName()), 2)
-	wantContains(t, prose(p), "of Spec trial, whose cluster still exists")
+	expect.Equal(t, "number of names to confirm", len(p.GetByName()), 2)
+	expect.Contains(t, prose(p), "of Spec trial, whose cluster still exists")
 }
 
 // compareSection compares one section of a golden file, or replaces it with -update.

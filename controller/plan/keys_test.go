@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const changeable = `
@@ -144,12 +145,12 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 	}
 
 	same := make("")
-	wantEqual(t, "healthy guests", strings.Count(same, "healthy"), 2)
+	expect.Equal(t, "healthy guests", strings.Count(same, "healthy"), 2)
 	if strings.Count(same, "\n") != 4 {
 		t.Fatalf("want 4 lines without a change, got:\n%s", same)
 	}
 
-	wantLacks(t, make("pool: nightly"), "restart", "refused")
+	expect.Absent(t, make("pool: nightly"), "restart", "refused")
 	if got := make("pool: typo"); !strings.Contains(got, "no resource pool typo") {
 		t.Errorf("a pool that does not exist:\n%s", got)
 	}

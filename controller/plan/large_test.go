@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/plantest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // All that is allocated counts, so what is held at once is less. The race detector would add to it.
@@ -20,8 +21,8 @@ func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	p := plan.Make(want, seen, w.Now)
 	runtime.ReadMemStats(&after)
-	wantEqual(t, "created guests", summarise(p).Create, 5000)
-	wantEqual(t, "unchanged guests", summarise(p).Unchanged, 5000)
+	expect.Equal(t, "created guests", summarise(p).Create, 5000)
+	expect.Equal(t, "unchanged guests", summarise(p).Unchanged, 5000)
 
 	allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
 	t.Logf("%d MB allocated", allocated)

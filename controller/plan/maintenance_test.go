@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestAnUnhealthyGuestKeepsItsOldKernels(t *testing.T) {
@@ -15,7 +16,7 @@ func TestAnUnhealthyGuestKeepsItsOldKernels(t *testing.T) {
 	assess.Of(s.want, s.seen, s.now).Guest("nas").VM.Power = homelabv1.Power_POWER_STOPPED
 	kernels := map[records.Machine][]string{"guest/nas": {"6.1"}, "guest/w-1": {"6.1"}}
 	s.want.Operation = &assess.Operation{Kind: assess.OpRemoveKernels, Maintenance: &assess.MaintenanceStage{Kernels: kernels}}
-	expect(t, plan.Make(s.want, s.seen, s.now), "", []string{"remove_kernels/pve1/w-1"}, "")
+	wantStepsAndText(t, plan.Make(s.want, s.seen, s.now), "", []string{"remove_kernels/pve1/w-1"}, "")
 }
 
 func TestARebootWaitsForAStartDelayOnAnotherHost(t *testing.T) {
@@ -24,7 +25,7 @@ func TestARebootWaitsForAStartDelayOnAnotherHost(t *testing.T) {
 	st.Fleet.Hosts["pve2"].Obs.Uptimes = &homelabv1.Uptimes{Seconds: map[int32]int64{151: 10}}
 	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/pve2": {Awaited: []records.Awaited{{VMID: 151, BootID: "earlier", Up: time.Minute}}}}
 	s.want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}, Reboots: true}, []*assess.State{st})[0].Op
-	expect(t, plan.Make(s.want, s.seen, s.now), "", nil, "on pve2, the start delay of VM 151")
+	wantStepsAndText(t, plan.Make(s.want, s.seen, s.now), "", nil, "on pve2, the start delay of VM 151")
 }
 
 func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
@@ -44,8 +45,8 @@ func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
 	} {
 		s.want.Operation = &assess.Operation{Kind: assess.OpUpdate, Maintenance: &assess.MaintenanceStage{Despite: []string{c.name}}}
 		st := assess.Of(s.want, s.seen, s.now)
-		wantEqual(t, "IsOverridden despite "+c.name, st.IsOverridden(c.machine), c.unblocks)
-		wantEqual(t, "IsWaived despite "+c.name, st.IsWaived("host/old", vm), c.waives)
+		expect.Equal(t, "IsOverridden despite "+c.name, st.IsOverridden(c.machine), c.unblocks)
+		expect.Equal(t, "IsWaived despite "+c.name, st.IsWaived("host/old", vm), c.waives)
 	}
 }
 
@@ -61,5 +62,5 @@ func TestHealLeavesAloneTheGuestsThatAWaitingUpdateHasStopped(t *testing.T) {
 		}
 		s.want.HostInMaintenance = host
 	}
-	expect(t, plan.Make(s.want, s.seen, s.now), "start", nil, "")
+	wantStepsAndText(t, plan.Make(s.want, s.seen, s.now), "start", nil, "")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // An older agent does not tell what its manifests hold, and cannot keep an object that changes its file.
@@ -69,7 +70,7 @@ func TestLargeManifestsWaitForANewerAgent(t *testing.T) {
 		if takes {
 			want, not = not, want
 		}
-		wantContains(t, got, want)
-		wantLacks(t, got, not)
+		expect.Contains(t, got, want)
+		expect.Absent(t, got, not)
 	}
 }

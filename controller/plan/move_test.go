@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // mover is the story move-linked-clone, in which db moves from pve1 to pve2. Both have a storage of each type.
@@ -219,14 +220,14 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 			c.change(m)
 			got := m.outcome()
 			if moves := strings.HasPrefix(c.want, "live") || strings.HasPrefix(c.want, "stopped"); moves {
-				wantEqual(t, "outcome", got, c.want)
+				expect.Equal(t, "outcome", got, c.want)
 				return
 			}
 
 			if !strings.HasPrefix(got, "stays") {
 				t.Errorf("outcome = %q, want the guest to stay", got)
 			}
-			wantContains(t, got, c.want)
+			expect.Contains(t, got, c.want)
 		})
 	}
 }
@@ -237,17 +238,17 @@ func TestTheStoragesOfAMoveFollowItsDisks(t *testing.T) {
 	m.on("lvm", "lvmthin")
 	maps.Copy(m.want.Spec.Hosts["pve1"].Storages, map[string]string{"bulk": "lvm", "fast": "lvm"})
 	maps.Copy(m.want.Spec.Hosts["pve2"].Storages, map[string]string{"bulk": "btrfs", "fast": "local"})
-	wantEqual(t, "outcome", m.outcome(), "live, lvm to lvmthin")
+	expect.Equal(t, "outcome", m.outcome(), "live, lvm to lvmthin")
 
 	m.want.Spec.Guests["db"].DataDisks = []spec.DataDisk{{Slot: "scsi1", Storage: "bulk", Size: 1 << 30}}
-	wantContains(t, m.outcome(), "its disks scsi0 and scsi1 are both on lvm, and Proxmox cannot send one to lvmthin and the other to btrfs")
+	expect.Contains(t, m.outcome(), "its disks scsi0 and scsi1 are both on lvm, and Proxmox cannot send one to lvmthin and the other to btrfs")
 }
 
 func TestTwoMovesDoNotTakeTheSameRoom(t *testing.T) {
 	m := newMover(t)
 	m.want.Spec.Guests["web"].Host = "pve2"
 	m.storage(m.to, "local").FreeBytes = 30 << 30
-	wantContains(t, prose(plan.Make(m.want, m.seen, m.now)), "migrate/pve1/db", "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan")
+	expect.Contains(t, prose(plan.Make(m.want, m.seen, m.now)), "migrate/pve1/db", "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan")
 }
 
 func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
@@ -287,9 +288,9 @@ func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
 
 				var got []string
 				for _, s := range plan.Make(m.want, m.seen, m.now).GetSteps() {
-					wantEqual(t, "action", s.GetAction(), homelabv1.Action_ACTION_SNIPPET)
-					wantEqual(t, "snippet", s.GetSnippet(), volid)
-					wantEqual(t, "VMID", s.GetVmid(), 201)
+					expect.Equal(t, "action", s.GetAction(), homelabv1.Action_ACTION_SNIPPET)
+					expect.Equal(t, "snippet", s.GetSnippet(), volid)
+					expect.Equal(t, "VMID", s.GetVmid(), 201)
 					got = append(got, map[bool]string{true: "write", false: "remove"}[s.GetTarget() == ""]+" on "+s.GetHost())
 				}
 				if strings.Join(got, ", ") != c.want {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestOnlyANewerAgentWritesNetworkData(t *testing.T) {
@@ -30,7 +31,7 @@ func TestOnlyANewerAgentWritesNetworkData(t *testing.T) {
 		local.HookScriptsKnown = fact.Yes("")
 
 		p := plan.Make(m.want, m.seen, m.now)
-		wantEqual(t, c.name+": has steps", len(p.GetSteps()) > 0, c.newer)
-		wantContains(t, fmt.Sprint(p), c.want)
+		expect.Equal(t, c.name+": has steps", len(p.GetSteps()) > 0, c.newer)
+		expect.Contains(t, fmt.Sprint(p), c.want)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const fromTemplate = `
@@ -71,8 +73,8 @@ func TestTemplateIsCopiedOnlyIfUniqueAndCompatible(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := tell(t, txtar.Parse(fmt.Appendf(nil, fromTemplate, c.keys, c.pve1, c.pve2))).plan()
 			copies := strings.Contains(c.want, "copies")
-			wantContains(t, prose(p), c.want)
-			wantEqual(t, "has steps", len(p.GetSteps()) > 0, copies)
+			expect.Contains(t, prose(p), c.want)
+			expect.Equal(t, "has steps", len(p.GetSteps()) > 0, copies)
 		})
 	}
 }

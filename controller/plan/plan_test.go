@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // twoServers is a world with two servers and an agent on three hosts.
@@ -42,29 +43,29 @@ func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	w := twoServers()
 	first := w.Plan()
 	n := summarise(first)
-	wantEqual(t, "created guests", n.Create, 3)
-	wantEqual(t, "guests with steps", n.Guests, 3)
-	wantEqual(t, "steps", n.Steps, 15)
-	wantEqual(t, "partial", n.partial(), false)
+	expect.Equal(t, "created guests", n.Create, 3)
+	expect.Equal(t, "guests with steps", n.Guests, 3)
+	expect.Equal(t, "steps", n.Steps, 15)
+	expect.Equal(t, "partial", n.partial(), false)
 
 	mustApply(t, w, first)
 	if c := summarise(w.Plan()); c != (count{Unchanged: 3}) {
 		t.Errorf("second plan = %+v, want only 3 unchanged guests", c)
 	}
 	for _, s := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
-		wantEqual(t, s.Name+": condition", s.Condition, assess.Condition{Health: assess.Healthy})
-		wantEqual(t, s.Name+": situation", s.Situation, assess.Booted)
-		wantEqual(t, s.Name+": has a VM", s.VM != nil, true)
-		wantEqual(t, s.Name+": generation", s.Owner.Generation, 1)
+		expect.Equal(t, s.Name+": condition", s.Condition, assess.Condition{Health: assess.Healthy})
+		expect.Equal(t, s.Name+": situation", s.Situation, assess.Booted)
+		expect.Equal(t, s.Name+": has a VM", s.VM != nil, true)
+		expect.Equal(t, s.Name+": generation", s.Owner.Generation, 1)
 	}
 
 	c := assess.ClusterOf(w.Desired(), w.Observed())
-	wantEqual(t, "voters", c.Voters, 2)
-	wantEqual(t, "healthy voters", c.Healthy, 2)
-	wantEqual(t, "needed votes", c.Tally().Needed(), 2)
-	wantEqual(t, "k3s-3 has a Node", c.Node("k3s-3") != nil, true)
-	wantEqual(t, "k3s-2 has an etcd member", c.Member("k3s-2", nil) != nil, true)
-	wantEqual(t, "etcd member for a mere prefix", c.Member("k3s", nil), nil)
+	expect.Equal(t, "voters", c.Voters, 2)
+	expect.Equal(t, "healthy voters", c.Healthy, 2)
+	expect.Equal(t, "needed votes", c.Tally().Needed(), 2)
+	expect.Equal(t, "k3s-3 has a Node", c.Node("k3s-3") != nil, true)
+	expect.Equal(t, "k3s-2 has an etcd member", c.Member("k3s-2", nil) != nil, true)
+	expect.Equal(t, "etcd member for a mere prefix", c.Member("k3s", nil), nil)
 }
 
 func TestGuestHealth(t *testing.T) {
@@ -129,7 +130,7 @@ func TestGuestHealth(t *testing.T) {
 			c.happen(w)
 
 			s := assess.Of(w.Desired(), w.Observed(), w.Now).Guests[2].Condition
-			wantEqual(t, "health", s.Health, c.health)
+			expect.Equal(t, "health", s.Health, c.health)
 			wantReason(t, s.Reason, c.reason)
 		})
 	}
@@ -177,8 +178,8 @@ func TestSharesOfMemoryAreResolvedOnce(t *testing.T) {
 	w.Spec.Guests["k3s-1"].Memory = spec.Memory{Percent: 50}
 	w.Spec.Hosts["pve1"].Reserve.Memory = 4 << 30
 	sizes := assess.Of(w.Desired(), w.Observed(), w.Now).MemorySizes()
-	wantEqual(t, "memory of k3s-1", sizes["k3s-1"], 30<<30)
-	wantEqual(t, "memory of k3s-2", sizes["k3s-2"], 4<<30)
+	expect.Equal(t, "memory of k3s-1", sizes["k3s-1"], 30<<30)
+	expect.Equal(t, "memory of k3s-2", sizes["k3s-2"], 4<<30)
 
 	w.Memory["k3s-1"] = records.Guest{Host: "pve1", VMID: 201, MemoryBytes: 8 << 30}
 	if got := assess.Of(w.Desired(), w.Observed(), w.Now).MemorySizes()["k3s-1"]; got != 8<<30 {

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/status"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func readStory(t *testing.T, name string) *story {
@@ -45,8 +46,8 @@ func TestRehearsalOnlyRemarksOnWhatTheUserHasChosen(t *testing.T) {
 		if len(remarks) != 1 {
 			t.Fatalf("%s: remarks = %v, want one", want, remarks)
 		}
-		wantContains(t, remarks[0].Title, want)
-		wantEqual(t, "severity", remarks[0].Severity, problem.Info)
+		expect.Contains(t, remarks[0].Title, want)
+		expect.Equal(t, "severity", remarks[0].Severity, problem.Info)
 	}
 }
 
@@ -66,7 +67,7 @@ func TestClusterIsNotLostWhileUnmanagedServersMayRun(t *testing.T) {
 		h.Observation.Vms = nil
 		clear(h.Looked)
 	}
-	wantEqual(t, "reason for the loss", assess.Of(s.want, s.seen, s.now).Cluster.Lost, "")
+	expect.Equal(t, "reason for the loss", assess.Of(s.want, s.seen, s.now).Cluster.Lost, "")
 
 	s.want.Unmanaged = nil
 	if assess.Of(s.want, s.seen, s.now).Cluster.Lost == "" {

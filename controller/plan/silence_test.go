@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // seenWith returns what is seen in w, after change has edited the answer of each server.
@@ -79,8 +80,8 @@ func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) 
 		return len(plan.Make(want, seen, w.Now).GetSteps()) > 0
 	}
 
-	wantEqual(t, "stops with a silent API", stops(seenWith(w, silentAPI), false), false)
-	wantEqual(t, "stops with a silent API and --without-quorum", stops(seenWith(w, silentAPI), true), true)
+	expect.Equal(t, "stops with a silent API", stops(seenWith(w, silentAPI), false), false)
+	expect.Equal(t, "stops with a silent API and --without-quorum", stops(seenWith(w, silentAPI), true), true)
 
 	for _, off := range []bool{false, true} {
 		for _, host := range []string{"pve1", "pve2"} {

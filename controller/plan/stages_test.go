@@ -165,5 +165,5 @@ func TestUnfinishedInstallationBlocksNeitherSpec(t *testing.T) {
 	want := states[1].Desired
 	want.Inspection.Hosts["pve1"].Busy = "an installation of packages on it is unfinished"
 	want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}}, states)[2].Op
-	expect(t, plan.Make(want, s.seen, s.now), "", []string{"stop/pve1/nas", "reboot/pve1"}, "")
+	wantStepsAndText(t, plan.Make(want, s.seen, s.now), "", []string{"stop/pve1/nas", "reboot/pve1"}, "")
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestOurCloudInitDriveBlocksNoMove(t *testing.T) {
@@ -19,7 +20,7 @@ func TestOurCloudInitDriveBlocksNoMove(t *testing.T) {
 		}
 
 		m.to.ReplacesCloudInit = true
-		wantEqual(t, "outcome", m.outcome(), "live, "+c[0]+" to "+c[1])
+		expect.Equal(t, "outcome", m.outcome(), "live, "+c[0]+" to "+c[1])
 	}
 }
 
@@ -27,7 +28,7 @@ func TestNoGuestMovesToAPoolWithoutMetadata(t *testing.T) {
 	m := newMover(t)
 	m.on("lvmthin", "lvmthin")
 	m.storage(m.to, "lvmthin").ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 76, MetadataBytes: 4 << 20, ThresholdPercent: 100}
-	wantContains(t, m.outcome(), "to extend it, on pve2: lvextend --poolmetadatasize +4M pve/data")
+	expect.Contains(t, m.outcome(), "to extend it, on pve2: lvextend --poolmetadatasize +4M pve/data")
 }
 
 func TestAGuestThatAFullPoolPausedWaitsForRoom(t *testing.T) {
@@ -42,8 +43,8 @@ func TestAGuestThatAFullPoolPausedWaitsForRoom(t *testing.T) {
 	m.storage(m.from, "local").FreeBytes = 0
 
 	p := plan.Make(m.want, m.seen, m.now)
-	wantEqual(t, "steps without room", len(p.GetSteps()), 0)
-	wantContains(t, p.String(), "storage local of pve1 is full")
+	expect.Equal(t, "steps without room", len(p.GetSteps()), 0)
+	expect.Contains(t, p.String(), "storage local of pve1 is full")
 
 	m.storage(m.from, "local").FreeBytes = 100 << 30
 	if p := plan.Make(m.want, m.seen, m.now); len(p.GetSteps()) == 0 || p.GetSteps()[0].GetId() != "resume/pve1/db" {

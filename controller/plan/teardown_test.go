@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
@@ -24,7 +25,7 @@ func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
 	for _, others := range [][]assess.OtherSpec{nil, {{Spec: &spec.Spec{Name: "home"}}}} {
 		story.want.Others = others
 		text := prose(plan.Make(story.want, story.seen, story.now))
-		wantContains(t, text, "prune/pve1/noble")
-		wantEqual(t, "prunes the image debian", strings.Contains(text, "prune/pve1/debian"), others == nil)
+		expect.Contains(t, text, "prune/pve1/noble")
+		expect.Equal(t, "prunes the image debian", strings.Contains(text, "prune/pve1/debian"), others == nil)
 	}
 }

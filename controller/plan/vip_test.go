@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestVIPBesideTheUsersKubeVIP(t *testing.T) {
@@ -67,8 +68,8 @@ func TestVIPBesideTheUsersKubeVIP(t *testing.T) {
 			}
 
 			got := render(plan.Make(s.want, s.seen, s.now))
-			wantContains(t, got, tc.want)
-			wantLacks(t, got, tc.not)
+			expect.Contains(t, got, tc.want)
+			expect.Absent(t, got, tc.not)
 
 			st := assess.Of(s.want, s.seen, s.now)
 			if got := st.CheckVIP(); got != tc.kubeconfig {

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // backUp returns the function that gives the controller its present records back, as hlctl recover does.
@@ -76,8 +77,8 @@ func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
 
 			f.apply(present)
 			wantSettled(t, f.apply(present))
-			wantEqual(t, "the record of db is stale", f.Memory["db"].Stale, false)
-			wantEqual(t, "the record of server is stale", f.Memory["server"].Stale, false)
+			expect.Equal(t, "the record of db is stale", f.Memory["db"].Stale, false)
+			expect.Equal(t, "the record of server is stale", f.Memory["server"].Stale, false)
 		})
 	}
 }
@@ -95,8 +96,8 @@ func TestAfterAnOlderBackupAnOpenVersionFollowsTheCluster(t *testing.T) {
 
 	restore()
 	sp, r := f.mustResolve(sevenLines)
-	wantEqual(t, "version after the restore", sp.K3s.Version, "v1.35.1+k3s1")
-	wantContains(t, fmt.Sprint(r.New), "the version that the cluster runs")
+	expect.Equal(t, "version after the restore", sp.K3s.Version, "v1.35.1+k3s1")
+	expect.Contains(t, fmt.Sprint(r.New), "the version that the cluster runs")
 }
 
 func TestAfterAnOlderBackupALowerCountKeepsADataDiskThatItLacks(t *testing.T) {

@@ -182,27 +182,6 @@ func (f *fleet) apply(text string) resolve.Result {
 	return r
 }
 
-func wantEqual[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %#v, want %#v", what, got, want)
-	}
-}
-
-func wantNone[T any](t *testing.T, what string, got []T) {
-	t.Helper()
-	if len(got) > 0 {
-		t.Errorf("%s: got %v, want none", what, got)
-	}
-}
-
-func wantContains(t *testing.T, got, part string) {
-	t.Helper()
-	if !strings.Contains(got, part) {
-		t.Errorf("want %q, got:\n%s", part, got)
-	}
-}
-
 func wantSettled(t *testing.T, r resolve.Result) {
 	t.Helper()
 	if !r.Settled() {

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/resolve"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const gib = spec.GiB
@@ -104,9 +105,9 @@ func TestTheFirstPlanAllowsSnippetsOnceForEachProxmoxCluster(t *testing.T) {
 	}
 
 	f.apply(sevenLines)
-	wantEqual(t, "steps that allow snippets", fmt.Sprint(allows), "[allow/pve1/local allow/pve3/local]")
-	wantEqual(t, "places", places(f.last), spread)
-	wantNone(t, "steps after the apply", f.Plan().GetSteps())
+	expect.Equal(t, "steps that allow snippets", fmt.Sprint(allows), "[allow/pve1/local allow/pve3/local]")
+	expect.Equal(t, "places", places(f.last), spread)
+	expect.None(t, "steps after the apply", f.Plan().GetSteps())
 }
 
 func TestPlansOnRealisticHosts(t *testing.T) {
@@ -304,7 +305,7 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 			if steps != c.steps {
 				t.Errorf("steps = %q, want %q:\n%s", steps, c.steps, reads)
 			}
-			wantContains(t, reads, c.says)
+			expect.Contains(t, reads, c.says)
 			if c.omits != "" && strings.Contains(reads, c.omits) {
 				t.Errorf("want no %q, got:\n%s", c.omits, reads)
 			}
@@ -319,12 +320,12 @@ func TestAChosenVLANIsKept(t *testing.T) {
 	}
 	f.apply(sevenLines)
 	wantSettled(t, f.apply(sevenLines))
-	wantEqual(t, "VLAN", f.last.Networks["lan"].VLAN, 99)
+	expect.Equal(t, "VLAN", f.last.Networks["lan"].VLAN, 99)
 
 	f.loseRecords()
 	f.apply(sevenLines)
-	wantEqual(t, "places without records", places(f.last), spread)
-	wantEqual(t, "VLAN without records", f.last.Networks["lan"].VLAN, 99)
+	expect.Equal(t, "places without records", places(f.last), spread)
+	expect.Equal(t, "VLAN without records", f.last.Networks["lan"].VLAN, 99)
 }
 
 func TestARunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
@@ -377,7 +378,7 @@ func TestAStatedSubnetGetsTheResolverOfAnotherHostAndKeepsIt(t *testing.T) {
 
 	f.apply(text)
 	wantSettled(t, f.apply(text))
-	wantEqual(t, "DNS", fmt.Sprint(f.last.Networks["lan"].DNS), "[192.0.2.2]")
+	expect.Equal(t, "DNS", fmt.Sprint(f.last.Networks["lan"].DNS), "[192.0.2.2]")
 }
 
 func TestABridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
@@ -390,8 +391,8 @@ func TestABridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
 		f := installed(t, 16)
 		f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
 		steps, reads := f.outcome(text)
-		wantEqual(t, "steps for "+text, steps, "")
-		wantContains(t, reads, "remove networks.lan.vlan")
+		expect.Equal(t, "steps for "+text, steps, "")
+		expect.Contains(t, reads, "remove networks.lan.vlan")
 	}
 
 	f := installed(t, 16)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
@@ -26,8 +27,8 @@ func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
 				t.Log(text)
 			}
 		}
-		wantEqual(t, "guests that grow to "+memory, grown, want)
-		wantEqual(t, "guests that are refused "+memory, refused, 3-want)
+		expect.Equal(t, "guests that grow to "+memory, grown, want)
+		expect.Equal(t, "guests that are refused "+memory, refused, 3-want)
 	}
 }
 
@@ -47,8 +48,8 @@ func TestTheWayPastTheSafetyLimitStaysShortInALargeCount(t *testing.T) {
 
 	p, _ := f.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "worker-7"})
 	const want = "stop each of the other unhealthy guests: hlctl guests stop NAME"
-	wantNone(t, "steps", p.GetSteps())
-	wantContains(t, fmt.Sprint(p.GetNotes()), want)
+	expect.None(t, "steps", p.GetSteps())
+	expect.Contains(t, fmt.Sprint(p.GetNotes()), want)
 }
 
 func TestMembersThatGetADataDiskMustFitTogether(t *testing.T) {
@@ -115,10 +116,10 @@ func TestARefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, c.keys))
 		p := f.Plan()
 		refused := notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED)
-		wantEqual(t, c.keys+": guests that grow", stepsOf(p, homelabv1.Action_ACTION_CHANGE), c.grow)
-		wantEqual(t, c.keys+": has refusals", len(refused) > 0, c.key != "")
+		expect.Equal(t, c.keys+": guests that grow", stepsOf(p, homelabv1.Action_ACTION_CHANGE), c.grow)
+		expect.Equal(t, c.keys+": has refusals", len(refused) > 0, c.key != "")
 		for _, refusal := range refused {
-			wantContains(t, refusal, c.key)
+			expect.Contains(t, refusal, c.key)
 		}
 	}
 }
@@ -157,12 +158,12 @@ func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
 		if len(skipped) != 1 || !strings.Contains(skipped[0], "is postponed until the guest is on pve2") {
 			t.Errorf("%s: skipped = %q, want one change that is left until the move", keys, skipped)
 		}
-		wantNone(t, keys+": refusals", notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED))
+		expect.None(t, keys+": refusals", notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED))
 
 		f.apply(moved)
 		f.apply(moved)
 		p = f.Plan()
-		wantNone(t, keys+": steps after two applies", p.GetSteps())
+		expect.None(t, keys+": steps after two applies", p.GetSteps())
 		if len(notesOf(p, homelabv1.NoteKind_NOTE_KIND_UNCHANGED)) != len(p.GetNotes()) {
 			t.Errorf("%s: notes after two applies = %v, want only unchanged guests", keys, p.GetNotes())
 		}
@@ -206,7 +207,7 @@ func TestMembersStayWhileTheirSuccessorIsRefused(t *testing.T) {
 		})
 
 		advised := strings.Contains(fmt.Sprint(p.GetNotes()), "to delete the guest now: hlctl guests delete worker-1")
-		wantEqual(t, c.name+": deleted guests", len(p.GetByName()), c.deleted)
-		wantEqual(t, c.name+": advises a deletion", advised, c.deleted == 0)
+		expect.Equal(t, c.name+": deleted guests", len(p.GetByName()), c.deleted)
+		expect.Equal(t, c.name+": advises a deletion", advised, c.deleted == 0)
 	}
 }

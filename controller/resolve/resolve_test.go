@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -26,7 +27,7 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 	f := newFleet(t, 3)
 	f.Hosts["pve2"].Storages = append(f.Hosts["pve2"].Storages, pool("tank"))
 	f.apply(sevenLines)
-	wantEqual(t, "places", places(f.last), spread)
+	expect.Equal(t, "places", places(f.last), spread)
 
 	n := f.last.Networks["lan"]
 	g := f.last.Guests["worker-2"]
@@ -37,8 +38,8 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 	}
 
 	wantSettled(t, f.apply(sevenLines))
-	wantNone(t, "steps after a second apply", f.Plan().GetSteps())
-	wantEqual(t, "members", len(f.Members), 6)
+	expect.None(t, "steps after a second apply", f.Plan().GetSteps())
+	expect.Equal(t, "members", len(f.Members), 6)
 
 	text, err := f.last.Resolved([]byte(sevenLines), nil)
 	if err != nil {
@@ -191,9 +192,9 @@ func TestPlacementAfterAnEditOfARunningCluster(t *testing.T) {
 			}
 
 			sp, r := f.mustResolve(c.text)
-			wantEqual(t, "places", places(sp), c.places)
-			wantEqual(t, "surplus guests", len(r.Surplus), 0)
-			wantEqual(t, "has a gateway", sp.Networks[sp.NetworkNames()[0]].Gateway.IsValid(), true)
+			expect.Equal(t, "places", places(sp), c.places)
+			expect.Equal(t, "surplus guests", len(r.Surplus), 0)
+			expect.Equal(t, "has a gateway", sp.Networks[sp.NetworkNames()[0]].Gateway.IsValid(), true)
 		})
 	}
 }
@@ -207,12 +208,12 @@ func TestExistingGuestsJoinACountUnchanged(t *testing.T) {
 
 	r := f.apply(head + lan + "guests:\n  k3s: {count: 2, k3s: {role: agent}}\n  k3s-1: {k3s: {role: server}}\n")
 	g := f.last.Guests["k3s-1"]
-	wantEqual(t, "places", places(f.last), "k3s-1:pve3.77 k3s-2:pve3.dhcp")
-	wantEqual(t, "user", g.User, "debian")
-	wantEqual(t, "memory", g.Memory.String(), "2GiB")
-	wantEqual(t, "version", f.last.K3s.Version, "v1.34.2+k3s1")
-	wantEqual(t, "SSH keys", len(g.SSHKeys), 1)
-	wantNone(t, "new choices", r.New)
+	expect.Equal(t, "places", places(f.last), "k3s-1:pve3.77 k3s-2:pve3.dhcp")
+	expect.Equal(t, "user", g.User, "debian")
+	expect.Equal(t, "memory", g.Memory.String(), "2GiB")
+	expect.Equal(t, "version", f.last.K3s.Version, "v1.34.2+k3s1")
+	expect.Equal(t, "SSH keys", len(g.SSHKeys), 1)
+	expect.None(t, "new choices", r.New)
 }
 
 func TestAStatedValueThatNeverTookEffectIsNotKept(t *testing.T) {
@@ -235,14 +236,14 @@ func TestTheUserOfAnotherImageIsChosenOnce(t *testing.T) {
 		t.Errorf("the first apply chooses %v", r.New)
 	}
 	wantSettled(t, f.apply(debian))
-	wantEqual(t, "user", f.last.Guests["web"].User, "debian")
+	expect.Equal(t, "user", f.last.Guests["web"].User, "debian")
 }
 
 func TestServersUnderAnotherNameAreNotCreatedBesideTheCluster(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	_, r := f.resolve(strings.Replace(sevenLines, "  server:", "  servers:", 1))
-	wantContains(t, said(r), "for example: guests: {servers: {was: server}}")
+	expect.Contains(t, said(r), "for example: guests: {servers: {was: server}}")
 }
 
 func TestALowerCountNamesItsSurplus(t *testing.T) {
@@ -270,7 +271,7 @@ func TestADeletedGuestReturnsToTheHostThatKeepsItsDisks(t *testing.T) {
 		delete(f.Memory, "db-2")
 		f.addHost().MemoryBytes = 1 << 40
 		sp, _ := f.mustResolve(text(2))
-		wantEqual(t, "host of db-2"+entry, sp.Guests["db-2"].Host, "pve2")
+		expect.Equal(t, "host of db-2"+entry, sp.Guests["db-2"].Host, "pve2")
 	}
 }
 
@@ -281,8 +282,8 @@ func TestLostRecordsAndAHostThatIsOffEndInAQuestion(t *testing.T) {
 	f.Hosts["pve3"].Off = true
 	f.Hosts["pve3"].LastSeen = nil
 	sp, r := f.resolve(sevenLines)
-	wantEqual(t, "the Spec is complete", sp != nil, false)
-	wantContains(t, said(r), "the values assigned to worker-3 can only be read from its VM, but pve3 does not report that VM")
+	expect.Equal(t, "the Spec is complete", sp != nil, false)
+	expect.Contains(t, said(r), "the values assigned to worker-3 can only be read from its VM, but pve3 does not report that VM")
 }
 
 func TestAfterLostRecordsAHostThatNobodyKnowsMayHaveTheMissingGuests(t *testing.T) {
@@ -312,7 +313,7 @@ func TestAGuestReturnsToTheSpecWhileItsHostIsOff(t *testing.T) {
 	f.apply(head + lan + servers)
 	f.Hosts["pve3"].Off = true
 	sp, _ := f.mustResolve(sevenLines)
-	wantEqual(t, "places", places(sp), spread)
+	expect.Equal(t, "places", places(sp), spread)
 }
 
 func TestADataDiskKeepsItsSlot(t *testing.T) {
@@ -332,8 +333,8 @@ func TestADataDiskKeepsItsSlot(t *testing.T) {
 
 		edit := c.before + " to " + c.after
 		asks := strings.Contains(said(r), "cannot match the data disks of db to the Spec")
-		wantEqual(t, edit+": slots", slotsOf(sp, "db"), c.want)
-		wantEqual(t, edit+": asks for the slots", asks, c.want == "")
+		expect.Equal(t, edit+": slots", slotsOf(sp, "db"), c.want)
+		expect.Equal(t, edit+": asks for the slots", asks, c.want == "")
 	}
 }
 
@@ -375,8 +376,8 @@ func TestADataDiskThatLeftIsRecognisedByItsMount(t *testing.T) {
 
 			sp, r := f.resolve(head + "hosts: {pve1: {}}\nguests:\n" + c.then)
 			asks := strings.Contains(said(r), "cannot match the data disks of db-2 to the Spec")
-			wantEqual(t, "slots", slotsOf(sp, "db-2"), c.want)
-			wantEqual(t, "asks for the slots", asks, c.want == "")
+			expect.Equal(t, "slots", slotsOf(sp, "db-2"), c.want)
+			expect.Equal(t, "asks for the slots", asks, c.want == "")
 		})
 	}
 }
@@ -400,7 +401,7 @@ func TestAHostsSectionHidesNoVMAfterLostRecords(t *testing.T) {
 		f.apply(sevenLines)
 		f.loseRecords()
 		sp, _ := f.mustResolve(sevenLines + "hosts: {pve1: {}}\n")
-		wantEqual(t, fmt.Sprintf("places in PVE cluster %q", pve), places(sp), spread)
+		expect.Equal(t, fmt.Sprintf("places in PVE cluster %q", pve), places(sp), spread)
 	}
 }
 
@@ -415,9 +416,9 @@ func TestRenamedGuestInheritsNothingFromADeletedGuest(t *testing.T) {
 
 		sp, r := f.mustResolve(head + lan + "guests:\n  db: {count: 2}\n  db-2: {was: db-3}\n")
 		name := fmt.Sprintf("deleted %t: ", deleted)
-		wantEqual(t, name+"places", places(sp), "db-1:pve1.20 db-2:pve3.22")
-		wantEqual(t, name+"inherits the CPUs", sp.Guests["db-2"].CPUs == 7, false)
-		wantEqual(t, name+"surplus guests", len(r.Surplus), 0)
-		wantNone(t, name+"new choices", r.New)
+		expect.Equal(t, name+"places", places(sp), "db-1:pve1.20 db-2:pve3.22")
+		expect.Equal(t, name+"inherits the CPUs", sp.Guests["db-2"].CPUs == 7, false)
+		expect.Equal(t, name+"surplus guests", len(r.Surplus), 0)
+		expect.None(t, name+"new choices", r.New)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func act(who, method string, at time.Time) store.AuditEntry {
@@ -41,12 +42,12 @@ func TestAuditListsNewestFirstAndFiltersByUser(t *testing.T) {
 	} {
 		acts, err := s.Audit.Latest(ctx, c.limit, c.since, c.by)
 
-		must(t, "Latest", err)
+		expect.NoError(t, "Latest", err)
 		var got []string
 		for _, a := range acts {
 			got = append(got, a.Method)
 		}
-		wantEqual(t, fmt.Sprintf("Latest(%d, %s, %q)", c.limit, c.since, c.by), got, c.want)
+		expect.DeepEqual(t, fmt.Sprintf("Latest(%d, %s, %q)", c.limit, c.since, c.by), got, c.want)
 	}
 }
 
@@ -83,14 +84,14 @@ func TestAuditMarksOpenEntriesInterruptedAfterARestart(t *testing.T) {
 	}
 
 	acts, err := s.Audit.Latest(ctx, 10, time.Time{}, "")
-	must(t, "Latest", err)
+	expect.NoError(t, "Latest", err)
 	if len(acts) != 2 {
 		t.Fatalf("entries = %+v, want two", acts)
 	}
-	wantEqual(t, "result of the open entry", acts[0].Result, store.ResultInterrupted)
-	wantEqual(t, "result of the ended entry", acts[1].Result, store.ResultOK)
-	wantEqual(t, "text of the ended entry", acts[1].Text, "")
-	wantEqual(t, "end of the ended entry", acts[1].Ended, noon.Add(time.Minute))
+	expect.DeepEqual(t, "result of the open entry", acts[0].Result, store.ResultInterrupted)
+	expect.DeepEqual(t, "result of the ended entry", acts[1].Result, store.ResultOK)
+	expect.DeepEqual(t, "text of the ended entry", acts[1].Text, "")
+	expect.DeepEqual(t, "end of the ended entry", acts[1].Ended, noon.Add(time.Minute))
 }
 
 func TestAuditKeepsConcurrentEntries(t *testing.T) {
@@ -107,6 +108,6 @@ func TestAuditKeepsConcurrentEntries(t *testing.T) {
 	wg.Wait()
 
 	acts, err := s.Audit.Latest(t.Context(), 100, time.Time{}, "")
-	must(t, "Latest", err)
-	wantEqual(t, "number of entries", len(acts), 50)
+	expect.NoError(t, "Latest", err)
+	expect.DeepEqual(t, "number of entries", len(acts), 50)
 }

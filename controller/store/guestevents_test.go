@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestGuestRecordsSurviveARestart(t *testing.T) {
@@ -51,17 +52,17 @@ func TestGuestRecordsSurviveARestart(t *testing.T) {
 	s = open(t, dir)
 	defer s.Close()
 	guests, err := s.Guests.All(ctx)
-	must(t, "Guests.All", err)
-	wantEqual(t, "guest", guests["k3s-1"], want)
+	expect.NoError(t, "Guests.All", err)
+	expect.DeepEqual(t, "guest", guests["k3s-1"], want)
 
 	histories, err := s.Histories.All(ctx)
-	must(t, "Histories.All", err)
-	wantEqual(t, "histories", histories, map[string]assess.History{"k3s-1": history})
+	expect.NoError(t, "Histories.All", err)
+	expect.DeepEqual(t, "histories", histories, map[string]assess.History{"k3s-1": history})
 
 	storedPause, paused, err := s.Pause.Get(ctx)
-	must(t, "Pause.Get", err)
-	wantEqual(t, "paused", paused, true)
-	wantEqual(t, "pause", storedPause, pause)
+	expect.NoError(t, "Pause.Get", err)
+	expect.DeepEqual(t, "paused", paused, true)
+	expect.DeepEqual(t, "pause", storedPause, pause)
 
 	for range 2 {
 		if err := s.Pause.End(ctx); err != nil {
@@ -69,8 +70,8 @@ func TestGuestRecordsSurviveARestart(t *testing.T) {
 		}
 	}
 	_, paused, err = s.Pause.Get(ctx)
-	must(t, "Pause.Get", err)
-	wantEqual(t, "paused after End", paused, false)
+	expect.NoError(t, "Pause.Get", err)
+	expect.DeepEqual(t, "paused after End", paused, false)
 }
 
 func TestGenerationsContinueAfterAnAdoption(t *testing.T) {
@@ -95,8 +96,8 @@ func TestGenerationsContinueAfterAnAdoption(t *testing.T) {
 		t.Fatal(err)
 	}
 	g, err := s.Guests.Change(ctx, nil, "k3s-1", func(*records.Guest) error { return nil })
-	must(t, "Change", err)
-	wantEqual(t, "generation after Delete", g.Generation, 4)
+	expect.NoError(t, "Change", err)
+	expect.DeepEqual(t, "generation after Delete", g.Generation, 4)
 }
 
 func TestTheLatestGuestEventsAreKeptInOrder(t *testing.T) {
@@ -113,16 +114,16 @@ func TestTheLatestGuestEventsAreKeptInOrder(t *testing.T) {
 	}
 
 	all, err := s.GuestEvents.Latest(ctx, "k3s-1", 0)
-	must(t, "Latest", err)
+	expect.NoError(t, "Latest", err)
 	if len(all) != 200 {
 		t.Fatalf("got %d events, want 200", len(all))
 	}
-	wantEqual(t, "oldest event", all[0].Text, "3")
-	wantEqual(t, "newest event", all[199].Text, "202")
+	expect.DeepEqual(t, "oldest event", all[0].Text, "3")
+	expect.DeepEqual(t, "newest event", all[199].Text, "202")
 
 	last, err := s.GuestEvents.Latest(ctx, "k3s-1", 2)
-	must(t, "Latest", err)
-	wantEqual(t, "the last two events", last, all[198:])
+	expect.NoError(t, "Latest", err)
+	expect.DeepEqual(t, "the last two events", last, all[198:])
 }
 
 func TestConcurrentGuestEventsAreAllKept(t *testing.T) {
@@ -139,6 +140,6 @@ func TestConcurrentGuestEventsAreAllKept(t *testing.T) {
 	wg.Wait()
 
 	all, err := s.GuestEvents.Latest(t.Context(), "k3s-1", 0)
-	must(t, "Latest", err)
-	wantEqual(t, "number of events", len(all), 4)
+	expect.NoError(t, "Latest", err)
+	expect.DeepEqual(t, "number of events", len(all), 4)
 }

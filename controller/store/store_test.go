@@ -18,6 +18,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
@@ -71,31 +72,31 @@ func TestRecordsSurviveARestart(t *testing.T) {
 	}
 
 	epoch, err := s.Epoch.Raise(ctx, 0)
-	must(t, "Raise", err)
-	wantEqual(t, "first epoch", epoch, 1)
+	expect.NoError(t, "Raise", err)
+	expect.DeepEqual(t, "first epoch", epoch, 1)
 	s.Close()
 
 	s = open(t, dir)
 	defer s.Close()
 	guests, err := s.Guests.All(ctx)
-	must(t, "Guests.All", err)
-	wantEqual(t, "guests", guests, map[string]records.Guest{"k3s-1": guest})
+	expect.NoError(t, "Guests.All", err)
+	expect.DeepEqual(t, "guests", guests, map[string]records.Guest{"k3s-1": guest})
 
 	cluster, err = s.Cluster.Get(ctx, store.FirstSpec)
-	must(t, "Cluster.Get", err)
-	wantEqual(t, "CA hash", cluster.GetCaHash(), "abc")
+	expect.NoError(t, "Cluster.Get", err)
+	expect.DeepEqual(t, "CA hash", cluster.GetCaHash(), "abc")
 
 	hosts, err := s.Hosts.All(ctx)
-	must(t, "Hosts.All", err)
-	wantEqual(t, "host", hosts["pve1"], host)
+	expect.NoError(t, "Hosts.All", err)
+	expect.DeepEqual(t, "host", hosts["pve1"], host)
 
 	specs, err := s.Specs.All(ctx)
-	must(t, "Specs.All", err)
-	wantEqual(t, "Specs", specs.Applied, []store.Spec{text})
+	expect.NoError(t, "Specs.All", err)
+	expect.DeepEqual(t, "Specs", specs.Applied, []store.Spec{text})
 
 	epoch, err = s.Epoch.Raise(ctx, 9)
-	must(t, "Raise", err)
-	wantEqual(t, "epoch raised to what agents have seen", epoch, 9)
+	expect.NoError(t, "Raise", err)
+	expect.DeepEqual(t, "epoch raised to what agents have seen", epoch, 9)
 }
 
 // With over a hundred unapplied entries, etcd compacts its log during the start. The election must cope with that.
@@ -119,8 +120,8 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 	s := open(t, dir)
 	defer s.Close()
 	hosts, err := s.Hosts.All(t.Context())
-	must(t, "Hosts.All", err)
-	wantEqual(t, "VMIDs", hosts["pve1"].VMIDs, []int32{3, 119})
+	expect.NoError(t, "Hosts.All", err)
+	expect.DeepEqual(t, "VMIDs", hosts["pve1"].VMIDs, []int32{3, 119})
 }
 
 func TestTheEmbeddedStoreStartsQuickly(t *testing.T) {
@@ -209,12 +210,12 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := s.Runs.Get(t.Context(), run.GetRun())
-	must(t, "Runs.Get", err)
-	wantEqual(t, "state of the killed controller's run", got.GetState(), store.StateInterrupted)
+	expect.NoError(t, "Runs.Get", err)
+	expect.DeepEqual(t, "state of the killed controller's run", got.GetState(), store.StateInterrupted)
 
 	next, err := s.Runs.Begin(t.Context(), lock(t, s), "admin@laptop", "apply", noon)
-	must(t, "Begin", err)
-	wantEqual(t, "next run", next.GetRun(), run.GetRun()+1)
+	expect.NoError(t, "Begin", err)
+	expect.DeepEqual(t, "next run", next.GetRun(), run.GetRun()+1)
 }
 
 func TestAGenerationNeverComesBack(t *testing.T) {
@@ -237,8 +238,8 @@ func TestAGenerationNeverComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	g, err := s.Guests.Change(ctx, nil, "k3s-1", func(*records.Guest) error { return nil })
-	must(t, "Change", err)
-	wantEqual(t, "generation after Delete", g.Generation, 4)
+	expect.NoError(t, "Change", err)
+	expect.DeepEqual(t, "generation after Delete", g.Generation, 4)
 }
 
 func TestConcurrentChangesAreAllKept(t *testing.T) {
@@ -259,8 +260,8 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 	wg.Wait()
 
 	guests, err := s.Guests.All(t.Context())
-	must(t, "Guests.All", err)
-	wantEqual(t, "number of addresses", len(guests["k3s-1"].Addresses), 4)
+	expect.NoError(t, "Guests.All", err)
+	expect.DeepEqual(t, "number of addresses", len(guests["k3s-1"].Addresses), 4)
 }
 
 func event(i int, kind homelabv1.EventKind) *homelabv1.Event {
@@ -277,8 +278,8 @@ func TestASnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
 			t.Fatal(err)
 		}
 		runs, err := s.Runs.Latest(t.Context(), 1)
-		must(t, "Latest", err)
-		wantEqual(t, "run by "+by, runs[0].GetWhat(), want)
+		expect.NoError(t, "Latest", err)
+		expect.DeepEqual(t, "run by "+by, runs[0].GetWhat(), want)
 	}
 }
 
@@ -325,17 +326,17 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	}
 
 	e := <-done
-	must(t, "Follow", e.err)
-	wantEqual(t, "state", e.record.GetState(), store.StateDone)
-	wantEqual(t, "events", got, []string{"0", "1", "2"})
+	expect.NoError(t, "Follow", e.err)
+	expect.DeepEqual(t, "state", e.record.GetState(), store.StateDone)
+	expect.DeepEqual(t, "events", got, []string{"0", "1", "2"})
 
 	audit, err := s.Events.MutatingCalls(ctx, 1, 1)
-	must(t, "MutatingCalls", err)
+	expect.NoError(t, "MutatingCalls", err)
 	if len(audit) != 1 {
 		t.Fatalf("calls = %+v, want one", audit)
 	}
-	wantEqual(t, "program", audit[0].Program, "qm")
-	wantEqual(t, "caller", audit[0].By, "admin@laptop")
+	expect.DeepEqual(t, "program", audit[0].Program, "qm")
+	expect.DeepEqual(t, "caller", audit[0].By, "admin@laptop")
 }
 
 func TestOldRunsAreDropped(t *testing.T) {
@@ -358,11 +359,11 @@ func TestOldRunsAreDropped(t *testing.T) {
 	}
 
 	runs, err := s.Runs.Latest(ctx, 1000)
-	must(t, "Latest", err)
+	expect.NoError(t, "Latest", err)
 	if len(runs) != 100 {
 		t.Fatalf("got %d runs, want 100", len(runs))
 	}
-	wantEqual(t, "newest run", runs[0].GetRun(), 103)
+	expect.DeepEqual(t, "newest run", runs[0].GetRun(), 103)
 	if _, err := s.Runs.Get(ctx, 3); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("Get(3) = %v, want ErrNotFound", err)
 	}
@@ -373,7 +374,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantEqual(t, "number of events", events, 100)
+	expect.DeepEqual(t, "number of events", events, 100)
 }
 
 func TestAFollowerThatGoesAwayEnds(t *testing.T) {

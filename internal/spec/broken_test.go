@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var update = flag.Bool("update", false, "write the goldens anew")
@@ -45,7 +47,7 @@ func golden(t *testing.T, dir, section string, print func(t *testing.T, data []b
 				}
 				return
 			}
-			wantEqual(t, section, got, files[section])
+			expect.DeepEqual(t, section, got, files[section])
 		})
 	}
 }
@@ -57,7 +59,7 @@ func TestABrokenSpecShowsAllItsFaultsAtOnce(t *testing.T) {
 			t.Fatal("Parse returned a Spec, want only faults")
 		}
 		for _, f := range faults {
-			wantEqual(t, "file of a fault", f.File, "homelab.yaml")
+			expect.DeepEqual(t, "file of a fault", f.File, "homelab.yaml")
 			if f.Message == "" {
 				t.Errorf("fault = %+v, want a message", f)
 			}

@@ -3,6 +3,8 @@ package spec
 import (
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // withCloudInit is the example with further lines in defaults and in a guest.
@@ -18,8 +20,8 @@ func TestCloudInitOfAGuestGoesOverThatOfDefaults(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	wantEqual(t, "merged cloudInit", s.Guests["k3s-vm-still-fawn"].CloudInit, "runcmd: [echo hi]\ntimezone: UTC\n")
-	wantEqual(t, "inherited cloudInit", s.Guests["k3s-vm-pve"].CloudInit, "packages: [git]\ntimezone: UTC\n")
+	expect.DeepEqual(t, "merged cloudInit", s.Guests["k3s-vm-still-fawn"].CloudInit, "runcmd: [echo hi]\ntimezone: UTC\n")
+	expect.DeepEqual(t, "inherited cloudInit", s.Guests["k3s-vm-pve"].CloudInit, "packages: [git]\ntimezone: UTC\n")
 }
 
 func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
@@ -28,16 +30,16 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	wantEqual(t, "own file", s.Guests["k3s-vm-still-fawn"].CloudInitFile, "~/gone.yaml")
-	wantEqual(t, "inherited file", s.Guests["k3s-vm-pve"].CloudInitFile, "common.yaml")
+	expect.DeepEqual(t, "own file", s.Guests["k3s-vm-still-fawn"].CloudInitFile, "~/gone.yaml")
+	expect.DeepEqual(t, "inherited file", s.Guests["k3s-vm-pve"].CloudInitFile, "common.yaml")
 
 	files := map[string]string{"~/.ssh/id_ed25519.pub": laptop, "common.yaml": "#cloud-config\npackages: [\"ñ\"]"}
 	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
 	mustBeNone(t, "faults", faults)
 	gone := onlyFault(t, missing)
-	wantEqual(t, "path", gone.Path, "guests.k3s-vm-still-fawn.cloudInit")
-	wantEqual(t, "message", gone.Message, "the file ~/gone.yaml does not exist")
-	wantEqual(t, "inlined cloudInit", mustParse(t, inlined).Guests["k3s-vm-pve"].CloudInit, "packages: [\"ñ\"]\n")
+	expect.DeepEqual(t, "path", gone.Path, "guests.k3s-vm-still-fawn.cloudInit")
+	expect.DeepEqual(t, "message", gone.Message, "the file ~/gone.yaml does not exist")
+	expect.DeepEqual(t, "inlined cloudInit", mustParse(t, inlined).Guests["k3s-vm-pve"].CloudInit, "packages: [\"ñ\"]\n")
 
 	files["common.yaml"] = "#cloud-config\n\npackages: {a: b}\nruncmds: [a]\n"
 	_, _, _, faults = InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
@@ -45,15 +47,15 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	for _, f := range faults {
 		got = append(got, f.Path+": "+f.Message)
 	}
-	wantEqual(t, "faults", got, []string{"defaults.cloudInit: common.yaml: line 3: packages: must be a list, not a mapping"})
+	expect.DeepEqual(t, "faults", got, []string{"defaults.cloudInit: common.yaml: line 3: packages: must be a list, not a mapping"})
 }
 
 // A login user of a guest's own may be one of the users that defaults describe.
 func TestAnotherLoginUserIsComparedWithDefaults(t *testing.T) {
 	_, faults := Parse("homelab.yaml", []byte(withCloudInit(t, "  cloudInit: {users: [{name: me, shell: /bin/zsh}]}\n", "    user: me\n")))
 	fault := onlyFault(t, faults)
-	wantEqual(t, "path", fault.Path, "defaults.cloudInit")
-	wantEqual(t, "message", fault.Message, "users[0].shell: could lock out the host agent, which logs in as me; remove this key")
+	expect.DeepEqual(t, "path", fault.Path, "defaults.cloudInit")
+	expect.DeepEqual(t, "message", fault.Message, "users[0].shell: could lock out the host agent, which logs in as me; remove this key")
 }
 
 func TestAHostnameInCloudInitMustBeTheGuests(t *testing.T) {

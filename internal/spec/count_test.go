@@ -3,6 +3,8 @@ package spec
 import (
 	"slices"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const countedGuests = `apiVersion: homelab/v1
@@ -52,7 +54,7 @@ func TestTheMembersOfACountAreAsIfEachWereWrittenOut(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Resolved: %v", err)
 	}
-	wantEqual(t, "guests", counted.Guests, mustParse(t, text).Guests)
+	expect.DeepEqual(t, "guests", counted.Guests, mustParse(t, text).Guests)
 }
 
 func TestAFaultOfOneMemberIsNotCopiedOrLost(t *testing.T) {
@@ -66,5 +68,5 @@ func TestAFaultOfOneMemberIsNotCopiedOrLost(t *testing.T) {
 		got = append(got, f.Path)
 	}
 	slices.Sort(got)
-	wantEqual(t, "paths of the faults", got, []string{"guests.worker-2.networks[0].ip", "guests.worker-4.dataDisks[0].slot"})
+	expect.DeepEqual(t, "paths of the faults", got, []string{"guests.worker-2.networks[0].ip", "guests.worker-4.dataDisks[0].slot"})
 }

@@ -2,6 +2,8 @@ package spec
 
 import (
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestASpecThatNamesEth0KeepsThatName(t *testing.T) {
@@ -29,6 +31,6 @@ guests: {server: {image: ubuntu-26.04, k3s: {role: server}}}
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantEqual(t, "NeedsEthNames", s.NeedsEthNames(s.Guests["server"]), false)
+	expect.DeepEqual(t, "NeedsEthNames", s.NeedsEthNames(s.Guests["server"]), false)
 	wantMessage(t, "warnings", s.Warnings.String(), "ubuntu-26.04 has no interface eth0")
 }

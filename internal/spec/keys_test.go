@@ -12,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // everything has each key that a Spec can have at least once.
@@ -219,6 +220,6 @@ func TestOptionsOfAGuestGoOverThoseOfDefaults(t *testing.T) {
 	}
 
 	want := Options{"balloon": "0", "numa": "1", "cpu": "x86-64-v2-AES,flags=+aes"}
-	wantEqual(t, "merged options", s.Guests["k3s-vm-still-fawn"].Options, want)
-	wantEqual(t, "inherited options", s.Guests["k3s-vm-pve"].Options, Options{"balloon": "2048", "numa": "1"})
+	expect.DeepEqual(t, "merged options", s.Guests["k3s-vm-still-fawn"].Options, want)
+	expect.DeepEqual(t, "inherited options", s.Guests["k3s-vm-pve"].Options, Options{"balloon": "2048", "numa": "1"})
 }

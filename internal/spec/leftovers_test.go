@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestParseWarnsOfSettingsThatWillNotWork(t *testing.T) {
@@ -63,7 +65,7 @@ func TestEverySwitchOfK3sIsAKnownFlag(t *testing.T) {
 func TestDiscardTakesABoolean(t *testing.T) {
 	for value, want := range map[string]string{"true": "on", "1": "on", "on": "on", "false": "ignore", "off": "ignore", "ignore": "ignore"} {
 		s := mustParse(t, smallWith("GUEST", "disk: {size: 8G, options: {discard: "+value+"}}"))
-		wantEqual(t, "discard: "+value, s.Guests["one"].DiskOptions["discard"], want)
+		expect.DeepEqual(t, "discard: "+value, s.Guests["one"].DiskOptions["discard"], want)
 		mustBeNone(t, "warnings", s.Warnings)
 	}
 }

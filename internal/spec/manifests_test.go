@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestManifestsAreReadWithTheSpec(t *testing.T) {
@@ -34,11 +36,11 @@ func TestManifestsAreReadWithTheSpec(t *testing.T) {
 
 	good, _, _ := strings.Cut(string(inlined), ", gone.yaml")
 	s := mustParse(t, []byte(good+"]\n"))
-	wantEqual(t, "manifests", s.K3s.Manifests, map[string]string{"db": space, "a": space, "b": space})
-	wantEqual(t, "unread files after inlining", len(s.K3s.ManifestFiles), 0)
+	expect.DeepEqual(t, "manifests", s.K3s.Manifests, map[string]string{"db": space, "a": space, "b": space})
+	expect.DeepEqual(t, "unread files after inlining", len(s.K3s.ManifestFiles), 0)
 
 	s = mustParse(t, []byte(text))
-	wantEqual(t, "unread files before inlining", len(s.K3s.ManifestFiles), 4)
+	expect.DeepEqual(t, "unread files before inlining", len(s.K3s.ManifestFiles), 4)
 }
 
 func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
@@ -95,7 +97,7 @@ func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
 	} {
 		names, said := inline(tc.entries, strings.Fields(tc.files)...)
 		names = regexp.MustCompile(`[0-9a-f]{8}`).ReplaceAllString(names, "HASH")
-		wantEqual(t, "manifests of "+tc.files, names, tc.names)
+		expect.DeepEqual(t, "manifests of "+tc.files, names, tc.names)
 		wantMessage(t, tc.files, said, tc.said)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const imagesOnly = "apiVersion: homelab/v1\nname: home\nimages:\n  %s:\n    url: %s\n    checksums: %s\n"
@@ -17,8 +18,8 @@ func TestEveryNamedImageIsAValidEntryOfImages(t *testing.T) {
 		mustBeNone(t, "warnings of "+n.Name, s.Warnings)
 
 		line, _ := s.Line("images." + n.Name + ".checksums")
-		wantEqual(t, "line of the checksums of "+n.Name, line, 6)
-		wantEqual(t, "URL of "+n.Name, s.Images[n.Name].URL, n.URL)
+		expect.DeepEqual(t, "line of the checksums of "+n.Name, line, 6)
+		expect.DeepEqual(t, "URL of "+n.Name, s.Images[n.Name].URL, n.URL)
 		if found, _ := catalogue.Find(n.Name); found != n {
 			t.Errorf("%s finds %+v", n.Name, found)
 		}

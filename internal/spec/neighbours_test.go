@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const oneServer = `apiVersion: homelab/v1
@@ -75,6 +77,6 @@ func TestParseAcceptsValidK3sSettings(t *testing.T) {
 	}
 
 	s := withK3s(t, "  servers: {config: {flannel-backend: none}}\n")
-	wantEqual(t, "OwnCNI without flannel", s.OwnCNI(), true)
+	expect.DeepEqual(t, "OwnCNI without flannel", s.OwnCNI(), true)
 	wantMessage(t, "warnings without flannel", s.Warnings.String(), "CNI")
 }

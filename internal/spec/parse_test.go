@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func exampleText(t *testing.T) []byte {
@@ -52,21 +54,21 @@ func TestTheExampleIsReadWhole(t *testing.T) {
 		Own: map[string]bool{"host": true, "vmid": true, "cpus": true, "memory": true, "disk": true, "networks": true,
 			"usb": true, "hookscript": true, "startup": true, "tags": true, "verify": true, "k3s": true},
 	}
-	wantEqual(t, "guest", s.Guests["k3s-vm-still-fawn"], want)
+	expect.DeepEqual(t, "guest", s.Guests["k3s-vm-still-fawn"], want)
 
 	piglet := s.Guests["k3s-vm-pumped-piglet"]
-	wantEqual(t, "Backup", piglet.Backup, false)
-	wantEqual(t, "OnUnhealthy", piglet.OnUnhealthy, PolicyReport)
-	wantEqual(t, "own onUnhealthy", piglet.Own["onUnhealthy"], true)
-	wantEqual(t, "NodeName", piglet.NodeName(), "k3s-vm-pumped-piglet-gpu")
-	wantEqual(t, "DataDisks", piglet.DataDisks, []DataDisk{{Slot: "scsi1", Storage: "bulk", Size: 200 * GiB, Mount: "/srv/bulk"}})
+	expect.DeepEqual(t, "Backup", piglet.Backup, false)
+	expect.DeepEqual(t, "OnUnhealthy", piglet.OnUnhealthy, PolicyReport)
+	expect.DeepEqual(t, "own onUnhealthy", piglet.Own["onUnhealthy"], true)
+	expect.DeepEqual(t, "NodeName", piglet.NodeName(), "k3s-vm-pumped-piglet-gpu")
+	expect.DeepEqual(t, "DataDisks", piglet.DataDisks, []DataDisk{{Slot: "scsi1", Storage: "bulk", Size: 200 * GiB, Mount: "/srv/bulk"}})
 
 	pve := s.Guests["k3s-vm-pve"]
-	wantEqual(t, "Standby", pve.Standby(), true)
-	wantEqual(t, "IsServer", pve.IsServer(), true)
-	wantEqual(t, "IsMember", pve.IsMember(), false)
-	wantEqual(t, "OnBoot", pve.OnBoot, false)
-	wantEqual(t, "Memory", pve.Memory, Memory{Percent: 30})
+	expect.DeepEqual(t, "Standby", pve.Standby(), true)
+	expect.DeepEqual(t, "IsServer", pve.IsServer(), true)
+	expect.DeepEqual(t, "IsMember", pve.IsMember(), false)
+	expect.DeepEqual(t, "OnBoot", pve.OnBoot, false)
+	expect.DeepEqual(t, "Memory", pve.Memory, Memory{Percent: 30})
 
 	if h := s.Hosts["rapid-civet"]; h.Enabled {
 		t.Error("rapid-civet is enabled")
@@ -77,13 +79,13 @@ func TestTheExampleIsReadWhole(t *testing.T) {
 	if storage, ok := s.Hosts["pumped-piglet"].Storage("bulk"); !ok || storage != "local-3TB" {
 		t.Errorf("Storage(bulk) = %q, %v, want local-3TB", storage, ok)
 	}
-	wantEqual(t, "Protected(102)", s.Protected(102), true)
-	wantEqual(t, "Protected(104)", s.Protected(104), false)
-	wantEqual(t, "Protected(116)", s.Protected(116), true)
+	expect.DeepEqual(t, "Protected(102)", s.Protected(102), true)
+	expect.DeepEqual(t, "Protected(104)", s.Protected(104), false)
+	expect.DeepEqual(t, "Protected(116)", s.Protected(116), true)
 
 	wantK3s := &K3s{Version: "v1.35.0+k3s1", Endpoint: "192.0.2.79", Source: Source{Script: DefaultScript},
 		Config: map[string]any{"disable": []string{"servicelb"}, "write-kubeconfig-mode": "0644", "tls-san": []string{"k3s.homelab"}}, Snapshots: DefaultSnapshots}
-	wantEqual(t, "k3s", s.K3s, wantK3s)
+	expect.DeepEqual(t, "k3s", s.K3s, wantK3s)
 	mustBeNone(t, "warnings", s.Warnings)
 }
 
@@ -94,8 +96,8 @@ func TestURLSchemesAreLowerCased(t *testing.T) {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	wantEqual(t, "URL", s.Images["1"].URL, "https://example.org/A")
-	wantEqual(t, "mirrors", s.Images["1"].Mirrors, []string{"file:/srv/A"})
+	expect.DeepEqual(t, "URL", s.Images["1"].URL, "https://example.org/A")
+	expect.DeepEqual(t, "mirrors", s.Images["1"].Mirrors, []string{"file:/srv/A"})
 }
 
 const exampleOdd = `apiVersion: homelab/v1
@@ -144,27 +146,27 @@ func TestOddNamesAreNamesAndMergeKeysAreTheGuestsOwn(t *testing.T) {
 	}
 
 	y := s.Guests["y"]
-	wantEqual(t, "CPUs", y.CPUs, 3)
-	wantEqual(t, "share of memory", y.Memory.Percent, 25)
-	wantEqual(t, "own onUnhealthy", y.Own["onUnhealthy"], true)
-	wantEqual(t, "OnUnhealthy", y.OnUnhealthy, PolicyRestart)
-	wantEqual(t, "OnBoot", y.OnBoot, true)
-	wantEqual(t, "boot timeout", y.Timeouts.Boot, 7*time.Minute)
-	wantEqual(t, "join timeout", y.Timeouts.Join, 2*time.Minute)
-	wantEqual(t, "soak", y.Timeouts.Soak, 30*time.Second)
-	wantEqual(t, "first address", y.NICs[0].Address.String(), "10.0.0.5/24")
-	wantEqual(t, "second MAC", y.NICs[1].MAC, "52:54:00:12:34:56")
-	wantEqual(t, "second address", y.NICs[1].Address, netip.Prefix{})
+	expect.DeepEqual(t, "CPUs", y.CPUs, 3)
+	expect.DeepEqual(t, "share of memory", y.Memory.Percent, 25)
+	expect.DeepEqual(t, "own onUnhealthy", y.Own["onUnhealthy"], true)
+	expect.DeepEqual(t, "OnUnhealthy", y.OnUnhealthy, PolicyRestart)
+	expect.DeepEqual(t, "OnBoot", y.OnBoot, true)
+	expect.DeepEqual(t, "boot timeout", y.Timeouts.Boot, 7*time.Minute)
+	expect.DeepEqual(t, "join timeout", y.Timeouts.Join, 2*time.Minute)
+	expect.DeepEqual(t, "soak", y.Timeouts.Soak, 30*time.Second)
+	expect.DeepEqual(t, "first address", y.NICs[0].Address.String(), "10.0.0.5/24")
+	expect.DeepEqual(t, "second MAC", y.NICs[1].MAC, "52:54:00:12:34:56")
+	expect.DeepEqual(t, "second address", y.NICs[1].Address, netip.Prefix{})
 
 	yes := s.Guests["true"]
-	wantEqual(t, "CPUs", yes.CPUs, 5)
-	wantEqual(t, "share of memory", yes.Memory.Percent, 25)
+	expect.DeepEqual(t, "CPUs", yes.CPUs, 5)
+	expect.DeepEqual(t, "share of memory", yes.Memory.Percent, 25)
 
 	zero := s.Guests["0"]
-	wantEqual(t, "own onUnhealthy", zero.Own["onUnhealthy"], false)
-	wantEqual(t, "OnUnhealthy", zero.OnUnhealthy, PolicyRestart)
-	wantEqual(t, "OnBoot", zero.OnBoot, false)
-	wantEqual(t, "Startup", zero.Startup.String(), "order=0,down=9")
+	expect.DeepEqual(t, "own onUnhealthy", zero.Own["onUnhealthy"], false)
+	expect.DeepEqual(t, "OnUnhealthy", zero.OnUnhealthy, PolicyRestart)
+	expect.DeepEqual(t, "OnBoot", zero.OnBoot, false)
+	expect.DeepEqual(t, "Startup", zero.Startup.String(), "order=0,down=9")
 }
 
 func TestLineFindsItemsAndWhatTheyWereMergedFrom(t *testing.T) {
@@ -215,9 +217,9 @@ guests:
 		}
 	}
 
-	wantEqual(t, "SourceKey of an inherited value", s.SourceKey("guests.k3s-2.cpus"), "defaults.cpus")
-	wantEqual(t, "SourceKey of the guest's own value", s.SourceKey("guests.k3s-2.memory"), "guests.k3s-2.memory")
-	wantEqual(t, "SourceKey of a value that is not set", s.SourceKey("guests.k3s-2.pool"), "guests.k3s-2.pool")
+	expect.DeepEqual(t, "SourceKey of an inherited value", s.SourceKey("guests.k3s-2.cpus"), "defaults.cpus")
+	expect.DeepEqual(t, "SourceKey of the guest's own value", s.SourceKey("guests.k3s-2.memory"), "guests.k3s-2.memory")
+	expect.DeepEqual(t, "SourceKey of a value that is not set", s.SourceKey("guests.k3s-2.pool"), "guests.k3s-2.pool")
 
 	if line, column := (&Spec{}).Line("guests"); line != 0 || column != 0 {
 		t.Errorf("Line in an empty Spec = %d:%d, want 0:0", line, column)
@@ -233,7 +235,7 @@ func TestAClusterThatWasMadeElsewhereNeedsNoServerHere(t *testing.T) {
 	} {
 		text := strings.Replace(string(exampleText(t)), "k3s:\n  version", "k3s:\n  existing: {server: \""+server+"\", hostKey: \""+laptop+"\"}\n  version", 1)
 		text = strings.ReplaceAll(text, "role: server", "role: agent")
-		wantEqual(t, server, mustParse(t, []byte(text)).K3s.Existing, &want)
+		expect.DeepEqual(t, server, mustParse(t, []byte(text)).K3s.Existing, &want)
 	}
 
 	for _, server := range []string{"192.0.2.210", "@192.0.2.210", "Me@192.0.2.210", "me@host", "me@192.0.2.210:0", "me@0.0.0.0"} {

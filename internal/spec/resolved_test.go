@@ -1,6 +1,10 @@
 package spec
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
+)
 
 func TestResolvedReadsTheTextAsParseDoes(t *testing.T) {
 	for name, text := range map[string]string{
@@ -19,7 +23,7 @@ func TestResolvedReadsTheTextAsParseDoes(t *testing.T) {
 				t.Fatalf("Resolved: %v", err)
 			}
 
-			wantEqual(t, "guests", mustParse(t, resolved).Guests, s.Guests)
+			expect.DeepEqual(t, "guests", mustParse(t, resolved).Guests, s.Guests)
 			wantMessage(t, "resolved text", string(resolved), "# a comment")
 		})
 	}

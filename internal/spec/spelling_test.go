@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // small is a valid Spec. A test replaces NETWORK, DEFAULT, GUEST, MEMBER or CLUSTER with further keys.
@@ -142,7 +144,7 @@ func TestAValueOfK3sThatWorksAsTextStaysText(t *testing.T) {
 
 func TestAKeyWithoutAValueIsNotInherited(t *testing.T) {
 	g := mustParse(t, smallWith("DEFAULT", "options: {balloon: 0, numa: 1}\n  startup: {order: 1, up: 5}", "GUEST", "options: {balloon: }\n    startup: {order: }")).Guests["one"]
-	wantEqual(t, "options and startup", fmt.Sprint(g.Options, g.Startup), "map[numa:1] up=5")
+	expect.DeepEqual(t, "options and startup", fmt.Sprint(g.Options, g.Startup), "map[numa:1] up=5")
 }
 
 func TestEmptyDocumentsAreSkipped(t *testing.T) {
@@ -175,5 +177,5 @@ func TestBytesAreCountedAfterExpansion(t *testing.T) {
 	keys := []byte(laptop + strings.Repeat("x", 60<<10))
 	twice := strings.ReplaceAll(string(many(smallWith())), "[./big.pub]", "[./big.pub, ./big.pub]")
 	_, _, _, faults := InlineFiles("f", []byte(twice), func(string) ([]byte, error) { return keys, nil }, noFolder)
-	wantEqual(t, "faults", faults.String(), "f: is larger than the limit of 16 MiB with the files that it names\n1 error.")
+	expect.DeepEqual(t, "faults", faults.String(), "f: is larger than the limit of 16 MiB with the files that it names\n1 error.")
 }

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -59,16 +61,16 @@ guests:
 	}), noFolder)
 	mustBeNone(t, "missing files", missing)
 	mustBeNone(t, "faults", faults)
-	wantEqual(t, "text", string(got), want)
+	expect.DeepEqual(t, "text", string(got), want)
 }
 
 func TestAKeyFileThatIsMissingIsNoFaultOfTheText(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys: [~/.ssh/gone.pub]\n")
 	got, missing, _, faults := InlineFiles("homelab.yaml", text, disk(nil), noFolder)
 	mustBeNone(t, "faults", faults)
-	wantEqual(t, "text", string(got), string(text))
+	expect.DeepEqual(t, "text", string(got), string(text))
 	want := []Fault{{File: "homelab.yaml", Line: 2, Column: 13, Path: "defaults.sshKeys[0]", Message: "the key file ~/.ssh/gone.pub does not exist"}}
-	wantEqual(t, "missing files", missing, want)
+	expect.DeepEqual(t, "missing files", missing, want)
 }
 
 func TestAPrivateKeyIsNeverPutIntoTheText(t *testing.T) {
@@ -78,7 +80,7 @@ func TestAPrivateKeyIsNeverPutIntoTheText(t *testing.T) {
 		"~/.ssh/id_ed25519": private, "/words": "hello world", "/empty": "# none\n", "/huge": strings.Repeat("x", maxKeyFile+1),
 	}), noFolder)
 	mustBeNone(t, "missing files", missing)
-	wantEqual(t, "text", string(got), string(text))
+	expect.DeepEqual(t, "text", string(got), string(text))
 
 	want := `homelab.yaml:2:17: guests.a.sshKeys[0]: ~/.ssh/id_ed25519: is a private key: use the public key (.pub)
 homelab.yaml:2:36: guests.a.sshKeys[1]: /denied: permission denied
@@ -86,7 +88,7 @@ homelab.yaml:2:45: guests.a.sshKeys[2]: /words: is not a public SSH key (e.g. ss
 homelab.yaml:2:53: guests.a.sshKeys[3]: /empty: contains no key
 homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: is too large for a key file (65537 bytes)
 5 errors.`
-	wantEqual(t, "faults", faults.String(), want)
+	expect.DeepEqual(t, "faults", faults.String(), want)
 	if strings.Contains(faults.String(), "b3BlbnNzaC1r") {
 		t.Error("a part of the key is shown")
 	}
@@ -95,8 +97,8 @@ homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: is too large for a key file (6553
 func TestInlineFilesRefusesAFoldedFileName(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys:\n    - >-\n      ~/.ssh/me.pub\n")
 	got, _, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{"~/.ssh/me.pub": laptop}), noFolder)
-	wantEqual(t, "text", string(got), string(text))
-	wantEqual(t, "line of the fault", onlyFault(t, faults).Line, 3)
+	expect.DeepEqual(t, "text", string(got), string(text))
+	expect.DeepEqual(t, "line of the fault", onlyFault(t, faults).Line, 3)
 }
 
 func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
@@ -105,7 +107,7 @@ func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 		got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), read, noFolder)
 		mustBeNone(t, "missing files of "+text, missing)
 		mustBeNone(t, "faults of "+text, faults)
-		wantEqual(t, "text", string(got), text)
+		expect.DeepEqual(t, "text", string(got), text)
 	}
 }
 
@@ -113,7 +115,7 @@ func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 func TestTheExampleGetsItsKey(t *testing.T) {
 	s := example(t)
 	unread := s.Guests[s.GuestNames()[0]].KeyFiles
-	wantEqual(t, "key files", unread, []string{"~/.ssh/id_ed25519.pub"})
+	expect.DeepEqual(t, "key files", unread, []string{"~/.ssh/id_ed25519.pub"})
 
 	inlined, missing, _, faults := InlineFiles("homelab.yaml", exampleText(t), disk(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
 	mustBeNone(t, "missing files", missing)
@@ -127,6 +129,6 @@ func TestTheExampleGetsItsKey(t *testing.T) {
 		t.Errorf("key files after inlining = %v, want none", unread)
 	}
 	for _, name := range s.GuestNames() {
-		wantEqual(t, "keys of "+name, s.Guests[name].SSHKeys, []string{laptop})
+		expect.DeepEqual(t, "keys of "+name, s.Guests[name].SSHKeys, []string{laptop})
 	}
 }

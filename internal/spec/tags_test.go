@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const beforeDefaults = "apiVersion: homelab/v1\nname: home\nx-unused: &unused !other thing\ndefaults:\n  "
@@ -48,7 +50,7 @@ func TestAStoredSpecKeepsItsWrongMeaningAndSaysSo(t *testing.T) {
 
 	complete, faults := stored.Complete(&Choices{})
 	mustBeNone(t, "faults", faults)
-	wantEqual(t, "number of misread values", len(complete.Misread), 1)
+	expect.DeepEqual(t, "number of misread values", len(complete.Misread), 1)
 }
 
 func TestAVerifyBlockWarnsIfOnlyItsLastLineCounts(t *testing.T) {
@@ -66,7 +68,7 @@ func TestAVerifyBlockWarnsIfOnlyItsLastLineCounts(t *testing.T) {
 	} {
 		s, faults := Parse("f", []byte(beforeDefaults+"verify: ["+strconv.Quote(script)+"]"))
 		mustBeNone(t, "faults", faults)
-		wantEqual(t, "warning about "+script, strings.Contains(s.Warnings.String(), "last line"), warns)
-		wantEqual(t, "script", s.Defaults.Verify[0], script)
+		expect.DeepEqual(t, "warning about "+script, strings.Contains(s.Warnings.String(), "last line"), warns)
+		expect.DeepEqual(t, "script", s.Defaults.Verify[0], script)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestSizes(t *testing.T) {
@@ -47,8 +49,8 @@ func TestRates(t *testing.T) {
 		"9999999TiB/s": `"9999999TiB/s" is not a rate: "9999999TiB" is too large`,
 	} {
 		got, err := parseRate(text)
-		wantEqual(t, "error for "+text, fmt.Sprint(err), want)
-		wantEqual(t, "rate of "+text, got, 0)
+		expect.DeepEqual(t, "error for "+text, fmt.Sprint(err), want)
+		expect.DeepEqual(t, "rate of "+text, got, 0)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/homeiac/homelab/lab/guest/system"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestCloudInitMakesTheGuestOnce(t *testing.T) {
@@ -212,7 +213,7 @@ func TestTheGuestAgentRunsCommandsAndReadsFiles(t *testing.T) {
 		t.Errorf("a result was handed out twice: %v", out)
 	}
 	out = g.call(t, r, "guest-exec", map[string]any{"path": "/bin/none"})
-	wantContains(t, fmt.Sprint(out["error"]), "Failed to execute child process")
+	expect.Contains(t, fmt.Sprint(out["error"]), "Failed to execute child process")
 
 	h := g.call(t, r, "guest-file-open", map[string]any{"path": "/etc/hostname"})["return"]
 	got := g.call(t, r, "guest-file-read", map[string]any{"handle": h})["return"].(map[string]any)
@@ -357,7 +358,7 @@ func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
 	state := func() string { return g.must("cloud-init status; ls /run/cloud-init /var/lib/cloud/instance/") }
 	eventually(t, "the second stage", func() bool { return strings.Contains(g.must("cat /run/cloud-init/status.json"), `"stage": null`) })
 	got := state()
-	wantContains(t, got, "status: running")
+	expect.Contains(t, got, "status: running")
 	for _, file := range []string{"result.json", "boot-finished"} {
 		if strings.Contains(got, file) {
 			t.Errorf("%s exists while a service still starts:\n%s", file, got)

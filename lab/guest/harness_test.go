@@ -24,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/k3s"
 	"github.com/homeiac/homelab/lab/guest/system"
 	"github.com/homeiac/homelab/lab/labtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestMain(m *testing.M) {
@@ -263,16 +264,7 @@ func (g *testGuest) wantInOutput(cmd string, wantCode int, part string) {
 	if code != wantCode {
 		g.t.Errorf("%s: %s\ngot exit code %d, want %d:\n%s", g.name, cmd, code, wantCode, out)
 	}
-	wantContains(g.t, out, part)
-}
-
-func wantContains(t testing.TB, got string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(got, part) {
-			t.Errorf("want %q in:\n%s", part, got)
-		}
-	}
+	expect.Contains(g.t, out, part)
 }
 
 // must is run that must succeed.

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // etcd connects as an agent of the real thing does: through the guest's SSH,
@@ -235,7 +236,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		if code != 0 {
 			t.Fatalf("install: exit code %d, want 0:\n%s", code, out)
 		}
-		wantContains(t, out, "No change detected so skipping service start")
+		expect.Contains(t, out, "No change detected so skipping service start")
 	})
 
 	t.Run("a server's name can be used once", func(t *testing.T) {
@@ -244,7 +245,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		if code != 1 {
 			t.Fatalf("install: exit code %d, want 1:\n%s", code, out)
 		}
-		wantContains(t, twin.must("sudo journalctl -u k3s --no-pager -o cat"), "ETCD join failed: duplicate node name found")
+		expect.Contains(t, twin.must("sudo journalctl -u k3s --no-pager -o cat"), "ETCD join failed: duplicate node name found")
 		twin.kill()
 	})
 
@@ -273,7 +274,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		if code != 1 {
 			t.Fatalf("install: exit code %d, want 1:\n%s\n%s", code, out, log)
 		}
-		wantContains(t, log, "not authorized")
+		expect.Contains(t, log, "not authorized")
 
 		g.must("sudo systemctl stop k3s")
 		_, code = g.install("server", serverConfig(s1, "K10"+strings.Repeat("0", 64)+"::server:sesame"))
@@ -288,7 +289,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		s3.must("sudo systemctl stop k3s")
 		eventually(t, "k3s-3 NotReady", func() bool { return !slices.Contains(s1.ready(), "k3s-3") })
 		s1.must("kubectl drain k3s-3 --ignore-daemonsets --delete-emptydir-data --timeout=5s")
-		wantContains(t, s1.must("kubectl get node k3s-3"), "NotReady,SchedulingDisabled")
+		expect.Contains(t, s1.must("kubectl get node k3s-3"), "NotReady,SchedulingDisabled")
 
 		s1.must("sudo kubectl get secret -n kube-system k3s-3.node-password.k3s")
 		s1.must("kubectl delete node k3s-3 --timeout=15s")
@@ -320,7 +321,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 
 	t.Run("snapshots", func(t *testing.T) {
 		s1.must("sudo k3s etcd-snapshot save --name test")
-		wantContains(t, s1.must("sudo k3s etcd-snapshot ls"), "test-k3s-1-")
+		expect.Contains(t, s1.must("sudo k3s etcd-snapshot ls"), "test-k3s-1-")
 	})
 
 	t.Run("without quorum nothing is deleted", func(t *testing.T) {
@@ -359,7 +360,7 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 		out, code = s1.run("sudo k3s kubectl get node k3s-1")
 		return code == 0
 	})
-	wantContains(t, out, " Ready ")
+	expect.Contains(t, out, " Ready ")
 }
 
 // A server whose k3s still runs when it is removed stays up and answers nobody, and
@@ -432,5 +433,5 @@ func TestAServerWithOtherCriticalSettingsIsRefused(t *testing.T) {
 	if code == 0 {
 		t.Error("the install succeeded, want a failure")
 	}
-	wantContains(t, log, "critical configuration mismatched: flannel-backend", "critical configuration value mismatch between servers")
+	expect.Contains(t, log, "critical configuration mismatched: flannel-backend", "critical configuration value mismatch between servers")
 }

@@ -3,6 +3,8 @@ package guest
 import (
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestUbuntu2604KeepsItsLeaseWhenItsInterfaceIsRenamed(t *testing.T) {
@@ -12,7 +14,7 @@ func TestUbuntu2604KeepsItsLeaseWhenItsInterfaceIsRenamed(t *testing.T) {
 	g.addr = l.prefix + ".150"
 
 	got := g.start().booted().must("ip -o addr")
-	wantContains(t, got, "ens18")
+	expect.Contains(t, got, "ens18")
 	if strings.Contains(got, l.prefix+".101/") {
 		t.Errorf("the guest has its static address, want only the lease:\n%s", got)
 	}

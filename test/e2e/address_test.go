@@ -7,13 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // mustUse wants k3s of a member to use an address of its own and a server, and its VM to be the one that it was.
 func (l *lab) mustUse(guest, own, server string, before portrait) {
 	l.t.Helper()
 	config := l.hlctl("exec", guest, "--", "sudo", "cat", "/etc/rancher/k3s/config.yaml").stdout
-	wantContains(l.t, config, "node-ip: "+l.net+own+"\n", server)
+	expect.Contains(l.t, config, "node-ip: "+l.net+own+"\n", server)
 	if now := l.portrait(guest); fmt.Sprint(now) != fmt.Sprint(before) {
 		l.t.Errorf("%s is %v, was %v", guest, now, before)
 	}

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // With the hosts' API ports closed, their certificates expired, a server is made
@@ -204,7 +206,7 @@ func TestWhatBreaksOnAHostCostsNoGuest(t *testing.T) {
 		if c.vmid != "203" {
 			t.Errorf("vmid = %q, want 203", c.vmid)
 		}
-		wantContains(t, c.text, "k3s-3%3A2%3A")
+		expect.Contains(t, c.text, "k3s-3%3A2%3A")
 	})
 
 	t.Run("qm hangs for a while", func(t *testing.T) {
@@ -227,7 +229,7 @@ func TestWhatBreaksOnAHostCostsNoGuest(t *testing.T) {
 		// Meanwhile another apply is refused.
 		again := l.apply(spec)
 		again.wantExit(t, 1)
-		wantContains(t, again.stderr, "admin")
+		expect.Contains(t, again.stderr, "admin")
 
 		l.mustBeHealthy("k3s-1", "k3s-2")
 		l.confOf("k3s-3") // it is there, once

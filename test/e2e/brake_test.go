@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // With the k3s API mute nobody knows who is a member, so nothing is changed, not
@@ -30,7 +32,7 @@ func TestNothingIsDestroyedWhileTheClusterCannotBearIt(t *testing.T) {
 	}
 	r := l.hlctl("k3s", "status")
 	r.wantExit(t, 3)
-	wantContains(t, r.stdout+r.stderr, "the k3s API does not respond")
+	expect.Contains(t, r.stdout+r.stderr, "the k3s API does not respond")
 
 	l.qm("pve3", "stop", "203")
 	before := l.keep("203")

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A host is drained, switched off and on. Its guest stays off whatever is applied meanwhile, and the
@@ -34,7 +36,7 @@ func TestAHostIsDrainedSwitchedOffAndBack(t *testing.T) {
 	if got := a.steps(); len(got) != 0 {
 		t.Errorf("steps = %v, want none", got)
 	}
-	wantContains(t, a.told(), "--without-quorum")
+	expect.Contains(t, a.told(), "--without-quorum")
 	l.mustBeOff("pve2")
 
 	l.fault("host-off", "pve2")

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A defragmentation frees an etcd that is full of history. One that is full of data needs a larger quota.
@@ -35,7 +37,7 @@ func TestAFullEtcdTakesWritesAgain(t *testing.T) {
 	if got := strings.Count(a.told(), "hlctl k3s defrag"); got != 1 {
 		t.Errorf("mentions of the defrag command = %v, want 1\n%v", got, a)
 	}
-	wantAbsent(t, a.told(), "quorum")
+	expect.Absent(t, a.told(), "quorum")
 	l.mustDo(0, "k3s", "defrag")
 	mustTakeWrites("defragmented")
 

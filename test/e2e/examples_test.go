@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Each example becomes a healthy cluster, with nothing changed but its addresses.
@@ -40,14 +42,14 @@ func TestExamplesBecomeClusters(t *testing.T) {
 
 			validated := l.hlctl("validate", "-f", spec)
 			validated.mustExit(t, 0)
-			wantAbsent(t, validated.stdout+validated.stderr, "warning")
+			expect.Absent(t, validated.stdout+validated.stderr, "warning")
 
 			l.mustApply(spec, 0)
 			l.mustChangeNothing(spec)
 
 			inside := l.hlctl("exec", example.guest, "--", "sh", "-c", example.command)
 			inside.mustExit(t, 0)
-			wantContains(t, inside.stdout, example.want)
+			expect.Contains(t, inside.stdout, example.want)
 		})
 	}
 }

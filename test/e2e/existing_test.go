@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A cluster that was made elsewhere gets the guests of a Spec. Until its server lets the agent in, the plan
@@ -78,7 +80,7 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	l.mustApply(spec, 0)
 	l.mustChangeNothing(spec)
 	r := l.hlctl("k3s", "status")
-	wantAbsent(t, r.stdout, "stale")
+	expect.Absent(t, r.stdout, "stale")
 	r.wantStdout(t, "2 members, 2 healthy")
 	if got := old.versions(); !strings.HasPrefix(got, "v") {
 		t.Errorf("the old server runs %q", got)

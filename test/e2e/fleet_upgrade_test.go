@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // fleetLife is what becomes of a fleet of three after its first apply: its packages are
@@ -429,7 +431,7 @@ func (s *site) ends() {
 	if !got.Last {
 		t.Error("got.Last = false, want true")
 	}
-	wantContains(t, got.left(), "k3s-1 (201) running")
+	expect.Contains(t, got.left(), "k3s-1 (201) running")
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
 		last.mustHave(unit, "ActiveState=inactive", "LoadState=not-found")
 	}

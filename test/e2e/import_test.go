@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // byHand is the user-data that an administrator gives a VM: a login and the guest agent.
@@ -75,8 +77,8 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 
 	l.mustApply(l.spec, 0)
 	conf = l.confOf("media")
-	wantContains(t, conf.text, "cores: 4", "tags: prod\n")
-	wantAbsent(t, conf.text, "balloon")
+	expect.Contains(t, conf.text, "cores: 4", "tags: prod\n")
+	expect.Absent(t, conf.text, "balloon")
 	if !strings.Contains(conf.text, "protection: 1") {
 		t.Errorf("it is not protected:\n%s", conf.text)
 	}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // start starts a program that ends with the test, and gives its log's file.
@@ -129,12 +131,12 @@ func TestAFleetFromNothing(t *testing.T) {
 	// Its sentences are broken at the width of a terminal.
 	r = l.hlctl("audit")
 	r.wantExit(t, 0)
-	wantContains(t, inOneLine(r.stdout), "for agent@pve1", "was used by another key")
+	expect.Contains(t, inOneLine(r.stdout), "for agent@pve1", "was used by another key")
 
 	// Again: all that is there stays.
 	r = l.hlctl(init...)
 	r.wantExit(t, 0)
-	wantAbsent(t, r.stdout, "Created for")
+	expect.Absent(t, r.stdout, "Created for")
 	if state, r := l.state("pve1"); state != "online" {
 		t.Errorf("pve1 is %q, want online\n%s", state, r)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // hazardEpisodes take machines down while something that the Spec does not mention depends on them.
@@ -152,7 +153,7 @@ func (l *life) backUpDuringUpdate() {
 	if got := booted(); slices.Contains(got, host) {
 		l.t.Errorf("booted machines = %v, want no %v\n%v", got, host, a)
 	}
-	wantContains(l.t, a.told(), "a backup that is running")
+	expect.Contains(l.t, a.told(), "a backup that is running")
 	for _, guest := range l.guestsOn(host) {
 		l.mustSay(l.qmOn(l.confOf(guest), "status"), 0, "running")
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // maintenanceWishes update, reboot and switch machines.
@@ -290,7 +292,7 @@ func (l *life) lackModule() {
 	if a.exit == 0 {
 		l.t.Errorf("exit code = 0, want a failure\n%s", a)
 	}
-	wantContains(l.t, a.failures(), "DKMS")
+	expect.Contains(l.t, a.failures(), "DKMS")
 	l.mustHaveBooted(booted(), nil, nil)
 	l.mustRefuse("DKMS", "hosts reboot "+host)
 	l.cause("dkms-fails %s off", host)

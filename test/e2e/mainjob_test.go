@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The main job as the README tells it, with five hosts, and what
@@ -216,7 +218,7 @@ func logsAreShown(l *lab) {
 	r := l.hlctl("k3s", "logs", "-n", "1")
 	for _, name := range names(5) {
 		r.wantExit(l.t, 0)
-		wantContains(l.t, "\n"+r.stdout, "\n"+name+"  ")
+		expect.Contains(l.t, "\n"+r.stdout, "\n"+name+"  ")
 	}
 	r = l.hlctl("guests", "logs", "k3s-4", "--unit", "k3s-agent", "--since", "1h")
 	r.wantExit(l.t, 0)
@@ -227,7 +229,7 @@ func kubeconfigWorks(l *lab) {
 	r := l.hlctl("k3s", "kubeconfig")
 	r.wantExit(l.t, 0)
 	r.wantStdout(l.t, "server: https://"+l.net+".")
-	wantAbsent(l.t, r.stdout, "127.0.0.1")
+	expect.Absent(l.t, r.stdout, "127.0.0.1")
 
 	var config struct {
 		Clusters []struct {
@@ -283,7 +285,7 @@ func kubeconfigWorks(l *lab) {
 	if resp.StatusCode != http.StatusOK {
 		l.t.Errorf("resp.StatusCode = %v, want %v", resp.StatusCode, http.StatusOK)
 	}
-	wantContains(l.t, string(body), "k3s-5")
+	expect.Contains(l.t, string(body), "k3s-5")
 }
 
 // apiPortIsWatched shows that somebody who came to a host's API port would be

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A cluster without flannel is created behind a proxy, and waits for its CNI. That comes in a bundle of several MB,
@@ -25,12 +27,12 @@ func TestAClusterGetsItsCNIAfterItWasCreated(t *testing.T) {
 	l.mustChangeNothing(spec)
 	r := l.hlctl("status")
 	r.wantStdout(t, "Nodes are waiting for a CNI")
-	wantContains(t, in("k3s kubectl get nodes"), "NotReady")
+	expect.Contains(t, in("k3s kubectl get nodes"), "NotReady")
 	if got := in("k3s kubectl get nodes -o json"); !strings.Contains(got, `"topology.kubernetes.io/zone": "pve1"`) {
 		t.Errorf("want the zone label pve1 on the Node, got:\n%s", got)
 	}
 	got := in("cat /etc/systemd/system/k3s.service.env")
-	wantContains(t, got, "https_proxy=", l.net+".0/24")
+	expect.Contains(t, got, "https_proxy=", l.net+".0/24")
 
 	bundle := l.path("Cilium Bundle.YAML")
 	text := "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: large}\ndata: {a: " + strings.Repeat("x", 5<<20) + "}\n" +

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // clusterDoc is what is read of hlctl k3s status -o json.
@@ -44,7 +46,7 @@ func TestServersStopLeaveAndJoinByName(t *testing.T) {
 	r := l.hlctl("guests", "stop", "k3s-3")
 	for _, w := range []string{"still counts towards the etcd quorum", "2 of 3 servers would be healthy", "hlctl k3s remove k3s-3"} {
 		r.wantExit(t, 1)
-		wantContains(t, inOneLine(r.stdout), w)
+		expect.Contains(t, inOneLine(r.stdout), w)
 	}
 
 	l.mustDo(0, "guests", "stop", "k3s-3")
@@ -103,7 +105,7 @@ func TestServersStopLeaveAndJoinByName(t *testing.T) {
 	// --yes does not confirm a deletion.
 	a := l.byName("guests", "delete", "k3s-4")
 	a.wantExit(t, 1)
-	wantContains(t, a.stderr, "--destroy k3s-4")
+	expect.Contains(t, a.stderr, "--destroy k3s-4")
 
 	l.mustDo(0, "guests", "delete", "k3s-4", "--destroy", "k3s-4")
 	for _, conf := range l.confs() {
@@ -132,7 +134,7 @@ func TestAMemberWithoutAVMIsRemoved(t *testing.T) {
 	l.mustBeClean("k3s-1")
 	r := l.hlctl("exec", "k3s-1", "--", "k3s", "kubectl", "get", "nodes")
 	r.wantExit(t, 0)
-	wantAbsent(t, r.stdout, "k3s-2")
+	expect.Absent(t, r.stdout, "k3s-2")
 }
 
 // orphansDoc is what is read of hlctl orphans -o json.
@@ -261,7 +263,7 @@ func TestOneHandAtATime(t *testing.T) {
 		l.byName("guests", "delete", "k3s-2", "--destroy", "k3s-2"),
 	} {
 		other.wantExit(t, 1)
-		wantContains(t, other.stderr, "another run is in progress, started by admin")
+		expect.Contains(t, other.stderr, "another run is in progress, started by admin")
 	}
 
 	l.fault("guest-hang", "k3s-3", "off")

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // debian is the root folder of a Debian in which nothing runs.
@@ -311,7 +313,7 @@ cd / && dpkg -P homelab && echo "left: $(ls -A /var/lib/hl-agent) $(cat /var/lib
 	if err != nil {
 		t.Errorf("purge: %v\n%s", err, said)
 	}
-	wantContains(t, said, "\n  /var/lib/hl-agent/snapshots\n", "/agent/saved\n", "left: snapshots etcd\n")
+	expect.Contains(t, said, "\n  /var/lib/hl-agent/snapshots\n", "/agent/saved\n", "left: snapshots etcd\n")
 }
 
 // What systemd is asked for, where it runs: by a stand-in that writes it down.

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // hangBooting carries something out and hangs a guest while it boots: SSH answers
@@ -97,7 +99,7 @@ func TestAPolicySaysWhatIsDoneAboutAnUnwellGuest(t *testing.T) {
 		}
 		out := l.byName("guests", "recreate", "k3s-3")
 		out.wantExit(t, 1)
-		wantContains(t, out.stderr, "--destroy k3s-3")
+		expect.Contains(t, out.stderr, "--destroy k3s-3")
 		l.mustBeAsBefore(before, "policy report", "203")
 
 		l.mustDo(0, "apply", "-f", spec, "--destroy", "k3s-3")

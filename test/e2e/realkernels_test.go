@@ -10,6 +10,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/guestos/packages"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The later parts of TestAHostIsUpdatedWithRealApt. The host runs 6.8.12-10-pve.
@@ -54,7 +55,7 @@ func (a realAgent) staysOn() {
 	a.publishDebs("new-bus", "bus=2")
 	a.mustInstallWithoutReboot()
 	p := a.hostPackages()
-	wantContains(a.s.t, p.GetRebootNeeded(), "dbus")
+	expect.Contains(a.s.t, p.GetRebootNeeded(), "dbus")
 	if packages.KernelWaits(p) {
 		a.s.t.Errorf("packages = %v, want no kernel waiting", p)
 	}

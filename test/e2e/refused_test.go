@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // What a host lacks is refused before any change on that guest, with what is
@@ -189,7 +190,7 @@ func TestVMIDsInUseAnywhereAreNotTaken(t *testing.T) {
 	if err != nil {
 		t.Fatalf("os.ReadFile: %v", err)
 	}
-	wantContains(t, string(now), "hostname: dns")
+	expect.Contains(t, string(now), "hostname: dns")
 }
 
 func TestAColdStandbyIsMadeAndNotStarted(t *testing.T) {

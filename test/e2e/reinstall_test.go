@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // keptFiles stand for a volume, an image, an archive and a static pod.
@@ -71,7 +72,7 @@ func TestAReinstallationKeepsEverythingWhereverTheAgentIsKilled(t *testing.T) {
 	if want := "stopped default_db\nstopped default_csi\n"; !strings.HasPrefix(ends, want) {
 		t.Errorf("ends = %q, want it to begin with %q", ends, want)
 	}
-	wantAbsent(t, ends, "killed")
+	expect.Absent(t, ends, "killed")
 
 	l.mustTell(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "zigbee=stick")
 	l.mustBeTheSameNode("a recreation")

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Ctrl-C begins nothing new and lets running steps finish; the same command
@@ -35,7 +37,7 @@ func TestCtrlCBeginsNothingNew(t *testing.T) {
 	}
 	out := a.wait()
 	out.wantExit(t, 1)
-	wantContains(t, out.stderr, "interrupted")
+	expect.Contains(t, out.stderr, "interrupted")
 	if out.summary != nil {
 		t.Errorf("out.summary = %v, want nil\n%s", out.summary, out)
 	}
@@ -66,7 +68,7 @@ func exampleValidates(l *lab) {
 	const example = "../../docs/examples/homelab.yaml"
 	r := runIn(t, emptyHome, "hlctl", "validate", "-f", example)
 	r.wantExit(t, 0)
-	wantContains(t, r.stdout+r.stderr, "id_ed25519.pub")
+	expect.Contains(t, r.stdout+r.stderr, "id_ed25519.pub")
 	for _, command := range []string{"plan", "apply"} {
 		r := runIn(t, emptyHome, "hlctl", "--config", l.config, command, "-f", example)
 		r.wantExit(t, 1)

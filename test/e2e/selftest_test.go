@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // selftestRows are the titles of the rows on one host, in their order.
@@ -238,7 +240,7 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 	if exit != 0 {
 		t.Errorf("exit code = %v, want 0", exit)
 	}
-	wantContains(t, output, "An earlier selftest has left")
+	expect.Contains(t, output, "An earlier selftest has left")
 
 	l.mustHaveAsBefore(before, hosts...)
 	for _, c := range l.calls()[calls:] {

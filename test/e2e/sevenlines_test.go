@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const sevenLines = `apiVersion: homelab/v1
@@ -81,5 +83,5 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	if got := l.versions(); got != patch {
 		t.Errorf("versions = %v, want %v", got, patch)
 	}
-	wantAbsent(t, status.stdout, "newer patch")
+	expect.Absent(t, status.stdout, "newer patch")
 }

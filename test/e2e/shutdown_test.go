@@ -5,6 +5,8 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A member's kubelet ends the pods when homelab or Proxmox shuts it down. A member from before the hook gets it with
@@ -70,7 +72,7 @@ func TestAShutdownEndsPodsInOrder(t *testing.T) {
 	if !inhibits("k3s-1") {
 		t.Errorf("with the user's setting, the kubelet does not delay a shutdown:\n%s", log)
 	}
-	wantAbsent(t, log, "Cannot specify both")
+	expect.Absent(t, log, "Cannot specify both")
 
 	l.mustDo(0, "k3s", "remove", "k3s-2")
 	l.mustDo(0, "guests", "restart", "k3s-2")

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // printedCommands returns the commands with sudo as a person would copy them from the screen.
@@ -41,7 +43,7 @@ func TestAnSQLiteServerIsMaintainedAndThenConverted(t *testing.T) {
 	r := l.hlctl("status")
 	r.wantExit(t, 0)
 	r.wantStdout(t, "1 server (SQLite)")
-	wantAbsent(t, r.stdout, "snapshot")
+	expect.Absent(t, r.stdout, "snapshot")
 
 	two := l.edited(spec, func(d doc) { at(d, "guests")["second"] = doc{"k3s": doc{"role": "server"}} })
 	r = l.hlctl("apply", "-f", two, "--yes")

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // stop ends an agent as systemctl stop does, and gives its process.
@@ -160,5 +162,5 @@ func TestSystemdHearsOfAnAgent(t *testing.T) {
 	}
 	out := run(t, "hl-agent", "--config", l.path("hosts", "pve1", "agent", "agent.yaml"))
 	out.wantExit(t, 78)
-	wantContains(t, out.stderr, "hlctl hosts add")
+	expect.Contains(t, out.stderr, "hlctl hosts add")
 }

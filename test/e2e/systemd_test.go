@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // One machine with everything on it, installed by hand as docs/reference/install.md says, and what
@@ -134,13 +136,13 @@ func (m *machine) doesNotStart(unit string) {
 	}
 	m.mustHave(unit, "ActiveState=failed", "ExecMainStatus=78", "NRestarts=0")
 	said := m.journal(unit)
-	wantContains(m.s.t, said, "the file has no settings yet", "hlctl hosts add")
+	expect.Contains(m.s.t, said, "the file has no settings yet", "hlctl hosts add")
 }
 
 func (m *machine) tellsItsState() {
 	for unit, want := range map[string]string{"hl-agent": "host pve1 of fleet homelab", "hl-controller": "controller c1 of fleet homelab"} {
 		status := m.root("systemctl --no-pager --full status " + unit)
-		wantContains(m.s.t, status, "active (running)", `Status: "`+want)
+		expect.Contains(m.s.t, status, "active (running)", `Status: "`+want)
 	}
 }
 

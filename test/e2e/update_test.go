@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A client writes all the while, and the controller goes down with its host.
@@ -221,10 +223,10 @@ func (l *lab) mustBeUpToDate(spec string, guests ...string) {
 	l.mustBeHealthy(guests...)
 	r := l.hlctl("exec", "k3s-1", "--", "sudo", "k3s", "kubectl", "get", "nodes")
 	r.wantExit(l.t, 0)
-	wantAbsent(l.t, r.stdout, "SchedulingDisabled")
+	expect.Absent(l.t, r.stdout, "SchedulingDisabled")
 	l.mustTouchNothing(l.mustDo(0, "update", "--hosts"))
 	status := l.hlctl("status").stdout
-	wantAbsent(l.t, status, "pending", "reboot")
+	expect.Absent(l.t, status, "pending", "reboot")
 	l.mustChangeNothing(spec)
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 type problemDoc struct {
@@ -178,7 +179,7 @@ func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
 	if r.exit == 0 {
 		t.Errorf("exit code = 0, want a failure\n%s", r)
 	}
-	wantContains(t, r.stdout+r.stderr, "qm start")
+	expect.Contains(t, r.stdout+r.stderr, "qm start")
 
 	l.fault("controller-kill", "controller-1")
 	r = l.hlctl("status")

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/drivertest"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const users = `user:root@pam:1:0:::::
@@ -86,7 +87,7 @@ func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 	if len(told) != 1 {
 		t.Fatalf("notes = %v, want 1", told)
 	}
-	wantContains(t, "note", told[0], "pool 'prod' does not exist", "pvesh set /pools/prod --vms 201")
+	expect.Contains(t, told[0], "pool 'prod' does not exist", "pvesh set /pools/prod --vms 201")
 	if got := h.read("etc/pve/user.cfg"); !strings.Contains(got, "acl:0:/vms/201:ann@pve:PVEVMUser:") {
 		t.Errorf("the rest is restored:\n%s", got)
 	}

@@ -15,6 +15,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func adoptee() *homelabv1.Identity {
@@ -118,7 +119,7 @@ func TestAVMThatChangesWhileItIsAdoptedIsRefused(t *testing.T) {
 	if strings.Contains(text, "hl1") {
 		t.Errorf("text = %q, want it without hl1", text)
 	}
-	wantContains(t, "text", text, "onboot: 1")
+	expect.Contains(t, text, "onboot: 1")
 }
 
 func TestAMarkThatWasNotWrittenIsSeen(t *testing.T) {
@@ -200,7 +201,7 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 		unlock := h.flock(id)
 		_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1",
 			Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
-		wantError(t, fmt.Sprintf("while VM %d is held", id), err, errdefs.ErrBusy, fmt.Sprint(id))
+		expect.ErrorOf(t, fmt.Sprintf("while VM %d is held", id), err, errdefs.ErrBusy, fmt.Sprint(id))
 		unlock()
 	}
 
@@ -210,7 +211,7 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 	paused()
 	for _, id := range []*homelabv1.Identity{drivertest.Identity(201), drivertest.Holder()} {
 		_, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
-		wantError(t, fmt.Sprintf("VM %d meanwhile", id.GetVmid()), err, errdefs.ErrBusy, "qm disk move 201")
+		expect.ErrorOf(t, fmt.Sprintf("VM %d meanwhile", id.GetVmid()), err, errdefs.ErrBusy, "qm disk move 201")
 	}
 	release()
 	if err := <-moved; err != nil {
@@ -251,7 +252,7 @@ func TestAMarkIsReplacedByThatOfTheSameGuest(t *testing.T) {
 		}
 	}
 	conf := h.read(h.conf(201))
-	wantContains(t, "its description: configuration", conf, "family's photos")
+	expect.Contains(t, conf, "family's photos")
 	if strings.Contains(conf, old) {
 		t.Errorf("its description: configuration = %q, want it without %q", conf, old)
 	}

@@ -12,6 +12,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func refusedFor(t *testing.T, err error, words ...string) {
@@ -42,7 +43,7 @@ func TestAReplicatedVMIsRefusedWhileItStillRuns(t *testing.T) {
 	if err != nil {
 		t.Fatalf("observed: %v", err)
 	}
-	wantContains(t, "observed: VMs[0] bound", seen.GetVms()[0].GetBound(), "pvesr delete 201-0")
+	expect.Contains(t, seen.GetVms()[0].GetBound(), "pvesr delete 201-0")
 	if err := d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id, Purge: true}); err != nil {
 		t.Errorf("for good it may go: %v", err)
 	}
@@ -89,7 +90,7 @@ func TestARollBackNeedsOnlyItsOwnStorages(t *testing.T) {
 		t.Errorf("volumes = %v, want %s gone and only %s left", got, left, elsewhere)
 	}
 	why := all.GetUnlisted()["local-lvm"]
-	wantContains(t, "not listed: why", why, "no such volume group")
+	expect.Contains(t, why, "no such volume group")
 	if got := all.GetUnlisted(); len(got) != 1 {
 		t.Errorf("not listed: unlisted = %v, want 1", got)
 	}

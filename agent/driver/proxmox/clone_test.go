@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // templated is a host with the tests' template, a VM of somebody else's that stands
@@ -215,7 +216,7 @@ func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
 			before := w.read(w.conf(201))
 			files := w.images()
 			err := w.back(func(r *driverv1.DestroyRequest) { r.Deadline = durationpb.New(500 * time.Millisecond) })
-			wantErrorText(t, "back", err, c.says)
+			expect.ErrorText(t, "back", err, c.says)
 			if got := w.read(w.conf(201)); got != before {
 				t.Errorf("afterwards: configuration of VM 201 = %q, want %q", got, before)
 			}
@@ -423,7 +424,7 @@ func TestALinkedCloneStandsOnItsTemplateWhereverItGoes(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Inspect: %v", err)
 	}
-	wantContains(t, "VM linked clones", strings.Join(seen.GetVm().GetLinkedClones(), ", "), placeholder)
+	expect.Contains(t, strings.Join(seen.GetVm().GetLinkedClones(), ", "), placeholder)
 
 	move.From, move.To, move.Boots = move.GetTo(), move.GetFrom(), true
 	vm, err := w.d.MoveDisk(t.Context(), move, quiet)

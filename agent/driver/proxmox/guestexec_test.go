@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/drivertest"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func guestExec(ctx context.Context, d driver.Driver, limit time.Duration, argv ...string) (*driverv1.ExecResponse, error) {
@@ -67,12 +68,12 @@ func TestACommandThatDoesNotEndInTimeSaysWhereItIs(t *testing.T) {
 	h.wrap("qm", `if [ "$1" = guest ]; then echo '{"pid":152}'; exit 0; fi`)
 	d.SetExecWait(time.Second)
 	_, err := guestExec(t.Context(), d, 1500*time.Millisecond, "/bin/sleep", "1000")
-	wantError(t, "guestExec", err, errdefs.ErrUnavailable, "process 152")
+	expect.ErrorOf(t, "guestExec", err, errdefs.ErrUnavailable, "process 152")
 
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(200*time.Millisecond, cancel)
 	_, err = guestExec(ctx, d, time.Hour, "/bin/sleep", "1000")
-	wantError(t, "guestExec", err, context.Canceled, "process 152")
+	expect.ErrorOf(t, "guestExec", err, context.Canceled, "process 152")
 }
 
 func TestAnAgentThatIsSilentForAWhileIsAskedAgain(t *testing.T) {

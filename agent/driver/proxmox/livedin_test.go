@@ -8,6 +8,7 @@ import (
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestAllowingSnippetsKeepsTheOtherContentAndRunsOnce(t *testing.T) {
@@ -28,7 +29,7 @@ func TestAllowingSnippetsKeepsTheOtherContentAndRunsOnce(t *testing.T) {
 	if changes != 1 {
 		t.Errorf("changes = %v, want 1", changes)
 	}
-	wantContains(t, "text", text, "content iso,vztmpl,backup,import,snippets\n")
+	expect.Contains(t, text, "content iso,vztmpl,backup,import,snippets\n")
 	if strings.Contains(text, "digest") {
 		t.Errorf("text = %q, want it without digest", text)
 	}

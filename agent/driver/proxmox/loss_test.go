@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var halfMinute = durationpb.New(30 * time.Second)
@@ -94,7 +95,7 @@ func TestDetachedDisksMoveToFreeSlotsOfThePlaceholder(t *testing.T) {
 	}
 
 	placeholder := h.read(h.conf(drivertest.Holder().GetVmid()))
-	wantContains(t, "configuration of the placeholder", placeholder, "unused0: ", "unused1: ")
+	expect.Contains(t, placeholder, "unused0: ", "unused1: ")
 	if got := h.read(h.conf(201)); strings.Contains(got, "unused") {
 		t.Errorf("configuration of VM 201 = %q, want it without unused", got)
 	}

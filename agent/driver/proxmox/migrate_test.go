@@ -13,6 +13,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestARunningVMMigratesWithItsDisks(t *testing.T) {
@@ -31,7 +32,7 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 
 	req := &driverv1.MigrateRequest{Identity: id, Deadline: durationpb.New(30 * time.Second), Destination: &homelabv1.Destination{Node: "pve2", Storages: map[string]string{"local": "local-zfs"}}}
 	_, err := d.Migrate(t.Context(), req, quiet)
-	wantErrorText(t, "with its cloud-init drive", err, "unsupported format 'qcow2' for storage type zfspool")
+	expect.ErrorText(t, "with its cloud-init drive", err, "unsupported format 'qcow2' for storage type zfspool")
 
 	vm, err := d.SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, quiet)
 	if err != nil {
@@ -56,7 +57,7 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 	}
 
 	conf := other.read(other.conf(201))
-	wantContains(t, "its configuration there: configuration", conf, "scsi0: local-zfs:", "scsi30: local-zfs:vm-201-cloudinit")
+	expect.Contains(t, conf, "scsi0: local-zfs:", "scsi30: local-zfs:vm-201-cloudinit")
 	seen, err := other.driver().Inspect(t.Context(), 201)
 	if err != nil {
 		t.Fatalf("there: %v", err)
@@ -70,7 +71,7 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 
 	req.Destination.Node = "pve3"
 	_, err = other.driver().Migrate(t.Context(), req, quiet)
-	wantErrorText(t, "to a node that does not exist", err, "pve3")
+	expect.ErrorText(t, "to a node that does not exist", err, "pve3")
 }
 
 // Proxmox moves the configuration, and then resumes the guest. On another CPU that can fail.
@@ -117,7 +118,7 @@ func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
 		d := h.driver()
 		req := &driverv1.MigrateRequest{Identity: id, Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}
 		_, err := d.Migrate(t.Context(), req, quiet)
-		wantErrorText(t, fmt.Sprintf("%v, as it is", c), err, "as it's a clone of 'base-9000-disk-0")
+		expect.ErrorText(t, fmt.Sprintf("%v, as it is", c), err, "as it's a clone of 'base-9000-disk-0")
 
 		req.Destination.Unlink = []string{"scsi0"}
 		_, err = d.Migrate(t.Context(), req, quiet)

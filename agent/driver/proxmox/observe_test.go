@@ -16,6 +16,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func observe(t testing.TB, d *proxmox.Driver) *driverv1.ObserveResponse {
@@ -153,7 +154,7 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_UNSPECIFIED {
 		t.Errorf("QEMU mute: power = %v, want unspecified", got)
 	}
-	wantContains(t, "QEMU mute: power reason", vm.GetPowerReason(), "no response in 300 ms")
+	expect.Contains(t, vm.GetPowerReason(), "no response in 300 ms")
 
 	// Killed: the pid file stays behind and means nothing.
 	pid, err := strconv.Atoi(strings.TrimSpace(h.read("run/qemu-server/201.pid")))

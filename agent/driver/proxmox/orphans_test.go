@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func orphans(t *testing.T, h *host) ([]string, *homelabv1.Fact) {
@@ -99,7 +100,7 @@ func TestOrphansExcludeReferencedVolumes(t *testing.T) {
 	if known.GetTruth() != homelabv1.Truth_TRUTH_UNKNOWN {
 		t.Errorf("without quorum: known = %v, want unknown", known)
 	}
-	wantContains(t, "without quorum: known reason", known.GetReason(), "quorum")
+	expect.Contains(t, known.GetReason(), "quorum")
 }
 
 // TestVolumesExcludeSnapshotFilesAndBackups: the files of a disk's snapshots, which it stands on,
@@ -165,7 +166,7 @@ func TestOrphansAreNotKnownWhenSomethingCannotBeRead(t *testing.T) {
 	if known.GetTruth() != homelabv1.Truth_TRUTH_UNKNOWN {
 		t.Errorf("a storage that cannot be listed: known = %v, want unknown", known)
 	}
-	wantContains(t, "a storage that cannot be listed: known reason", known.GetReason(), "local-lvm")
+	expect.Contains(t, known.GetReason(), "local-lvm")
 
 	h.write("etc/pve/qemu-server/300.conf", "name: x\n")
 	h.qm("list")
@@ -182,7 +183,7 @@ func TestOrphansAreNotKnownWhenSomethingCannotBeRead(t *testing.T) {
 	if known.GetTruth() != homelabv1.Truth_TRUTH_UNKNOWN {
 		t.Errorf("a configuration that cannot be read: known = %v, want unknown", known)
 	}
-	wantContains(t, "a configuration that cannot be read: known reason", known.GetReason(), "300")
+	expect.Contains(t, known.GetReason(), "300")
 }
 
 func TestOrphansExcludeVolumesOfBusyVMs(t *testing.T) {

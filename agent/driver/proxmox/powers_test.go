@@ -20,6 +20,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // side writes a file beside the host's root, read by the stand-in for kvm.
@@ -83,7 +84,7 @@ func TestAResetOfAVMWhoseQEMUIsMuteSaysSo(t *testing.T) {
 	// What the real one says after five seconds.
 	h.wrap("qm", `if [ "$1" = reset ]; then echo "VM 201 qmp command 'system_reset' failed - unable to connect to VM 201 qmp socket - timeout after 51 retries" >&2; exit 255; fi`)
 	_, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, quiet)
-	wantError(t, "Reset", err, errdefs.ErrUnavailable, "unable to connect to VM 201 qmp socket")
+	expect.ErrorOf(t, "Reset", err, errdefs.ErrUnavailable, "unable to connect to VM 201 qmp socket")
 
 	vm := only(t, h.driver())
 	if got := vm.GetProcess(); got.GetTruth() != homelabv1.Truth_TRUTH_YES {
@@ -109,7 +110,7 @@ func TestAVMThatPausesAgainIsNotResumed(t *testing.T) {
 	h.side("status-201", "io-error")
 	h.side("sticky-201", "io-error")
 	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Resume: true}, quiet)
-	wantError(t, "Start", err, errdefs.ErrUnavailable, "paused again", "io-error")
+	expect.ErrorOf(t, "Start", err, errdefs.ErrUnavailable, "paused again", "io-error")
 
 	if err := os.Remove(filepath.Join(h.lab, "hosts", h.name, "sticky-201")); err != nil {
 		t.Fatal(err)
@@ -154,7 +155,7 @@ func TestAGuestThatDoesNotShutDownRunsOn(t *testing.T) {
 	h.side("deaf-201", "yes")
 	req := &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(6 * time.Second)}
 	_, err := d.Stop(t.Context(), req, quiet)
-	wantError(t, "Stop", err, errdefs.ErrUnavailable, "is still running")
+	expect.ErrorOf(t, "Stop", err, errdefs.ErrUnavailable, "is still running")
 	if vm := only(t, d); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("power = %v, want running", vm.GetPower())
 	}
@@ -193,7 +194,7 @@ func TestAForcedStopOverrulesAShutdownAtWork(t *testing.T) {
 
 	// Not forced it is waited for.
 	_, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
-	wantError(t, "another one that asks", err, errdefs.ErrBusy, "qm shutdown 201")
+	expect.ErrorOf(t, "another one that asks", err, errdefs.ErrBusy, "qm shutdown 201")
 
 	began := time.Now()
 	vm, err := h.driver().Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, quiet)
@@ -348,7 +349,7 @@ func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 		c.spoil(h)
 		before := h.read(h.conf(201))
 		err := named(d, "scsi5")
-		wantError(t, name, err, errdefs.ErrRefused, c.says)
+		expect.ErrorOf(t, name, err, errdefs.ErrRefused, c.says)
 		if got := h.read(h.conf(201)); got != before {
 			t.Errorf("%s: configuration of VM 201 = %q, want %q", name, got, before)
 		}

@@ -19,6 +19,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // wrap puts a shell script before a program: REAL is the program itself. It stands
@@ -319,9 +320,9 @@ func TestWithoutQuorumNothingIsChanged(t *testing.T) {
 	}
 
 	_, err := d.Create(t.Context(), drivertest.Request(h.world(nil, "local"), 202), quiet)
-	wantError(t, "create", err, errdefs.ErrUnavailable, "quorum")
+	expect.ErrorOf(t, "create", err, errdefs.ErrUnavailable, "quorum")
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
-	wantError(t, "start", err, errdefs.ErrUnavailable, "quorum")
+	expect.ErrorOf(t, "start", err, errdefs.ErrUnavailable, "quorum")
 	err = destroy(t, d)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("destroy: got %v, want ErrUnavailable", err)

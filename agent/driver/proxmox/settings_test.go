@@ -10,6 +10,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestASettingIsChangedAndAllElseStays: what somebody set in Proxmox beside it too.
@@ -143,5 +144,5 @@ func TestALiveChangeJoinsAPendingOneOfItsDisk(t *testing.T) {
 		}
 	}
 	_, pending, _ := strings.Cut(h.read(h.conf(201)), "[PENDING]")
-	wantContains(t, "pending", pending, "ssd=1", "mbps=50")
+	expect.Contains(t, pending, "ssd=1", "mbps=50")
 }

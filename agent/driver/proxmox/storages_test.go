@@ -11,6 +11,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func (h *host) check(_ any, err error) {
@@ -96,7 +97,7 @@ func TestAHoldOfZFSIsFoundBeforeTheDestruction(t *testing.T) {
 
 	h.qm("destroy", "201")
 	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, HalfBuilt: true}, quiet)
-	wantErrorText(t, "rollback", err, "it's being held")
+	expect.ErrorText(t, "rollback", err, "it's being held")
 }
 
 func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {

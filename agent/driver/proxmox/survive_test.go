@@ -19,6 +19,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // creates counts the creates that were run, by the lab's own log.
@@ -59,7 +60,7 @@ func aCancelledCallLeavesQMAlone(t *testing.T, h *host) {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Fatalf("the cancelled call: got %v, want ErrUnavailable", err)
 	}
-	wantError(t, "the cancelled call", err, context.Canceled, "is still running")
+	expect.ErrorOf(t, "the cancelled call", err, context.Canceled, "is still running")
 	last := events[len(events)-1].GetCall()
 	if !last.GetMutating() {
 		t.Error("last reported call: mutating = false, want true")
@@ -82,7 +83,7 @@ func aCancelledCallLeavesQMAlone(t *testing.T, h *host) {
 	req := request(h)
 	req.Deadline = durationpb.New(time.Second)
 	_, err = d.Create(t.Context(), req, quiet)
-	wantError(t, "a call meanwhile", err, errdefs.ErrBusy, "qm create 201")
+	expect.ErrorOf(t, "a call meanwhile", err, errdefs.ErrBusy, "qm create 201")
 
 	release()
 	vm, err := d.Create(t.Context(), request(h), quiet)
@@ -202,7 +203,7 @@ func TestATaskOfProxmoxIsWaitedForOnlyWhileItsWorkerLives(t *testing.T) {
 
 	// The identity is not even looked at before the task has ended.
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}, quiet)
-	wantError(t, "with a live worker", err, errdefs.ErrBusy, "vzdump")
+	expect.ErrorOf(t, "with a live worker", err, errdefs.ErrBusy, "vzdump")
 
 	h.write("var/log/pve/tasks/active", task(start+1))
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(5 * time.Second)}, quiet)
@@ -223,7 +224,7 @@ func TestAHeldLockFileIsWaitedFor(t *testing.T) {
 	unlock := h.flock(201)
 	req := &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}
 	_, err := d.Start(t.Context(), req, quiet)
-	wantError(t, "while it is held", err, errdefs.ErrBusy, "lock file")
+	expect.ErrorOf(t, "while it is held", err, errdefs.ErrBusy, "lock file")
 	if slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, "qm start") }) {
 		t.Error("qm was run although the lock was held")
 	}
@@ -376,7 +377,7 @@ func aDriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T, h *host) {
 
 	other.End()
 	err := <-second
-	wantError(t, "the call that waits", err, errdefs.ErrUnavailable, "the host agent is shutting down")
+	expect.ErrorOf(t, "the call that waits", err, errdefs.ErrUnavailable, "the host agent is shutting down")
 
 	d.End()
 	d.End()

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // kept is an auditor that keeps what it is told, as lines.
@@ -143,7 +144,7 @@ func TestCallFailsIfItCannotBeAudited(t *testing.T) {
 	if err == nil {
 		_, err = receive(s)
 	}
-	wantError(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, errdefs.ErrUnavailable)
 	if done {
 		t.Error("a handler ran without an audit entry")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var kinds = []errdefs.Kind{
@@ -107,8 +108,8 @@ func TestFromStatusLeavesOthersAlone(t *testing.T) {
 
 func TestErrorfKeepsTheCause(t *testing.T) {
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "read %s: %w", "x", io.ErrUnexpectedEOF)
-	wantError(t, err, io.ErrUnexpectedEOF)
-	wantError(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, io.ErrUnexpectedEOF)
+	expect.Error(t, err, errdefs.ErrUnavailable)
 	if errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("%v matches ErrBusy, want only its own kind", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -64,19 +63,6 @@ func (h handlers) register(r grpc.ServiceRegistrar) {
 			return h.stream(s.Context(), func(v string) error { return s.SendMsg(wrapperspb.String(v)) })
 		}}},
 	}, h)
-}
-
-// wantError checks that err matches target, and that its text contains all parts.
-func wantError(t *testing.T, err, target error, parts ...string) {
-	t.Helper()
-	if !errors.Is(err, target) {
-		t.Fatalf("error = %v, want %v", err, target)
-	}
-	for _, part := range parts {
-		if got := err.Error(); !strings.Contains(got, part) {
-			t.Errorf("error = %q, want %q in it", got, part)
-		}
-	}
 }
 
 // wantAnswer calls a unary method, and checks its answer.

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestRoleTableDecidesWhoMayCall(t *testing.T) {
@@ -93,7 +94,7 @@ func TestATableWithAnUnknownMethodIsRefused(t *testing.T) {
 	_, err := rpc.Listen(t.Context(), rpc.ServerConfig{
 		Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Allow: rpc.Allow{"/test.Test/Ecko": {pki.RoleAdmin}},
 	}, echoing().register)
-	wantError(t, err, errdefs.ErrInvalid, "/test.Test/Ecko")
+	expect.Error(t, err, errdefs.ErrInvalid, "/test.Test/Ecko")
 }
 
 func TestNothingOfACallIsLoggedButItsNames(t *testing.T) {
@@ -190,14 +191,14 @@ func TestOnlyReadsAreRepeated(t *testing.T) {
 
 	calls.Store(0)
 	_, err := call(t, conn, echo, "")
-	wantError(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, errdefs.ErrUnavailable)
 	if got := calls.Load(); got != 1 {
 		t.Errorf("attempts of a mutation = %v, want 1", got)
 	}
 
 	calls.Store(-100)
 	_, err = call(t, conn, look, "")
-	wantError(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, errdefs.ErrUnavailable)
 	if got := calls.Load() + 100; got != 4 {
 		t.Errorf("attempts of a read that keeps failing = %v, want 4", got)
 	}
@@ -206,7 +207,7 @@ func TestOnlyReadsAreRepeated(t *testing.T) {
 func TestRefusedConnectionIsUnavailable(t *testing.T) {
 	f := newFleet(t, "home")
 	_, err := call(t, dial(t, rpc.Target{Address: loopbacktest.Address(t), Credentials: f.creds(pki.RoleAdmin, "me")}), echo, "")
-	wantError(t, err, errdefs.ErrUnavailable, "connection refused")
+	expect.Error(t, err, errdefs.ErrUnavailable, "connection refused")
 }
 
 // After some failed connections, gRPC pauses for longer than a read is retried.
@@ -249,7 +250,7 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 	relay.hush()
 	start := time.Now()
 	_, err = receive(s)
-	wantError(t, err, errdefs.ErrUnavailable, "agent pve1 at "+relay.Addr().String()+" has not responded for 2s")
+	expect.Error(t, err, errdefs.ErrUnavailable, "agent pve1 at "+relay.Addr().String()+" has not responded for 2s")
 	if d := time.Since(start); d > 5*time.Second {
 		t.Errorf("noticed after %s", d)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestATextThatIsNotPlainIsSentAllTheSame: what a guest or a program prints goes into
@@ -51,7 +52,7 @@ func TestAllTextsOfAMessageAreMadePlain(t *testing.T) {
 
 func TestTheTextOfAnErrorIsMadePlain(t *testing.T) {
 	err := rpc.FromStatus(rpc.ToStatus(errdefs.Errorf(errdefs.ErrRefused, "caf\xe9")))
-	wantError(t, err, errdefs.ErrRefused)
+	expect.Error(t, err, errdefs.ErrRefused)
 	if got, want := err.Error(), "caf\uFFFD"; got != want {
 		t.Errorf("text = %q, want %q", got, want)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // denied fails unless err is Denied, one line, and has all the parts.
@@ -190,7 +191,7 @@ func TestLoadTLSNamesTheFile(t *testing.T) {
 		{ca: ca, cert: ca, key: f.path("ca-key.pem"), want: "not the certificate of a fleet"},
 	} {
 		_, err := rpc.LoadTLS(c.ca, c.cert, c.key)
-		wantError(t, err, errdefs.ErrInvalid, c.want)
+		expect.Error(t, err, errdefs.ErrInvalid, c.want)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -320,7 +321,7 @@ func TestATemplateHasOneDiskAndNoNetwork(t *testing.T) {
 	req.Name = "a_b"
 	req.ImagePath = "i.img"
 	_, err = args.CreateTemplate(req)
-	wantError(t, "a bad one", err, errdefs.ErrInvalid, "a_b", "i.img")
+	expect.ErrorOf(t, "a bad one", err, errdefs.ErrInvalid, "a_b", "i.img")
 }
 
 func TestPlaceholderVMHasNeitherDisksNorNetwork(t *testing.T) {

@@ -7,26 +7,6 @@ import (
 	"testing"
 )
 
-// wantContains reports each part that got lacks.
-func wantContains(t testing.TB, got string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(got, part) {
-			t.Errorf("want %q in:\n%s", part, got)
-		}
-	}
-}
-
-// wantAbsent reports each part that got contains.
-func wantAbsent(t testing.TB, got string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if strings.Contains(got, part) {
-			t.Errorf("want no %q in:\n%s", part, got)
-		}
-	}
-}
-
 // mustExit stops the test unless the command ended with that exit code.
 func (r result) mustExit(t *testing.T, code int) {
 	t.Helper()
