@@ -164,7 +164,7 @@ func TestWhatBreaksOnAHostCostsNoGuest(t *testing.T) {
 			before := l.keep("203")
 			l.fault(c.fault[0], c.fault[1], c.fault[2:]...)
 			var a applied
-			l.eventually(40*time.Second, "it is told", func() (bool, string) {
+			l.eventually("it is told", func() (bool, string) {
 				a = l.apply(spec) // what is known of a storage may be some seconds old
 				text := a.notes("refused", "k3s-3") + a.notes("skipped", "k3s-3")
 				for _, w := range c.want {
@@ -184,7 +184,7 @@ func TestWhatBreaksOnAHostCostsNoGuest(t *testing.T) {
 	t.Run("qm fails to destroy", func(t *testing.T) {
 		l := l.in(t)
 		l.fault("qm-fail", "pve3", "destroy")
-		l.eventually(30*time.Second, "the destroy fails", func() (bool, string) {
+		l.eventually("the destroy fails", func() (bool, string) {
 			a := l.apply(spec)
 			return strings.Contains(a.failures(), "destroy/pve3/k3s-3"), a.String()
 		})

@@ -156,7 +156,7 @@ func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
 		guest := map[bool]string{false: "k3s-1", true: "k3s-2"}[c.agent]
 		return l.hlctl("exec", guest, "--", "sudo", "sh", "-c", "printf %s "+sh.Quote(c.stdin)+" | sh -c "+sh.Quote(c.script))
 	}
-	l.eventually(2*time.Minute, "both have started", func() (bool, string) {
+	l.eventually("both have started", func() (bool, string) {
 		r := api.run("k3s kubectl get --raw /readyz", "")
 		deployed := inLab(kubectlCall{script: "k3s kubectl -n db get configmap web"})
 		return r.exit == 0 && deployed.exit == 0, r.String() + deployed.String()

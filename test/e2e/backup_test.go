@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -34,7 +33,7 @@ func (l *lab) placesOfBackups(args ...string) (names []string, places map[string
 // awaitBackup waits until the newest backup is newer than after, and is in exactly these places.
 func (l *lab) awaitBackup(after string, want ...string) (name string) {
 	l.t.Helper()
-	l.eventually(20*time.Second, "a backup in "+strings.Join(want, ", "), func() (bool, string) {
+	l.eventually("a backup in "+strings.Join(want, ", "), func() (bool, string) {
 		names, places := l.placesOfBackups()
 		name = append(names, "")[0]
 		return name > after && slices.Equal(places[name], want), fmt.Sprint(places)
@@ -123,7 +122,7 @@ func TestTheFleetBacksItselfUp(t *testing.T) {
 	l.removeAll(l.path("controllers", "controller-1", "state", "store"))
 	l.fault("controller-start", "controller-1")
 	for _, host := range []string{"pve1", "pve2", "pve3"} {
-		l.awaitState(host, "online", 20*time.Second)
+		l.awaitState(host, "online")
 	}
 
 	l.mustPrint(1, "backup create", "no Spec was applied yet")
@@ -185,7 +184,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.eventually(time.Minute, "a bucket", func() (bool, string) {
+	l.eventually("a bucket", func() (bool, string) {
 		_ = client.MakeBucket(t.Context(), "homelab", minio.MakeBucketOptions{}) // it may exist
 		_, err := client.PutObject(t.Context(), "homelab", "fleet/photo.jpg", bytes.NewReader(make([]byte, 2<<20)), 2<<20, minio.PutObjectOptions{})
 		return err == nil, fmt.Sprint(err)
@@ -212,7 +211,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	_ = s3.Signal(syscall.SIGSTOP)
 	l.mustDo(0, "k3s", "snapshot", "--name", "one")
 	l.mustDo(0, "k3s", "snapshot", "--name", "two")
-	l.eventually(10*time.Second, "the host's copy", func() (bool, string) {
+	l.eventually("the host's copy", func() (bool, string) {
 		r := l.hlctl("backup", "verify", "--fleet-key", l.path("pki", "fleet.key"), "--from", l.host("pve1", "..", "agent", "state", "backups"))
 		return strings.Contains(r.stdout, "two, with its token"), r.String()
 	})
@@ -220,7 +219,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	l.awaitBackup(kept[0], "controller-1", "pve1", bucket)
 
 	// Full: no older backup is deleted to make room.
-	l.eventually(30*time.Second, "a full bucket", func() (bool, string) {
+	l.eventually("a full bucket", func() (bool, string) {
 		s3.setQuota(t, 1) // the server learns its use some seconds late
 		r := l.hlctl("backup", "create")
 		return r.exit == 3, r.String()

@@ -150,7 +150,7 @@ func (l *lab) mustBeConfiguredAs(before keepsake, vm string) {
 // awaitHealthy waits until exactly the guests named are healthy.
 func (l *lab) awaitHealthy(limit time.Duration, names ...string) {
 	l.t.Helper()
-	l.eventually(limit, strings.Join(names, ", ")+" healthy", func() (bool, string) {
+	l.eventually(strings.Join(names, ", ")+" healthy", func() (bool, string) {
 		guests := l.guests()
 		story := ""
 		for _, name := range names {
@@ -166,7 +166,7 @@ func (l *lab) awaitHealthy(limit time.Duration, names ...string) {
 func (l *lab) awaitHealth(limit time.Duration, name, health string) guestDoc {
 	l.t.Helper()
 	var g guestDoc
-	l.eventually(limit, name+" "+health, func() (bool, string) {
+	l.eventually(name+" "+health, func() (bool, string) {
 		g = l.guests()[name]
 		return g.Health == health, fmt.Sprintf("%+v", g)
 	})

@@ -88,7 +88,7 @@ func TestAChangedSpecIsCarriedOut(t *testing.T) {
 				return func(eventDoc) { agent(); controller() }
 			}, args...)
 		if c.refused != "" {
-			l.eventually(time.Minute, "all but the refused change is done", func() (bool, string) {
+			l.eventually("all but the refused change is done", func() (bool, string) {
 				a := l.apply(spec)
 				return a.exit == 3 && len(a.steps()) == 0 && strings.Contains(a.notes("refused", "k3s-2"), c.refused), a.String()
 			})

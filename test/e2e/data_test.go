@@ -70,7 +70,7 @@ func TestWithoutTheStorageOfItsDataNothingIsDestroyed(t *testing.T) {
 	l.fault("storage-off", "pve2/local", "off")
 	l.mustBeStill(all, names(3)...)
 
-	l.eventually(20*time.Second, "the storage is seen again", func() (bool, string) {
+	l.eventually("the storage is seen again", func() (bool, string) {
 		p, exit := l.plan(spec)
 		return exit == 2, fmt.Sprintf("%+v", p)
 	})

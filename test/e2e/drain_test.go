@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -40,10 +39,10 @@ func TestAHostIsDrainedSwitchedOffAndBack(t *testing.T) {
 	l.mustBeOff("pve2")
 
 	l.fault("host-off", "pve2")
-	l.awaitState("pve2", "silent", 10*time.Second)
+	l.awaitState("pve2", "silent")
 	l.mustChangeNothing(spec)
 	l.fault("host-on", "pve2", "0s", "1h")
-	l.eventually(20*time.Second, "the host is seen to have booted", func() (bool, string) {
+	l.eventually("the host is seen to have booted", func() (bool, string) {
 		r := l.hlctl("hosts")
 		return strings.Contains(r.stdout, "pve2 has booted after it was drained"), r.stdout
 	})

@@ -45,7 +45,7 @@ func TestAFullEtcdTakesWritesAgain(t *testing.T) {
 	l.mustDo(0, "guests", "stop", "k3s-3")
 	l.mustDo(0, "guests", "start", "k3s-3")
 	// While etcd is full, a start waits only for the boot.
-	l.eventually(30*time.Second, "all members healthy", func() (bool, string) {
+	l.eventually("all members healthy", func() (bool, string) {
 		members := l.members()
 		return len(members) == 3 && !slices.ContainsFunc(members, func(m memberDoc) bool { return !m.Healthy }), fmt.Sprintf("%+v", members)
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
 )
 
 // The host's clock skips the minutes between the readings.
@@ -19,7 +18,7 @@ func TestASlowDiskUnderEtcdIsAProblemUntilItIsFast(t *testing.T) {
 	awaitFsync := func(skew string, least, most float64) {
 		t.Helper()
 		l.fault("clock-skew", "pve1", skew)
-		l.eventually(40*time.Second, "etcd's disk is measured", func() (bool, string) {
+		l.eventually("etcd's disk is measured", func() (bool, string) {
 			got := decode[[]struct{ FsyncSeconds float64 }](l, 0, l.hlctl("k3s", "members", "-o", "json"))
 			return len(got) == 1 && got[0].FsyncSeconds > least && got[0].FsyncSeconds < most, fmt.Sprint(got)
 		})
@@ -46,7 +45,7 @@ func TestASlowDiskUnderEtcdIsAProblemUntilItIsFast(t *testing.T) {
 	l.mustChangeNothing(spec)
 
 	l.inGuest("k3s-1", "systemctl stop k3s")
-	l.eventually(20*time.Second, "the disk explains that k3s is down", func() (bool, string) {
+	l.eventually("the disk explains that k3s is down", func() (bool, string) {
 		doc := decode[struct{ Problems []problemDoc }](l, 0, l.hlctl("status", "-o", "json"))
 		return slices.ContainsFunc(doc.Problems, func(p problemDoc) bool { return p.ID == "k3s-down:k3s-1" && p.Cause == "etcd-slow:k3s-1" }), fmt.Sprintf("%+v", doc)
 	})

@@ -144,7 +144,7 @@ func TestTheSharedAddressLeavesAServerWithoutK3s(t *testing.T) {
 	vipOwner := func(what string) (name string) {
 		client := http.Client{Timeout: time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 		defer client.CloseIdleConnections()
-		l.eventually(20*time.Second, what, func() (bool, string) {
+		l.eventually(what, func() (bool, string) {
 			resp, err := client.Get("https://" + vip + ":6443/ping")
 			if err != nil {
 				return false, err.Error()

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -72,7 +71,7 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 
 	inOld("printf 'debug: false' >>/etc/rancher/k3s/config.yaml") // without a final newline
 	inOld(printedCommands(l.hlctl("plan", "-f", spec)))
-	l.eventually(10*time.Second, "its Node shows the etcd member", func() (bool, string) {
+	l.eventually("its Node shows the etcd member", func() (bool, string) {
 		p, _ := l.plan(spec)
 		return len(p.Steps) > 0, ""
 	})

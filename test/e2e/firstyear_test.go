@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // The lab's image has a group admin, its router announces a link-local DNS server, and its DHCP server looks reservations
@@ -60,7 +59,7 @@ func TestAClusterWithAnAgentTokenIsJoined(t *testing.T) {
 	// k3s-2 restarts before it has the new token.
 	l.inGuest("k3s-1", "k3s token rotate --new-token=other")
 	l.inGuest("k3s-2", "! systemctl restart k3s")
-	l.eventually(2*time.Minute, "apply repairs k3s-2", func() (bool, string) {
+	l.eventually("apply repairs k3s-2", func() (bool, string) {
 		r := l.hlctl("apply", "-f", all, "--yes")
 		return r.exit == 0, r.String()
 	})

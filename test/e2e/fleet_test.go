@@ -132,11 +132,11 @@ func TestThreeEmptyHostsBecomeACluster(t *testing.T) {
 	t.Run("a host whose power is cut comes back by itself", func(t *testing.T) {
 		m := s.machines[2].in(t)
 		m.powerOff()
-		m.s.awaitState(m.name, "silent", 60*time.Second)
+		m.s.awaitState(m.name, "silent")
 		m.powerOn()
 		m.awaitUp()
 		m.awaitOnline()
-		m.s.eventually(60*time.Second, "k3s-3 to be healthy", func() (bool, string) {
+		m.s.eventually("k3s-3 to be healthy", func() (bool, string) {
 			g := m.s.guests()["k3s-3"]
 			return g.Health == "healthy", g.Reason
 		})

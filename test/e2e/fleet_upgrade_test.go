@@ -145,7 +145,7 @@ func (s *site) exchangesInMidApply() {
 	agent := m.unit("hl-agent")["MainPID"]
 	working, release := m.blockQM()
 	a := s.startApply(s.config, spec, nil)
-	s.eventually(30*time.Second, "qm create to be at work", working)
+	s.eventually("qm create to be at work", working)
 
 	r := s.hlctl(append([]string{"hosts", "upgrade"}, next...)...)
 	for _, m := range s.machines {
@@ -372,7 +372,7 @@ func (s *site) removesSilent() {
 	m.powerOn()
 	m.awaitUp()
 	m.awaitUnit("hl-agent", 30*time.Second, "ActiveState=active")
-	s.eventually(20*time.Second, "its agent to be told that it was removed", func() (bool, string) {
+	s.eventually("its agent to be told that it was removed", func() (bool, string) {
 		said := m.root("journalctl --no-pager --boot -o cat -u hl-agent")
 		return strings.Contains(said, "was revoked"), said
 	})
@@ -397,7 +397,7 @@ func (s *site) removesSilent() {
 	m.mustHave("hl-agent", "ActiveState=inactive", "LoadState=not-found")
 	m.root("mkdir -m 700 /var/lib/hl-agent && cp -a " + filepath.Dir(keys[0]) + "/. /var/lib/hl-agent/")
 	s.report(s.add(m, s.packed("1.1")...))
-	s.eventually(60*time.Second, "k3s-3 to be healthy", func() (bool, string) {
+	s.eventually("k3s-3 to be healthy", func() (bool, string) {
 		g := s.guests()["k3s-3"]
 		return g.Health == "healthy", g.Reason
 	})

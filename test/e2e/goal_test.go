@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // hlctl is killed at the first event of a restore, before any member is touched, and the controller does both parts alone.
@@ -60,7 +59,7 @@ func (l *lab) restoreThroughAKill(spec string, is func(eventDoc) bool, meanwhile
 		}
 	}, "k3s", "restore", "before", "-f", spec, "--confirm", "homelab")
 	l.mustSay(l.hlctl("status"), 0, "will resume automatically")
-	l.eventually(3*time.Minute, "the restore ends by itself", func() (bool, string) {
+	l.eventually("the restore ends by itself", func() (bool, string) {
 		r := l.hlctl("doctor")
 		return r.exit == 0 && !strings.Contains(l.hlctl("status").stdout, "is in progress"), r.stdout
 	})

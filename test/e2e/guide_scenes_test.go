@@ -2,10 +2,7 @@
 
 package e2e
 
-import (
-	"strings"
-	"time"
-)
+import "strings"
 
 // standIn replaces a command of the guide that needs make, or a shell on a real host.
 type standIn struct {
@@ -79,7 +76,7 @@ func (g *guideReader) changeAndApply(change string) {
 // await repeats a command until its output is right.
 func (g *guideReader) await(command string, right func(out string) bool) {
 	g.l.t.Helper()
-	g.l.eventually(time.Minute, command, func() (bool, string) {
+	g.l.eventually(command, func() (bool, string) {
 		r := g.sh(command)
 		return right(r.stdout), r.String()
 	})

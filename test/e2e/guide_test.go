@@ -230,7 +230,7 @@ func TestARealAPIServerTakesTheGuidesApplication(t *testing.T) {
 	begin(t)
 	api := startAPIServer(t)
 	create := "printf %s " + sh.Quote(guideFile(t, "hello.yaml")) + " | k3s kubectl apply --validate=strict -o name -f -"
-	(&lab{t: t}).eventually(2*time.Minute, "it has the three objects", func() (bool, string) {
+	(&lab{t: t}).eventually("it has the three objects", func() (bool, string) {
 		r := api.run(create, "")
 		return slices.Equal(strings.Fields(r.stdout), []string{"deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello"}), r.String()
 	})

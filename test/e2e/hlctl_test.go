@@ -229,7 +229,7 @@ func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applyi
 	a := &applying{l: l, began: time.Now(), done: make(chan struct{})}
 	a.ctx, a.cancel = context.WithTimeout(context.Background(), max(commandLimit, l.patience))
 	argv := append(append(l.network(), filepath.Join(bin, "hlctl"), "--config", config), args...)
-	a.cmd = exec.CommandContext(a.ctx, argv[0], append(argv[1:], "--yes", "-o", "json")...)
+	a.cmd = inOwnSession(exec.CommandContext(a.ctx, argv[0], append(argv[1:], "--yes", "-o", "json")...))
 	a.cmd.Stderr = &a.stderr
 
 	stdout, err := a.cmd.StdoutPipe()
@@ -344,7 +344,7 @@ func (l *lab) mustBeHealthy(names ...string) {
 	l.t.Helper()
 	guests := l.guests()
 	// A Node may have been silent for a moment on a busy machine, or has just come back.
-	for until := time.Now().Add(10 * time.Second); time.Now().Before(until); guests = l.guests() {
+	for until := time.Now().Add(hangLimit); time.Now().Before(until); guests = l.guests() {
 		if !slices.ContainsFunc(names, func(name string) bool { return guests[name].Health != "healthy" }) {
 			break
 		}
@@ -367,7 +367,7 @@ func (l *lab) mustBeHealthy(names ...string) {
 // agreeOnALeader waits until guests are healthy again whose leader may just have gone.
 func (l *lab) agreeOnALeader(names ...string) {
 	l.t.Helper()
-	l.eventually(20*time.Second, fmt.Sprintf("%s to be healthy", names), func() (bool, string) {
+	l.eventually(fmt.Sprintf("%s to be healthy", names), func() (bool, string) {
 		guests := l.guests()
 		for _, name := range names {
 			if g := guests[name]; g.Health != "healthy" {
@@ -379,10 +379,10 @@ func (l *lab) agreeOnALeader(names ...string) {
 }
 
 // awaitState waits until hlctl hosts shows a host in a state.
-func (l *lab) awaitState(host, state string, limit time.Duration) hostDoc {
+func (l *lab) awaitState(host, state string) hostDoc {
 	l.t.Helper()
 	var h hostDoc
-	l.eventually(limit, host+" "+state, func() (bool, string) {
+	l.eventually(host+" "+state, func() (bool, string) {
 		h = l.hosts()[host]
 		return h.State == state, fmt.Sprintf("%+v", h)
 	})

@@ -16,7 +16,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/cli/remote/remotetest"
 )
@@ -172,7 +171,7 @@ func (h *sshHost) stop(service string) {
 	if pid, ok := find(); ok {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
 	}
-	h.l.eventually(time.Minute, name+" ends", func() (bool, string) { _, runs := find(); return !runs, "it runs" })
+	h.l.eventually(name+" ends", func() (bool, string) { _, runs := find(); return !runs, "it runs" })
 	h.daemons = slices.DeleteFunc(h.daemons, func(s string) bool { return s == service })
 }
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/lab/wan"
 )
@@ -180,7 +179,7 @@ func TestTheHostThatReadsTheWANDiesHalfway(t *testing.T) {
 			g.await(t, a)
 			host := <-reader
 
-			l.eventually(15*time.Second, "all have what was sent", func() (bool, string) {
+			l.eventually("all have what was sent", func() (bool, string) {
 				copies := l.images("half")
 				halves := slices.DeleteFunc(slices.Clone(copies), func(d imageDoc) bool {
 					share := float64(d.DoneBytes) / float64(len(content))
@@ -207,7 +206,7 @@ func TestTheHostThatReadsTheWANDiesHalfway(t *testing.T) {
 
 			if c.mend != nil {
 				c.mend(l, host)
-				l.awaitState(host, "online", 15*time.Second)
+				l.awaitState(host, "online")
 				l.mustApply(spec, 0)
 			}
 			l.mustHaveImage("half", content, l.hostNames()...)

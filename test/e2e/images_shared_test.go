@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
@@ -80,7 +79,7 @@ func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
 	with("a", "pve1", "4GiB")
 	with("b", "pve2", "4GiB")
 	spec := with("c", "pve3", "4GiB")
-	l.eventually(time.Minute, "pvestatd reports the storage", func() (bool, string) {
+	l.eventually("pvestatd reports the storage", func() (bool, string) {
 		r := l.hlctl("plan", "-f", spec)
 		return !strings.Contains(r.stdout, "is not active"), r.stdout
 	})

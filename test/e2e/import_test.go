@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -47,7 +46,7 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 		"--cicustom", "user=local:snippets/media.yaml", "--tags", "prod;web", "--startup", "order=3,up=20", "--onboot", "1")
 	l.qm("pve1", "disk", "resize", "117", "scsi0", "4G")
 	l.qm("pve1", "start", "117")
-	l.eventually(time.Minute, "its guest agent answers", func() (bool, string) {
+	l.eventually("its guest agent answers", func() (bool, string) {
 		r := run(t, "hl-lab", "qm", "--dir", l.dir, "pve1", "agent", "117", "ping")
 		return r.exit == 0, r.String()
 	})

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -82,7 +81,7 @@ func TestAFleetFromNothing(t *testing.T) {
 	l.start("c1", "hl-controller", "--config", filepath.Join(state, "controller.yaml"))
 
 	var token struct{ Command string }
-	l.eventually(20*time.Second, "a token", func() (bool, string) {
+	l.eventually("a token", func() (bool, string) {
 		r := l.hlctl("token", "create", "pve1", "--address", l.net+".1", "-o", "json")
 		return r.exit == 0 && json.Unmarshal([]byte(r.stdout), &token) == nil, r.String()
 	})
@@ -120,7 +119,7 @@ func TestAFleetFromNothing(t *testing.T) {
 	}
 
 	l.start("home-pve1", "hl-agent", "--config", config)
-	l.eventually(30*time.Second, "pve1 to be online", func() (bool, string) {
+	l.eventually("pve1 to be online", func() (bool, string) {
 		state, r := l.state("pve1")
 		return state == "online", r.String()
 	})

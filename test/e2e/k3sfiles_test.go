@@ -45,7 +45,7 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 	there := func(space string) bool {
 		return l.hlctl("exec", "k3s-2", "--", "sudo", "k3s", "kubectl", "get", "namespace", space).exit == 0
 	}
-	l.eventually(10*time.Second, "the manifest is deployed", func() (bool, string) { return there("db"), "" })
+	l.eventually("the manifest is deployed", func() (bool, string) { return there("db"), "" })
 
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	answers := func() (bool, string) {
@@ -55,7 +55,7 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 		}
 		return resp.Body.Close() == nil, ""
 	}
-	l.eventually(20*time.Second, "the API answers at the shared address", answers)
+	l.eventually("the API answers at the shared address", answers)
 	for began := time.Now(); time.Since(began) < 4*time.Second; client.CloseIdleConnections() {
 		if ok, why := answers(); !ok {
 			t.Fatalf("the shared address was given up while its lease was renewed: %s", why)
@@ -68,13 +68,13 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 	space("mail")
 	l.mustTell(l.mustDo(0, "apply", "-f", spec, "--destroy", "namespace/db"), "updated the k3s files")
 	l.mustBeHealthy(names(3)...)
-	l.eventually(10*time.Second, "the manifests follow the Spec", func() (bool, string) { return there("mail") && !there("db"), "" })
+	l.eventually("the manifests follow the Spec", func() (bool, string) { return there("mail") && !there("db"), "" })
 	l.mustChangeNothing(spec)
 
 	// A host without power closes no socket. Whichever server has the address, one of these takes it away.
 	for _, host := range l.hostNames() {
 		l.fault("host-off", host)
-		l.eventually(30*time.Second, "the shared address answers without "+host, func() (bool, string) {
+		l.eventually("the shared address answers without "+host, func() (bool, string) {
 			for range 10 { // not by luck
 				client.CloseIdleConnections()
 				if ok, why := answers(); !ok {
@@ -84,10 +84,10 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 			return true, ""
 		})
 		l.fault("host-on", host, "20m", "0s")
-		l.awaitState(host, "online", time.Minute)
+		l.awaitState(host, "online")
 		l.completesWhatCameBack(spec)
 	}
 
 	l.qm("pve1", "stop", "201")
-	l.eventually(30*time.Second, "another server has the shared address", answers)
+	l.eventually("another server has the shared address", answers)
 }

@@ -277,7 +277,7 @@ func TestAnAgentThatDiesInTheMiddleAndStaysAway(t *testing.T) {
 	}
 
 	l.fault("agent-start", "pve3")
-	l.awaitState("pve3", "online", 15*time.Second)
+	l.awaitState("pve3", "online")
 	l.mustApply(spec, 0)
 	l.mustBeHealthy(names(3)...)
 	l.mustBeClean("k3s-1")

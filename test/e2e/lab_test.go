@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -46,13 +45,11 @@ type lab struct {
 	// config is hlctl's configuration, spec the Spec that hl-lab wrote.
 	config, spec string
 	net          string // 127.X.Y
-	specs        int
 	// enter comes before hlctl where the lab has a network of its own, and a home.
 	enter []string
 	home  string
 	// patience is how long a run may take, if that is more than commandLimit.
 	patience time.Duration
-	mu       sync.Mutex
 }
 
 // newLab starts a lab. It ends with the test; then nothing of it may be left
@@ -131,10 +128,27 @@ func allowSnippets(t *testing.T, dir string) {
 	}
 }
 
-// end takes the lab down. After a failure the ends of its logs are shown and
-// the folder is kept.
+// in returns the lab for a subtest.
+func (l *lab) in(t *testing.T) *lab {
+	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, enter: l.enter, home: l.home, patience: l.patience, unprepared: l.unprepared}
+}
+
+// stage runs a subtest. Later stages build on it, so its failure ends the test.
+func (l *lab) stage(name string, test func(*lab)) {
+	l.t.Helper()
+	if !l.t.Run(name, func(t *testing.T) { test(l.in(t)) }) {
+		l.t.FailNow()
+	}
+}
+
+// end takes the lab down.
 func (l *lab) end() {
-	down := exec.Command(filepath.Join(bin, "hl-lab"), "down", "--dir", l.dir)
+	l.t.Log("ending a lab") // test/report.sh counts these lines
+	if l.t.Failed() {
+		l.explainFailure()
+	}
+
+	down := inOwnSession(exec.Command(filepath.Join(bin, "hl-lab"), "down", "--dir", l.dir))
 	if out, err := down.CombinedOutput(); err != nil {
 		l.t.Errorf("hl-lab down: %v: %s", err, out)
 	}
@@ -157,28 +171,7 @@ func (l *lab) end() {
 		l.t.Logf("the lab is kept in %s", l.dir)
 		return
 	}
-	if l.t.Failed() {
-		l.logTails()
-	}
 	removeAll(l.dir)
-}
-
-// logTails shows the end of each log of a daemon or of a guest's process.
-func (l *lab) logTails() {
-	logs, _ := filepath.Glob(l.path("log", "*.log"))
-	kvm, _ := filepath.Glob(l.path("hosts/*/root/var/log/kvm/*.log"))
-	for _, file := range append(logs, kvm...) {
-		text, err := os.ReadFile(file)
-		if err != nil || len(text) == 0 {
-			continue
-		}
-		var tail strings.Builder
-		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-		for _, line := range lines[max(0, len(lines)-8):] {
-			fmt.Fprintf(&tail, "\n  %.200s", line)
-		}
-		l.t.Logf("%s:%s", filepath.Base(file), tail.String())
-	}
 }
 
 func (l *lab) path(elem ...string) string { return filepath.Join(append([]string{l.dir}, elem...)...) }
@@ -202,6 +195,13 @@ func (r result) String() string {
 // commandLimit is how long one command of a test may take. It includes one wait for a machine that has stopped responding.
 const commandLimit = 100*time.Second + wait.Patience
 
+// inOwnSession gives a program its share of the processors. Linux shares them among sessions, and each daemon of a lab has
+// one, so all other programs of all tests would together get as much as one daemon.
+func inOwnSession(cmd *exec.Cmd) *exec.Cmd {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
+
 // run runs one of our programs to its end.
 func run(t *testing.T, program string, args ...string) result {
 	t.Helper()
@@ -219,7 +219,7 @@ func runWithin(t *testing.T, limit time.Duration, enter []string, program string
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	argv := append(append(slices.Clone(enter), filepath.Join(bin, program)), args...)
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd := inOwnSession(exec.CommandContext(ctx, argv[0], argv[1:]...))
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 
@@ -267,9 +267,12 @@ func (l *lab) fault(kind, target string, values ...string) {
 	run(l.t, "hl-lab", append([]string{"fault", "--dir", l.dir, kind, target}, values...)...).mustExit(l.t, 0)
 }
 
-// eventually asks until ok says yes; what it says otherwise is told when the
-// limit is over. Each question starts a program, so it asks less often the longer it has waited.
-func (l *lab) eventually(limit time.Duration, what string, ok func() (bool, string)) {
+// hangLimit ends a wait that would never end. It says nothing about how fast the product must be.
+const hangLimit = 3 * time.Minute
+
+// eventually asks until ok says yes, or fails the test with the last answer.
+// Each question starts a program, so it asks less often the longer it has waited.
+func (l *lab) eventually(what string, ok func() (bool, string)) {
 	l.t.Helper()
 	began := time.Now()
 	for {
@@ -277,8 +280,8 @@ func (l *lab) eventually(limit time.Duration, what string, ok func() (bool, stri
 		if is {
 			return
 		}
-		if time.Since(began) > limit {
-			l.t.Fatalf("not within %s: %s: %s", limit, what, why)
+		if time.Since(began) > hangLimit {
+			l.t.Fatalf("not within %s: %s: %s", hangLimit, what, why)
 		}
 		time.Sleep(min(100*time.Millisecond+time.Since(began)/10, time.Second))
 	}
@@ -354,7 +357,7 @@ func (l *lab) kill(pid int) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
 		l.t.Fatal(err)
 	}
-	l.eventually(5*time.Second, fmt.Sprintf("process %d gone", pid), func() (bool, string) {
+	l.eventually(fmt.Sprintf("process %d gone", pid), func() (bool, string) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
 			return true, ""

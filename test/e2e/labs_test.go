@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/internal/sys/loopback"
 )
@@ -91,7 +90,7 @@ func TestSeveralControllersShareOneFleet(t *testing.T) {
 	l.mustChangeNothing(spec)
 
 	l.fault("controller-start", "controller-1")
-	l.eventually(15*time.Second, "the first controller answers again", func() (bool, string) {
+	l.eventually("the first controller answers again", func() (bool, string) {
 		r := run(t, "hlctl", "--config", l.through(1), "plan", "-f", spec)
 		return r.exit == 0, r.String()
 	})
@@ -159,7 +158,7 @@ func TestHostsThatAreAddedGetTheirGuestsAndNobodyElseIsTouched(t *testing.T) {
 	if l.read("homelab.yaml") != first {
 		t.Error("the first Spec was changed")
 	}
-	l.awaitState("pve7", "online", 15*time.Second)
+	l.awaitState("pve7", "online")
 
 	calls := len(l.calls())
 	a := l.mustApply(l.path("homelab-7.yaml"), 0)

@@ -218,7 +218,7 @@ var episodes = []lifeEvent{
 		l.change(func(d doc) { d["heal"] = "auto" })
 		l.replaced[l.slot(guest)] = guest != l.names[4] // its policy, which that apply confirmed
 		l.cause("guest-crash %s", guest)
-		l.eventually(settleLimit, "heal brings "+guest+" back", func() (bool, string) {
+		l.eventually("heal brings "+guest+" back", func() (bool, string) {
 			time.Sleep(readingTime)
 			return l.hlctl("exec", guest, "--", "true").exit == 0 && l.isWell(), l.hlctl("status").String()
 		})

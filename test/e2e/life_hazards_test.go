@@ -72,7 +72,7 @@ func (l *life) crowdServers() {
 func (l *life) migrateBeside(guest string, to conf) {
 	storage := systemStorage.FindStringSubmatch(to.text)[1]
 	l.mustSay(l.qmOn(l.confOf(guest), "migrate", to.host, "--online", "--with-local-disks", "--targetstorage", storage), 0)
-	l.eventually(settleLimit, "the snippet of "+guest+" is on "+to.host, func() (bool, string) {
+	l.eventually("the snippet of "+guest+" is on "+to.host, func() (bool, string) {
 		r := run(l.t, "hl-lab", "qm", "--dir", l.dir, to.host, "cloudinit", "update", l.confOf(guest).vmid)
 		time.Sleep(readingTime)
 		return r.exit == 0 && l.isIdle(), r.String()

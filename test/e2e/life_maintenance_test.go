@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -146,7 +145,7 @@ func (l *life) finishUpdate(all offers, command string) {
 // mustHaveInstalled wants status and the machines themselves to say that nothing is pending. It then ends the offers, because a
 // recreated guest would have them again.
 func (l *life) mustHaveInstalled(all offers) {
-	l.eventually(30*time.Second, "status names no update and no reboot", func() (bool, string) {
+	l.eventually("status names no update and no reboot", func() (bool, string) {
 		status := l.mustSay(l.hlctl("status"), 0).stdout
 		return !strings.Contains(status, "pending on") && !strings.Contains(status, "needs a reboot"), status
 	})
@@ -353,7 +352,7 @@ func (l *life) failVerify() {
 }
 
 func (l *life) awaitProblem(id string) {
-	l.eventually(30*time.Second, "status names "+id, func() (bool, string) {
+	l.eventually("status names "+id, func() (bool, string) {
 		roots := l.roots()
 		return slices.ContainsFunc(roots, func(p problemDoc) bool { return p.ID == id }), fmt.Sprintf("%+v", roots)
 	})

@@ -46,7 +46,7 @@ func (l *life) adoptVM() {
 		"--ipconfig0", "ip="+l.net+".111/24", "--ciuser", "ubuntu", "--cicustom", "user=local:snippets/"+name+".yaml"), 0)
 	l.mustSay(run(l.t, "hl-lab", "qm", "--dir", l.dir, vm.host, "disk", "resize", vm.vmid, "scsi0", "4G"), 0)
 	l.mustSay(l.qmOn(vm, "start"), 0)
-	l.eventually(time.Minute, "the guest agent of "+name, func() (bool, string) {
+	l.eventually("the guest agent of "+name, func() (bool, string) {
 		r := run(l.t, "hl-lab", "qm", "--dir", l.dir, vm.host, "agent", vm.vmid, "ping")
 		return r.exit == 0, r.String()
 	})

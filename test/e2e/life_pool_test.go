@@ -86,7 +86,7 @@ func (l *life) replaceHost() {
 		}
 	})
 
-	l.eventually(settleLimit, "the guests of "+host+" to be replaced", func() (bool, string) {
+	l.eventually("the guests of "+host+" to be replaced", func() (bool, string) {
 		time.Sleep(readingTime)
 		a := l.apply()
 		return a.exit == 0, a.String()
@@ -96,7 +96,7 @@ func (l *life) replaceHost() {
 	l.enrol(host)
 	l.online(time.Minute, host)
 	for _, vm := range old {
-		l.eventually(time.Minute, "the old VM of "+vm.name+" to be destroyed", func() (bool, string) { // its host may still be starting it
+		l.eventually("the old VM of "+vm.name+" to be destroyed", func() (bool, string) { // its host may still be starting it
 			l.qmOn(vm, "stop")
 			r := l.qmOn(vm, "destroy")
 			return r.exit == 0, r.String()

@@ -23,7 +23,7 @@ type statusDoc struct {
 func (l *life) settle() (typed int) {
 	var last applied
 	typedFor := map[string]int{}
-	l.eventually(settleLimit, "nothing to do", func() (bool, string) {
+	l.eventually("nothing to do", func() (bool, string) {
 		name, unapplied, plan := homeSpec, l.unapplied, l.hlctl(strings.Fields("plan -o json "+l.specFlags())...)
 		if plan.exit == 0 && !unapplied {
 			name, unapplied, plan = trialSpec, l.trial.unapplied, l.hlctl("plan", "-o", "json", "--prune", "-f", l.trial.file)

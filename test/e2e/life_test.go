@@ -270,7 +270,7 @@ func (l *life) checkMarkers() {
 
 // checkOneCluster wants every server to have the marker, and a value that only the first one was given.
 func (l *life) checkOneCluster(value string) {
-	l.eventually(30*time.Second, "all servers are one cluster with its marker", func() (bool, string) {
+	l.eventually("all servers are one cluster with its marker", func() (bool, string) {
 		ctx, cancel := context.WithTimeout(l.t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := l.servers[0].Put(ctx, "/test/now", value); err != nil {

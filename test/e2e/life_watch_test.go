@@ -118,7 +118,7 @@ func (l *life) keepWriting() (check func()) {
 }
 
 func (l *life) readEtcd(server *clientv3.Client, prefix string) (r *clientv3.GetResponse) {
-	l.eventually(time.Minute, "etcd answers", func() (bool, string) {
+	l.eventually("etcd answers", func() (bool, string) {
 		ctx, cancel := context.WithTimeout(l.t.Context(), 5*time.Second)
 		defer cancel()
 		var err error

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A data disk leaves the Spec. Its guest is recreated and then deleted, and the disk still comes back.
@@ -49,7 +48,7 @@ func TestAnotherCPUAndANodeWithoutCorosync(t *testing.T) {
 
 	l.fault("corosync-down", "pve3")
 	var status string
-	l.eventually(20*time.Second, "pve3 is seen without corosync", func() (bool, string) {
+	l.eventually("pve3 is seen without corosync", func() (bool, string) {
 		status = l.hlctl("status").stdout
 		return strings.Contains(status, "corosync"), status
 	})

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 )
 
 // labOnMachine is where the lab's folder lies on the machines: agents take files only
@@ -161,7 +160,7 @@ func (m *machine) powerOff() {
 // awaitUp waits until root can log in.
 func (m *machine) awaitUp() {
 	m.s.t.Helper()
-	m.s.eventually(30*time.Second, m.name+" to boot", func() (bool, string) {
+	m.s.eventually(m.name+" to boot", func() (bool, string) {
 		out, err := m.shell("true").CombinedOutput()
 		console, _ := os.ReadFile(m.s.path(m.name, "console.log"))
 		return err == nil, fmt.Sprintf("%v %s\n%s", err, out, console)

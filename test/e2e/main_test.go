@@ -49,6 +49,24 @@ func TestMain(m *testing.M) {
 // begin runs a test beside others.
 func begin(t *testing.T) { t.Parallel() }
 
+// sweepsAll is true in the release check, which tries every case where CI tries a sample.
+func sweepsAll() bool { return os.Getenv("SWEEP") == "all" }
+
+// sample returns n evenly spaced cases of one behaviour, or all of them in the release check. Two cases are the first and the last.
+func sample[T any](all []T, n int) (some []T) {
+	if sweepsAll() || len(all) <= n {
+		return all
+	}
+	if n == 1 {
+		return []T{all[len(all)/2]}
+	}
+
+	for i := range n {
+		some = append(some, all[i*(len(all)-1)/(n-1)])
+	}
+	return some
+}
+
 // lacks skips a test that needs what is not on this machine. In CI, that is a failure.
 func lacks(t *testing.T, what string) {
 	t.Helper()

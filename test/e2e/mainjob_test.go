@@ -71,11 +71,6 @@ func TestOneFileInAClusterOutAndTheSecondRunDoesNothing(t *testing.T) {
 	t.Run("the real kubectl works", func(t *testing.T) { realKubectlWorks(l.in(t)) })
 }
 
-// in is the lab for a test within its test.
-func (l *lab) in(t *testing.T) *lab {
-	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, specs: l.specs + 100, enter: l.enter, home: l.home}
-}
-
 // mutatingCallsAgree compares what the agents counted with what the simulated
 // programs wrote down, and with the files that were made.
 func mutatingCallsAgree(l *lab, a applied) {
@@ -301,7 +296,7 @@ func apiPortIsWatched(l *lab) {
 		l.t.Errorf("the API port's certificate is good until %s", end)
 	}
 	_ = conn.Close()
-	l.eventually(5*time.Second, "the visit is counted", func() (bool, string) {
+	l.eventually("the visit is counted", func() (bool, string) {
 		_, err := os.Stat(visits)
 		return err == nil, fmt.Sprint(err)
 	})

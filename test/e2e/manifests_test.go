@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A manifest that is renamed keeps its objects, and so does one that an earlier release placed. What leaves the
@@ -41,7 +40,7 @@ func TestManifestsDeleteOnlyWhatThePlanNames(t *testing.T) {
 	}
 	await := func(what string, ok func() bool) {
 		t.Helper()
-		l.eventually(10*time.Second, what, func() (bool, string) { return ok(), uids() })
+		l.eventually(what, func() (bool, string) { return ok(), uids() })
 	}
 
 	only("a.yaml", space+claim+config)

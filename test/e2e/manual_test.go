@@ -251,7 +251,7 @@ func (r *reader) furnish() {
 	l := r.l
 	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s']}", l.net, l.notificationReceiver()))
 	for _, host := range l.hostNames() {
-		l.awaitState(host, "online", time.Minute)
+		l.awaitState(host, "online")
 	}
 	spec := l.edited(l.spec, func(d doc) {
 		for _, name := range []string{"k3s-5", "media", "backup", "web"} {

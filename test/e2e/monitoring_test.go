@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // configure adds a line to the configuration of an agent or a controller, and restarts it.
@@ -127,7 +126,7 @@ func (l *lab) watched(program, jobs string) prometheus {
 		_ = log.Close()
 	})
 
-	l.eventually(30*time.Second, "Prometheus scrapes all", func() (bool, string) {
+	l.eventually("Prometheus scrapes all", func() (bool, string) {
 		var got struct {
 			ActiveTargets []struct{ Health, ScrapeURL, LastError string }
 		}
@@ -157,7 +156,7 @@ func TestPrometheusRaisesAnAlertForAKilledServer(t *testing.T) {
 	p := l.watched(program, l.measured())
 	spec := l.hasty(l.spec)
 	l.mustApply(spec, 0)
-	l.eventually(60*time.Second, "no alert", func() (bool, string) {
+	l.eventually("no alert", func() (bool, string) {
 		var seen struct{ Result []any }
 		err := p.ask(t, "query?query="+url.QueryEscape(`homelab_guest_health{health="healthy"} == 1`), &seen)
 		firing := p.firing(t)
@@ -166,13 +165,13 @@ func TestPrometheusRaisesAnAlertForAKilledServer(t *testing.T) {
 
 	l.fault("guest-crash", "k3s-2")
 	const want = "HomelabGuestUnhealthy: Guest k3s-2 on pve2 is unhealthy"
-	l.eventually(60*time.Second, want, func() (bool, string) {
+	l.eventually(want, func() (bool, string) {
 		firing := strings.Join(p.firing(t), "; ")
 		return strings.Contains(firing, want), firing
 	})
 
 	l.mustApply(spec, 0)
-	l.eventually(60*time.Second, "the alert ends", func() (bool, string) {
+	l.eventually("the alert ends", func() (bool, string) {
 		firing := strings.Join(p.firing(t), "; ")
 		return firing == "", firing
 	})
@@ -224,7 +223,7 @@ func TestAKilledServerGivesOneNotificationAndOneWhenItIsWell(t *testing.T) {
 	l := newLab(t, options{hosts: 3})
 	received := func(n int, words string) {
 		t.Helper()
-		l.eventually(3*time.Minute, words, func() (bool, string) {
+		l.eventually(words, func() (bool, string) {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(got) == n && strings.Contains(got[n-1], words), strings.Join(got, "\n")
@@ -232,7 +231,7 @@ func TestAKilledServerGivesOneNotificationAndOneWhenItIsWell(t *testing.T) {
 	}
 
 	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
-	l.eventually(20*time.Second, "the test message is sent", func() (bool, string) {
+	l.eventually("the test message is sent", func() (bool, string) {
 		r := l.hlctl("notify", "test") // until the controller is up, nothing is sent
 		return r.exit == 0, r.String()
 	})

@@ -81,7 +81,7 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	}
 
 	l.qm("pve2", "migrate", "202", "pve1", "--online", "--with-local-disks")
-	l.eventually(time.Minute, "the snippet follows the VM", func() (bool, string) {
+	l.eventually("the snippet follows the VM", func() (bool, string) {
 		return slices.Equal(l.secretsOf("web"), []string{"pve1"}), strings.Join(l.secretsOf("web"), ", ")
 	})
 

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 )
 
 // Debian's Mosquitto has what Home Assistant needs: also after it lost everything, when a host goes off, and
@@ -40,7 +39,7 @@ func TestMosquittoHasTheStateOfTheFleet(t *testing.T) {
 	}
 	retains := func(text string) {
 		t.Helper()
-		l.eventually(90*time.Second, text, func() (bool, string) {
+		l.eventually(text, func() (bool, string) {
 			out, _ := exec.Command("mosquitto_sub", "-h", address, "-t", "#", "-v", "--retained-only", "-W", "1").Output()
 			return strings.Contains(string(out), text), string(out)
 		})

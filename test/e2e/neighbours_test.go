@@ -6,7 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -42,7 +41,7 @@ func TestAClusterGetsItsCNIAfterItWasCreated(t *testing.T) {
 	}
 
 	l.mustApply(l.edited(spec, func(d doc) { at(d, "k3s")["manifests"] = []string{bundle} }), 0)
-	l.eventually(10*time.Second, "the Node is Ready", func() (bool, string) {
+	l.eventually("the Node is Ready", func() (bool, string) {
 		r := l.hlctl("status")
 		return !strings.Contains(r.stdout, "CNI"), r.String()
 	})

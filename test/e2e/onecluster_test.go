@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // Two servers and an agent miss a restore, and form the old cluster again. One apply brings them into the restored one.
@@ -62,12 +61,12 @@ func newSplitLab(t *testing.T) (l *lab, spec string) {
 	l = newLab(t, options{standalone: true})
 	spec = l.hasty(l.spec)
 	l.missRestore(spec, "k3s-2", "k3s-3")
-	l.eventually(time.Minute, "the old cluster answers", func() (bool, string) {
+	l.eventually("the old cluster answers", func() (bool, string) {
 		r := l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "nodes")
 		return r.exit == 0, r.stderr
 	})
 	l.loseStore()
-	l.eventually(time.Minute, "apply refuses", func() (bool, string) {
+	l.eventually("apply refuses", func() (bool, string) {
 		a := l.apply(spec)
 		l.mustTouchNothing(a)
 		return strings.Contains(a.told(), "to keep the cluster of k3s-1: hlctl k3s rejoin k3s-2"), a.told()
@@ -94,7 +93,7 @@ func (l *lab) missRestore(spec string, guests ...string) {
 		l.fault("host-on", strings.Replace(g, "k3s-", "pve", 1))
 	}
 	for _, g := range guests {
-		l.eventually(time.Minute, g+" is seen", func() (bool, string) {
+		l.eventually(g+" is seen", func() (bool, string) {
 			r := l.hlctl("plan", "-f", spec)
 			return strings.Contains(r.stdout, g+" ") && !strings.Contains(r.stdout, "skipped"), r.stdout
 		})
@@ -104,7 +103,7 @@ func (l *lab) missRestore(spec string, guests ...string) {
 func (l *lab) awaitStatus(words ...string) {
 	l.t.Helper()
 	for _, w := range words {
-		l.eventually(time.Minute, "status says "+w, func() (bool, string) {
+		l.eventually("status says "+w, func() (bool, string) {
 			r := l.hlctl("status")
 			return strings.Contains(r.stdout, w), r.stdout
 		})

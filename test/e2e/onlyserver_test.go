@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // The only server gets a broken cloudInit, and its old disk back. Then it and its agent get a good one in one command, though
@@ -53,7 +52,7 @@ func (l *lab) finishThroughAKill(step string, guests []string, args ...string) {
 	l.killIn("of "+step, func(e eventDoc) bool { return e.Kind == "step-started" && strings.HasPrefix(e.Step, step) }, func(*applying) func(eventDoc) {
 		return func(eventDoc) { l.fault("controller-kill", "controller-1") }
 	}, args...)
-	l.eventually(2*time.Minute, "the command ends by itself", func() (bool, string) {
+	l.eventually("the command ends by itself", func() (bool, string) {
 		status := l.hlctl("status").stdout
 		goesOn := strings.Contains(status, "is in progress") || strings.Contains(inOneLine(status), "will resume automatically")
 		return !goesOn && l.hlctl("doctor").exit == 0, status

@@ -126,7 +126,7 @@ func TestAMemberWithoutAVMIsRemoved(t *testing.T) {
 	l.qm("pve2", "destroy", "202")
 	fewer := l.edited(l.spec, func(d doc) { delete(at(d, "guests"), "k3s-2") })
 	l.mustApply(fewer, 0)
-	l.eventually(30*time.Second, "status names the Node and the command", func() (bool, string) {
+	l.eventually("status names the Node and the command", func() (bool, string) {
 		r := l.hlctl("status")
 		return strings.Contains(inOneLine(r.stdout), "kubectl delete node k3s-2"), r.String()
 	})

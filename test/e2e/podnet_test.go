@@ -76,7 +76,7 @@ func TestThePodNetworkIsJudgedOnRealKubernetes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.eventually(2*time.Minute, "the controllers work", func() (bool, string) {
+	s.eventually("the controllers work", func() (bool, string) {
 		_, err := server.kubectl(t.Context(), nil, "get", "serviceaccount", "default", "--namespace=kube-system")
 		return err == nil, fmt.Sprint(err, server.must("journalctl -n 10 -o cat -u apiserver -u controllers"))
 	})

@@ -156,7 +156,7 @@ func TestTheControllerHealsByItselfUnlessPaused(t *testing.T) {
 	l.fault("guest-stop", "k3s-2")
 	healed := func(guest string) {
 		l.t.Helper()
-		l.eventually(60*time.Second, guest+" is recreated", func() (bool, string) {
+		l.eventually(guest+" is recreated", func() (bool, string) {
 			g := l.guests()[guest]
 			return g.Health == "healthy" && l.generationOf(guest) == "2", fmt.Sprintf("%+v\n%s", g, l.hlctl("runs").stdout)
 		})

@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // All hosts lose their power and come back in another order, long before anybody looks.
@@ -24,7 +23,7 @@ func TestOneApplyAfterAPowerCut(t *testing.T) {
 	for _, host := range []string{"pve3", "pve1", "pve2"} {
 		l.fault("host-on", host, "2h", "1h")
 	}
-	l.eventually(30*time.Second, "all hosts are online", func() (bool, string) {
+	l.eventually("all hosts are online", func() (bool, string) {
 		r := l.hlctl("hosts")
 		return strings.Count(r.stdout, "online") == 3, r.stdout
 	})

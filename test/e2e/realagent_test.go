@@ -155,7 +155,7 @@ func (a realAgent) in(t *testing.T) realAgent { return realAgent{a.machine.in(t)
 
 func (a realAgent) awaitObserved(what string, holds func(*homelabv1.Observation) bool) (o *homelabv1.Observation) {
 	a.s.t.Helper()
-	a.s.eventually(2*time.Minute, what, func() (bool, string) {
+	a.s.eventually(what, func() (bool, string) {
 		ctx, cancel := context.WithTimeout(a.s.t.Context(), 10*time.Second)
 		defer cancel()
 		resp, err := a.client.Observe(ctx, &agentv1.ObserveRequest{})

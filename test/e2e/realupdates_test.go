@@ -52,7 +52,7 @@ func (m *machine) mustPrint(command, want string) {
 
 func (m *machine) awaitTrue(command string) {
 	m.s.t.Helper()
-	m.s.eventually(time.Minute, command, func() (bool, string) {
+	m.s.eventually(command, func() (bool, string) {
 		out, ok := m.try(command)
 		return ok, out
 	})
@@ -417,7 +417,7 @@ func TestVotesComeFromRealCorosync(t *testing.T) {
 	awaitVotes := func(total, needed, qdevice int32) {
 		t.Helper()
 		want := &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: total, Needed: needed, Qdevice: qdevice}
-		s.eventually(time.Minute, want.String(), func() (bool, string) {
+		s.eventually(want.String(), func() (bool, string) {
 			resp, err := a.client.Inspect(t.Context(), &agentv1.InspectRequest{Host: true})
 			return proto.Equal(resp.GetHost().GetVotes(), want), fmt.Sprint(resp, err)
 		})

@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // A host that reboots takes its time until its guests come up by themselves. An
@@ -24,7 +23,7 @@ func TestAHostThatRebootsGetsItsGuestsBackAsTheyWere(t *testing.T) {
 	all := l.still(names(3)...)
 
 	l.fault("host-off", "pve2")
-	l.awaitState("pve2", "silent", 10*time.Second)
+	l.awaitState("pve2", "silent")
 	a := l.mustApply(spec, 3)
 	l.skippedAsSilent(a, "k3s-2")
 	if a.summary.MutatingCalls != 0 {
@@ -32,7 +31,7 @@ func TestAHostThatRebootsGetsItsGuestsBackAsTheyWere(t *testing.T) {
 	}
 
 	l.fault("host-on", "pve2", "0s", "15s")
-	l.awaitState("pve2", "online", 20*time.Second)
+	l.awaitState("pve2", "online")
 	if out := l.qm("pve2", "status", before.vmid); strings.TrimSpace(out) != "status: stopped" {
 		t.Fatalf("the guest came up with its host: %s", out)
 	}

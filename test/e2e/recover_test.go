@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // savedKeys copies the two keys that people save into a new folder, and returns the path of a configuration beside them.
@@ -40,7 +39,7 @@ func (l *lab) mustSay(r result, exit int, words ...string) result {
 func (l *lab) awaitOnline(hosts ...string) {
 	l.t.Helper()
 	for _, name := range hosts {
-		l.awaitState(name, "online", time.Minute)
+		l.awaitState(name, "online")
 	}
 }
 
@@ -92,7 +91,7 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 
 	// The old controller returns, and a person who missed the recovery uses it.
 	l.fault("controller-start", "controller-1")
-	l.eventually(time.Minute, "the old controller is refused", func() (bool, string) {
+	l.eventually("the old controller is refused", func() (bool, string) {
 		r := run(t, "hlctl", "--config", oldConfig, "hosts")
 		return r.exit == 0 && !strings.Contains(r.stdout, "online"), r.String()
 	})
@@ -151,7 +150,7 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	l.config = config
 	l.mustSay(l.hlctl("recover", "root@"+l.net+".201", "--from", offSite, "--no-ssh", "--controller", "controller-1", "--yes"), 0, "--replace if pve2 is reinstalled")
 	l.fault("controller-start", "controller-1", filepath.Join(filepath.Dir(config), "controller-controller-1"))
-	l.eventually(time.Minute, "the controller answers", func() (bool, string) { r := l.hlctl("version"); return r.exit == 0, r.String() })
+	l.eventually("the controller answers", func() (bool, string) { r := l.hlctl("version"); return r.exit == 0, r.String() })
 	for _, name := range hosts { // what hosts add --replace does over SSH
 		token := decode[struct{ Token string }](l, 0, l.hlctl("token", "create", name, "--replace", "-o", "json")).Token
 		l.mustSay(l.pasted("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", name, "agent/agent.yaml")), 0)
@@ -184,7 +183,7 @@ func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
 	first.root("dpkg --purge homelab")
 	s.mustSay(s.hlctl(recoverFirst...), 0, "with the backup of", "a new host agent on pve1", "The controller c1 is running")
 	s.awaitOnline("pve1", "pve2")
-	s.eventually(time.Minute, "the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
+	s.eventually("the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
 	s.mustBeHealthy(names(2)...)
 
 	s.machines[1].root("dpkg --purge homelab")

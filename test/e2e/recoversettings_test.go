@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/internal/backup"
 )
@@ -45,7 +44,7 @@ metrics: {listen: "%s.201:8411", tokenFile: token}
 web: {address: "%[2]s.201:8480"}
 advertise:`, service.URL, l.net))
 	l.fault("controller-start", "controller-1")
-	l.eventually(time.Minute, "a heartbeat, and a backup of the new settings", func() (bool, string) { return beats.Load() > 0 && newest() != before, before })
+	l.eventually("a heartbeat, and a backup of the new settings", func() (bool, string) { return beats.Load() > 0 && newest() != before, before })
 
 	l.fault("controller-kill", "controller-1")
 	l.config = l.savedKeys()

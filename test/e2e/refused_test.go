@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/test/expect"
@@ -177,7 +176,7 @@ func TestVMIDsInUseAnywhereAreNotTaken(t *testing.T) {
 	}
 
 	l.fault("host-off", "pve3")
-	l.awaitState("pve3", "silent", 10*time.Second)
+	l.awaitState("pve3", "silent")
 	more := l.edited(spec, func(d doc) {
 		at(d, "guests")["k3s-4"] = doc{"host": "pve4", "networks": []any{doc{"network": "lan", "ip": l.net + ".104/24"}}, "k3s": doc{"role": "agent"}}
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sys/sh"
@@ -51,7 +50,7 @@ func TestAReinstallationKeepsEverythingWhereverTheAgentIsKilled(t *testing.T) {
 		l.hangOnce(point.guest, point.tool, point.args)
 		ended := make(chan result, 1)
 		go func() { ended <- l.hlctl(append(point.command, "--yes")...) }()
-		l.eventually(2*time.Minute, "the run reaches "+point.args, func() (bool, string) {
+		l.eventually("the run reaches "+point.args, func() (bool, string) {
 			return l.hlctl("exec", point.guest, "--", "rmdir", "/run/hangs").exit == 0, ""
 		})
 
@@ -87,7 +86,7 @@ func (l *lab) shellOutput(guest, script string) string {
 // runPodOn creates a pod, and waits for its container.
 func (l *lab) runPodOn(node, name string, priority int) {
 	l.inGuest("k3s-1", fmt.Sprintf("echo '{kind: Pod, metadata: {name: %s}, spec: {nodeName: %s, priority: %d}}' | k3s kubectl create -f -", name, node, priority))
-	l.eventually(time.Minute, name+" runs", func() (bool, string) {
+	l.eventually(name+" runs", func() (bool, string) {
 		containers := l.shellOutput(node, "k3s crictl ps -o json")
 		return strings.Contains(containers, "default_"+name), containers
 	})

@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // The release's controller is killed when the first host has its updates, and has not rebooted yet.
@@ -28,7 +27,7 @@ func TestAnUpdateThatAReleaseHasBegunIsFinished(t *testing.T) {
 		}
 		l.killIn("of the first guest's update", installs, kill, "update", "--hosts") // it then starts the current controller
 		// The agents are still the release's, and doctor warns of that.
-		l.eventually(2*time.Minute, "the update ends by itself", func() (bool, string) {
+		l.eventually("the update ends by itself", func() (bool, string) {
 			status := l.hlctl("status").stdout
 			goesOn := strings.Contains(status, "is in progress") || strings.Contains(status, "will resume automatically")
 			return !goesOn && !strings.Contains(status, "failed") && len(boots()) >= len(machines), status

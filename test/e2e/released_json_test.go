@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -93,7 +92,7 @@ func (l *releasedLab) mustStillAnswer(earlier printed) {
 		args := strings.Fields(command + " -o json")
 		for which, hlctl := range map[string]func(...string) result{"old": l.old, "current": l.hlctl} {
 			// A new agent reads the pending packages in the background.
-			l.eventually(90*time.Second, "the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
+			l.eventually("the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
 				lost := losses("", earlier[command], l.answer(command, hlctl(args...)), changing[command])
 				return len(lost) == 0, strings.Join(lost, "\n")
 			})

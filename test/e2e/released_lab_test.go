@@ -5,7 +5,6 @@ package e2e
 import (
 	"os/exec"
 	"testing"
-	"time"
 )
 
 // sinceLabFolders is the first release whose lab folders later versions must open.
@@ -32,7 +31,7 @@ func TestTheLabFolderOfAReleaseStillWorks(t *testing.T) {
 		must(r.bin+"-lab/hl-lab", "down", "--dir", l.dir)
 
 		l.up()
-		l.eventually(2*time.Minute, "the cluster to return by itself", func() (bool, string) {
+		l.eventually("the cluster to return by itself", func() (bool, string) {
 			plan := l.hlctl("plan", "-f", l.spec)
 			return plan.exit == 0, plan.String()
 		})

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A fleet of each release is upgraded: the controller first, then the agents. Each part needs the one before.
@@ -180,7 +179,7 @@ func (l *releasedLab) mustBeRevoked(host string) {
 // awaitHosts waits until a controller answers that has heard from all hosts.
 func (l *releasedLab) awaitHosts() {
 	l.t.Helper()
-	l.eventually(time.Minute, "the controller answers", func() (bool, string) { r := l.hlctl("hosts"); return r.exit == 0, r.String() })
+	l.eventually("the controller answers", func() (bool, string) { r := l.hlctl("hosts"); return r.exit == 0, r.String() })
 	l.awaitOnline(l.hostNames()...)
 }
 

@@ -34,7 +34,7 @@ type release struct {
 	bin    string
 }
 
-// forEachRelease runs a subtest for each line of test/releases.txt.
+// forEachRelease runs a subtest for the oldest and the newest release, and in the release check for each one.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Helper()
 	list, err := os.ReadFile("../releases.txt")
@@ -46,7 +46,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		t.Fatal("test/releases.txt lists no release")
 	}
 
-	for _, commit := range commits {
+	for _, commit := range sample(commits, 2) {
 		t.Run(commit, func(t *testing.T) {
 			// Before the subtests run beside each other: one compiler at a time.
 			if out, err := exec.CommandContext(t.Context(), "../build-release.sh", commit).CombinedOutput(); err != nil {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // Each secret is the marker, followed by its own name. It has only small letters, like an ordinary word.
@@ -34,7 +33,7 @@ func TestNoSecretIsInAReport(t *testing.T) {
 	l.configure("controller", "controller-1", `notify: {urls: ["ntfy://me:zebranotify@`+address+`/zebratopic?scheme=http"]}
 mqtt: {broker: "mqtt://`+address+`", username: zebramqttuser, passwordFile: `+file("mqtt", "zebramqtt")+`}
 metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Repeat("zebrametrics", 4))+`}`)
-	l.eventually(20*time.Second, "the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
+	l.eventually("the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
 
 	spec := l.hasty(l.spec, func(d doc) {
 		at(d, "defaults", "timeouts")["verify"] = "1s"

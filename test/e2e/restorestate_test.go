@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 const (
@@ -110,7 +109,7 @@ func TestRestoreThatAReleaseHasBegunIsFinished(t *testing.T) {
 					}
 				}, restoreBefore...)
 
-				l.eventually(2*time.Minute, "the restore ends by itself", func() (bool, string) {
+				l.eventually("the restore ends by itself", func() (bool, string) {
 					status := l.hlctl("status").stdout
 					return l.hlctl("plan", "-f", spec).exit == 0 && !strings.Contains(status, "restore"), status
 				})

@@ -50,7 +50,7 @@ func pves(n int) []string {
 func (l *lab) online(limit time.Duration, hosts ...string) {
 	l.t.Helper()
 	for _, host := range hosts {
-		l.eventually(limit, host+" to be online", func() (bool, string) {
+		l.eventually(host+" to be online", func() (bool, string) {
 			state, r := l.state(host)
 			return state == "online", r.String()
 		})
@@ -93,7 +93,7 @@ func (l *lab) ends(name string) time.Time {
 func (l *lab) knowsEnrolment(hosts ...string) {
 	l.t.Helper()
 	for _, host := range hosts {
-		l.eventually(10*time.Second, host+" to be told where certificates are renewed", func() (bool, string) {
+		l.eventually(host+" to be told where certificates are renewed", func() (bool, string) {
 			data, _ := os.ReadFile(l.host(host, "..", "agent", "state", "controllers.json"))
 			return strings.Contains(string(data), "8402"), string(data)
 		})
@@ -184,7 +184,7 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 	}
 
 	// Its guest is started, and that is all: each is known by its mark.
-	l.eventually(2*time.Minute, "the apply to have nothing to wait for", func() (bool, string) {
+	l.eventually("the apply to have nothing to wait for", func() (bool, string) {
 		a := l.apply(spec)
 		return a.exit == 0, a.String()
 	})
@@ -219,7 +219,7 @@ func TestAHostThatWasOffOverBothRotationsAndItsCertificatesEndIsBackByItselfUnle
 		l.fault("agent-start", host)
 	}
 	l.online(20*time.Second, pves(3)...)
-	l.eventually(10*time.Second, "the certificates to be known", func() (bool, string) {
+	l.eventually("the certificates to be known", func() (bool, string) {
 		r := l.hlctl("trust", "-o", "json")
 		return strings.Contains(r.stdout, l.serial("pve2")) && strings.Contains(r.stdout, l.serial("pve3")), r.String()
 	})
@@ -242,7 +242,7 @@ func TestAHostThatWasOffOverBothRotationsAndItsCertificatesEndIsBackByItselfUnle
 	if keys("pve1") == keys("pve2") {
 		t.Fatal("pve2 was told the gossip's key although it is off")
 	}
-	l.eventually(time.Until(l.ends("pve2"))+10*time.Second, "the certificates to end", func() (bool, string) {
+	l.eventually("the certificates to end", func() (bool, string) {
 		return time.Now().After(l.ends("pve2")) && time.Now().After(l.ends("pve3")), ""
 	})
 
@@ -258,7 +258,7 @@ func TestAHostThatWasOffOverBothRotationsAndItsCertificatesEndIsBackByItselfUnle
 	}
 
 	// The one that was removed has asked too, and got nothing.
-	l.eventually(30*time.Second, "pve3 to be refused", func() (bool, string) {
+	l.eventually("pve3 to be refused", func() (bool, string) {
 		r := l.hlctl("audit")
 		return strings.Contains(inOneLine(r.stdout), "as agent@pve3"), r.String()
 	})
@@ -280,7 +280,7 @@ func TestARotationTakesAllControllersOrNone(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2, controllers: 2, standalone: true})
 	l.knowsEnrolment(pves(2)...)
-	l.eventually(10*time.Second, "both controllers to be known", func() (bool, string) {
+	l.eventually("both controllers to be known", func() (bool, string) {
 		r := l.hlctl("trust")
 		return strings.Contains(r.stdout, "controller-2"), r.String()
 	})

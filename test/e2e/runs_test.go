@@ -7,7 +7,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -42,7 +41,7 @@ func TestCtrlCBeginsNothingNew(t *testing.T) {
 		t.Errorf("out.summary = %v, want nil\n%s", out.summary, out)
 	}
 
-	l.eventually(30*time.Second, "the run ends", func() (bool, string) {
+	l.eventually("the run ends", func() (bool, string) {
 		r := l.hlctl("runs")
 		return strings.Contains(r.stdout, "interrupted"), r.String()
 	})

@@ -90,7 +90,7 @@ func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
 	if diff := cmp.Diff(before, l.belongings(hosts...)); diff != "" {
 		l.t.Errorf("-before +after the selftest:\n%s", diff)
 	}
-	l.eventually(5*time.Second, "status forgets the selftest", func() (bool, string) {
+	l.eventually("status forgets the selftest", func() (bool, string) {
 		r := l.hlctl("status")
 		return !strings.Contains(r.stdout, "selftest"), r.String()
 	})

@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -53,7 +52,7 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	l.mustApply(spec, 0)
 	l.mustBeHealthy("server-1", "server-2", "server-3", "worker-1", "worker-2", "worker-3")
 	l.mustChangeNothing(spec)
-	l.eventually(10*time.Second, "status to name the patch", func() (bool, string) {
+	l.eventually("status to name the patch", func() (bool, string) {
 		r := l.hlctl("status")
 		return r.exit == 0 && strings.Contains(r.stdout, "hlctl k3s upgrade "+patch), r.String()
 	})

@@ -106,7 +106,7 @@ func (l *lab) replaceHostOf(spec, server, worker string) {
 
 	l.fault("host-off", host)
 	l.mustSay(l.hlctl("hosts", "remove", host, "--no-ssh", "--yes"), 0, "the next apply creates "+server+" on pve")
-	l.eventually(time.Minute, "the cluster to miss them", func() (bool, string) {
+	l.eventually("the cluster to miss them", func() (bool, string) {
 		r := l.hlctl("plan", "-f", spec)
 		return strings.Contains(r.stdout, "2 to create"), r.String()
 	})
@@ -129,7 +129,7 @@ func (l *lab) replaceHostOf(spec, server, worker string) {
 	l.mustDo(0, "guests", "stop", server, worker)
 	l.fault("host-on", host)
 	for i, refusal := range []string{"duplicate node name found", "Node password rejected"} {
-		l.eventually(time.Minute, "k3s to say: "+refusal, func() (bool, string) {
+		l.eventually("k3s to say: "+refusal, func() (bool, string) {
 			text := l.journalOf(old[i])
 			return strings.Contains(text, refusal), text[max(0, len(text)-2000):]
 		})

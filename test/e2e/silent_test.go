@@ -42,7 +42,7 @@ func TestAHostThatIsOffBeforeTheFirstApplyIsMadeLater(t *testing.T) {
 	spec := l.edited(l.spec, oneServer)
 
 	l.fault("host-off", "pve3")
-	h := l.awaitState("pve3", "silent", 10*time.Second)
+	h := l.awaitState("pve3", "silent")
 	if h.Since == nil {
 		t.Errorf("silent since when? %+v", h)
 	}
@@ -60,7 +60,7 @@ func TestAHostThatIsOffBeforeTheFirstApplyIsMadeLater(t *testing.T) {
 	}
 
 	l.fault("host-on", "pve3", "20m", "0s")
-	l.awaitState("pve3", "online", 20*time.Second)
+	l.awaitState("pve3", "online")
 	l.mustApply(spec, 0)
 	l.mustBeHealthy(names(3)...)
 	l.mustBeClean("k3s-1")
@@ -80,7 +80,7 @@ func TestTheFirstServersHostGoesOffAndComesBack(t *testing.T) {
 	l.mustTimeOut(l.net + ".1:8400")
 	l.mustTimeOut(l.net + ".101:2222")
 	l.mustTimeOut(l.net + ".101:6443")
-	if h := l.awaitState("pve1", "silent", 10*time.Second); h.Since == nil {
+	if h := l.awaitState("pve1", "silent"); h.Since == nil {
 		t.Errorf("silent since when? %+v", h)
 	}
 
@@ -97,7 +97,7 @@ func TestTheFirstServersHostGoesOffAndComesBack(t *testing.T) {
 	}
 
 	l.fault("host-on", "pve1", "20m", "0s")
-	l.awaitState("pve1", "online", 20*time.Second)
+	l.awaitState("pve1", "online")
 	l.completesWhatCameBack(l.spec)
 	l.mustBeHealthy(names(3)...)
 	l.mustBeClean(names(3)...)
@@ -140,7 +140,7 @@ func TestAHostThatGoesOffInTheMiddleOfAnApply(t *testing.T) {
 	l.mustBeHealthy("k3s-1", "k3s-2")
 
 	l.fault("host-on", "pve3", "20m", "0s")
-	l.awaitState("pve3", "online", 20*time.Second)
+	l.awaitState("pve3", "online")
 	l.converge(spec)
 	l.mustBeHealthy(names(3)...)
 	l.mustBeClean("k3s-1")
@@ -151,7 +151,7 @@ func TestAnAgentThatIsGoneIsToldFromAHostThatIsSilent(t *testing.T) {
 	l := newLab(t, options{})
 	spec := l.edited(l.spec, oneServer)
 	l.fault("agent-kill", "pve2")
-	h := l.awaitState("pve2", "agent-gone", 10*time.Second)
+	h := l.awaitState("pve2", "agent-gone")
 	if h.Since == nil {
 		t.Errorf("gone since when? %+v", h)
 	}
@@ -161,7 +161,7 @@ func TestAnAgentThatIsGoneIsToldFromAHostThatIsSilent(t *testing.T) {
 	}
 	l.mustBeHealthy("k3s-1", "k3s-3")
 	l.fault("agent-start", "pve2")
-	if h := l.awaitState("pve2", "online", 15*time.Second); h.Since != nil {
+	if h := l.awaitState("pve2", "online"); h.Since != nil {
 		t.Errorf("online has no since: %+v", h)
 	}
 	l.mustApply(spec, 0)
@@ -173,7 +173,7 @@ func TestAnAgentThatIsGoneIsToldFromAHostThatIsSilent(t *testing.T) {
 // them as not known; it must not fail at anything.
 func (l *lab) completesWhatCameBack(spec string) {
 	l.t.Helper()
-	l.eventually(30*time.Second, "apply completes what came back", func() (bool, string) {
+	l.eventually("apply completes what came back", func() (bool, string) {
 		a := l.apply(spec)
 		if a.summary == nil || a.summary.Failed+a.summary.Refused > 0 {
 			l.t.Fatalf("want a summary without failures or refusals\n%s", a)

@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -27,10 +28,7 @@ func (l *lab) edited(spec string, change func(doc)) string {
 	if data, err = yaml.Marshal(d); err != nil {
 		l.t.Fatal(err)
 	}
-	l.mu.Lock()
-	l.specs++
-	path := l.path(fmt.Sprintf("spec-%d.yaml", l.specs))
-	l.mu.Unlock()
+	path := l.path(fmt.Sprintf("spec-%d.yaml", specsWritten.Add(1)))
 	if err := os.WriteFile(path, data, 0o644); err != nil {
 		l.t.Fatal(err)
 	}
@@ -65,3 +63,6 @@ func oneServer(d doc) {
 		}
 	}
 }
+
+// specsWritten gives each edited Spec a file of its own.
+var specsWritten atomic.Int64

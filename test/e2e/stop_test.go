@@ -31,7 +31,7 @@ func (l *lab) stop(host string) (pid int) {
 
 func (l *lab) awaitEnd(pid int, limit time.Duration) {
 	l.t.Helper()
-	l.eventually(limit, "the agent has ended", func() (bool, string) {
+	l.eventually("the agent has ended", func() (bool, string) {
 		stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 		return err != nil, string(stat)
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -98,7 +97,7 @@ func (l *lab) unstick(spec string, b breaking, cluster *etcd, others []*clientv3
 	}
 
 	l.mustChangeNothing(spec)
-	l.eventually(10*time.Second, guest+" has soaked", func() (bool, string) {
+	l.eventually(guest+" has soaked", func() (bool, string) {
 		p, exit := l.plan(spec)
 		return exit == 0, fmt.Sprintf("%+v", p)
 	})

@@ -85,7 +85,7 @@ func (s *site) enrol(m *machine) {
 
 func (m *machine) awaitOnline() {
 	m.s.t.Helper()
-	m.s.eventually(30*time.Second, m.name+" to be online", func() (bool, string) {
+	m.s.eventually(m.name+" to be online", func() (bool, string) {
 		state, r := m.s.state(m.name)
 		return state == "online", r.String()
 	})
@@ -117,7 +117,7 @@ func (m *machine) mustHave(unit string, want ...string) {
 // awaitUnit waits until a unit has such properties.
 func (m *machine) awaitUnit(unit string, limit time.Duration, want ...string) {
 	m.s.t.Helper()
-	m.s.eventually(limit, fmt.Sprintf("%s %q", unit, want), func() (bool, string) {
+	m.s.eventually(fmt.Sprintf("%s %q", unit, want), func() (bool, string) {
 		have := m.unit(unit)
 		var got []string
 		for _, w := range want {

@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 )
 
 // k3sByHand creates the VM 200+n at the address 30+n without homelab. install gets k3s's install script as its input.
@@ -45,7 +44,7 @@ func (l *lab) k3sByHand(name string, n int, install string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	l.eventually(time.Minute, "k3s is installed by hand", func() (bool, string) {
+	l.eventually("k3s is installed by hand", func() (bool, string) {
 		ssh := exec.CommandContext(l.t.Context(), "ssh", "-F", l.path("hlctl.ssh_config"), "-o", "StrictHostKeyChecking=no",
 			"-o", "UserKnownHostsFile=/dev/null", "-o", "BatchMode=yes", "ubuntu@"+address,
 			"sudo sh -ec 'apt-get update; apt-get install -y qemu-guest-agent; systemctl start qemu-guest-agent' && sudo "+install)

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -49,10 +48,10 @@ func TestATraceShowsARunFromHlctlToQm(t *testing.T) {
 		runIn(t, env, "hl-lab", "fault", "--dir", l.dir, kind+"-start", target).mustExit(t, 0)
 	}
 
-	l.awaitState("pve1", "online", 30*time.Second)
+	l.awaitState("pve1", "online")
 	runIn(t, env, "hlctl", "--config", l.config, "apply", "-f", l.spec, "--yes").mustExit(t, 0)
 
-	l.eventually(20*time.Second, "the call of qm is in the trace", func() (bool, string) {
+	l.eventually("the call of qm is in the trace", func() (bool, string) {
 		mu.Lock()
 		defer mu.Unlock()
 		var all []string

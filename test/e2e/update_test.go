@@ -151,7 +151,7 @@ func TestNoOtherHostRebootsUntilOneIsBack(t *testing.T) {
 	l.fault("no-return", "pve1")
 	boots := l.countBoots()
 	running := l.startRun(l.config, nil, "hosts", "reboot", "pve1", "pve2")
-	l.awaitState("pve1", "silent", time.Minute)
+	l.awaitState("pve1", "silent")
 	l.mustHaveBooted(boots())
 
 	l.fault("host-on", "pve1")

@@ -34,7 +34,7 @@ func TestAWindowUpdatesGuestsAndTellsOnce(t *testing.T) {
 	}
 	awaitResult := func(n int, words string) {
 		t.Helper()
-		l.eventually(2*time.Minute, words, func() (bool, string) {
+		l.eventually(words, func() (bool, string) {
 			got := results()
 			return len(got) == n && strings.Contains(got[n-1], words), strings.Join(got, "\n") + l.hlctl("runs").stdout
 		})
@@ -111,7 +111,7 @@ func (l *lab) receiveNotifications(words string) func() []string {
 	}))
 	l.t.Cleanup(receiver.Close)
 	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://%s/topic?scheme=http"]}`, receiver.Listener.Addr()))
-	l.eventually(20*time.Second, "the controller notifies", func() (bool, string) {
+	l.eventually("the controller notifies", func() (bool, string) {
 		r := l.hlctl("notify", "test")
 		return r.exit == 0, r.String()
 	})

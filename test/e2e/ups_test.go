@@ -50,7 +50,7 @@ func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
 
 	member.must(containerdScript)
 	member.must(sh.WithArgs(kubeletScript, sharedAddress))
-	s.eventually(45*time.Second, "both pods run", func() (bool, string) {
+	s.eventually("both pods run", func() (bool, string) {
 		return strings.Count(logged(), " runs\n") == 2, logged() + member.must("journalctl -n 30 -o cat -u k3s")
 	})
 	member.getsTheHook()
@@ -63,7 +63,7 @@ func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
 	const ups = "printf 'battery.charge: %d\\nups.status: %s\\n' >/etc/nut/ups.dev"
 	first.must(fmt.Sprintf(ups, 100, "OL"))
 	setUpNUT(t, first, second)
-	s.eventually(30*time.Second, "both hosts watch the UPS", func() (bool, string) {
+	s.eventually("both hosts watch the UPS", func() (bool, string) {
 		out, _ := second.try("upsc ups@" + sharedAddress + " ups.status; upsc -c ups@" + sharedAddress)
 		return strings.Contains(out, "OL") && strings.Contains(out, "127.0.0.1") && strings.Contains(out, sharedAddress), out
 	})
@@ -111,7 +111,7 @@ func (c *container) getsTheHook() {
 		{"", true},
 	} {
 		c.must("printf 'apiVersion: kubelet.config.k8s.io/v1beta1\\nkind: KubeletConfiguration\\n%s\\n' " + sh.Quote(step.setting) + " >" + own + "; systemctl restart k3s")
-		c.s.eventually(time.Minute, "the kubelet runs with "+step.setting, func() (bool, string) {
+		c.s.eventually("the kubelet runs with "+step.setting, func() (bool, string) {
 			health, _ := c.try("busybox wget -qO- http://127.0.0.1:10248/healthz")
 			inhibits := strings.Contains(c.must("systemd-inhibit --list"), "kubelet")
 			return health == "ok" && inhibits == step.inhibits, c.must("journalctl -n 20 -o cat -u k3s")
@@ -199,7 +199,7 @@ func (s *site) boot(name string, options ...string) *container {
 		close(c.off)
 	}()
 
-	s.eventually(time.Minute, name+" to boot", func() (bool, string) {
+	s.eventually(name+" to boot", func() (bool, string) {
 		for _, group := range groups(s.top) {
 			procs, _ := os.ReadFile(filepath.Join(group, name, "payload", "init.scope", "cgroup.procs"))
 			if pids := strings.Fields(string(procs)); len(pids) == 1 {

@@ -62,7 +62,7 @@ func (l *lab) roots() []problemDoc {
 // awaitRoot waits until status names exactly the problems in id, which are sorted and separated by spaces.
 func (l *lab) awaitRoot(id string) {
 	l.t.Helper()
-	l.eventually(90*time.Second, "status names only "+id, func() (bool, string) {
+	l.eventually("status names only "+id, func() (bool, string) {
 		roots := l.roots()
 		var ids []string
 		for _, p := range roots {
@@ -77,7 +77,7 @@ func (l *lab) awaitRoot(id string) {
 func (l *lab) followStatus() {
 	l.t.Helper()
 	var typed []string
-	l.eventually(3*time.Minute, "the commands of status end all problems", func() (bool, string) {
+	l.eventually("the commands of status end all problems", func() (bool, string) {
 		roots := l.roots()
 		if len(roots) == 0 {
 			return true, ""
@@ -187,7 +187,7 @@ func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
 	r.wantStderr(t, "hl-controller")
 
 	l.faults([]string{"controller-start controller-1", "qm-fail pve2 off"})
-	l.eventually(30*time.Second, "the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
+	l.eventually("the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
 	l.followStatus()
 }
 
@@ -246,7 +246,7 @@ func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 	// hlctl would wait 20 minutes for this host. A person stops that.
 	l.fault("no-return", "pve1")
 	reboot := l.startRun(l.config, nil, "hosts", "reboot", "pve1")
-	l.awaitState("pve1", "silent", time.Minute)
+	l.awaitState("pve1", "silent")
 	if err := reboot.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 		t.Errorf("the reboot has succeeded without its host:\n%s", a)
 	}
 	l.mustSay(l.hlctl("pause"), 0)
-	l.eventually(time.Minute, "the controller stops waiting for the host", func() (bool, string) {
+	l.eventually("the controller stops waiting for the host", func() (bool, string) {
 		r := l.hlctl("runs")
 		return !strings.Contains(r.stdout, "running"), r.String()
 	})

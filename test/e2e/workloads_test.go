@@ -5,7 +5,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 // labShop has two replicas that need longer to start than the soak lasts.
@@ -19,7 +18,7 @@ func TestAnApplicationStaysUpBesideTheOnlyServer(t *testing.T) {
 	spec := l.hasty(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["verify"] = "1s" })
 	l.mustApply(spec, 0)
 	l.inGuest("k3s-1", "echo '"+labShop+"' | k3s kubectl create -f -")
-	l.eventually(time.Minute, "both replicas are Ready", func() (bool, string) { return l.fewestReady() == "2", l.fewestReady() })
+	l.eventually("both replicas are Ready", func() (bool, string) { return l.fewestReady() == "2", l.fewestReady() })
 
 	mustHaveStayedUp := func(through string) {
 		t.Helper()
@@ -43,7 +42,7 @@ func TestAnApplicationStaysUpBesideTheOnlyServer(t *testing.T) {
 	l.mustChangeNothing(spec)
 
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
-	l.eventually(time.Minute, "the problem ends", func() (bool, string) {
+	l.eventually("the problem ends", func() (bool, string) {
 		status := l.hlctl("status").stdout
 		return !strings.Contains(status, "shop"), status
 	})
@@ -62,14 +61,14 @@ func TestOneReplicaStaysUpAndHealFinishesItsMove(t *testing.T) {
 	for _, object := range []string{oneReplica, "{kind: Service, metadata: {name: shop}, spec: {selector: {app: shop}}}"} {
 		l.inGuest("k3s-1", "echo '"+object+"' | k3s kubectl create -f -")
 	}
-	l.eventually(time.Minute, "the replica is Ready", func() (bool, string) { return l.fewestReady() == "1", l.fewestReady() })
+	l.eventually("the replica is Ready", func() (bool, string) { return l.fewestReady() == "1", l.fewestReady() })
 
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
 	l.mustTell(l.mustDo(3, "guests", "restart", "k3s-1"), "before the old pod stops: default/shop", "CrashLoopBackOff")
 	l.awaitStatus("is left over from a drain")
 
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
-	l.eventually(time.Minute, "heal has removed the released pod and the taint", func() (bool, string) {
+	l.eventually("heal has removed the released pod and the taint", func() (bool, string) {
 		r := l.hlctl("exec", "k3s-1", "--", "sh", "-c", "k3s kubectl get pods -o json && k3s kubectl get nodes -o json")
 		return r.exit == 0 && !strings.Contains(r.stdout, `"homelab/r`), r.String()
 	})
