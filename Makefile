@@ -35,7 +35,8 @@ GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
 CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
-	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci release-check \
+	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
+	release-check e2e-faults e2e-releases e2e-slow dist-check-all \
 	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
@@ -64,7 +65,7 @@ uninstall:
 	rm -f '$(PREFIX)'/bin/hlctl '$(PREFIX)'/lib/homelab/hlctl '$(PREFIX)'/lib/homelab/homelab_*.deb \
 		'$(PREFIX)'/share/man/man1/hlctl.1 '$(PREFIX)'/share/man/man1/hlctl-*.1 '$(PREFIX)'/share/bash-completion/completions/hlctl
 
-# dist, built in two folders, must give the same bytes, and be whole. release-check does that for dist-all.
+# dist, built in two folders, must give the same bytes, and be whole. dist-check-all does that for dist-all.
 dist-check: build $(NFPM) $(GOTESTSUM)
 	deploy/packages/twice.sh dist -skip '$(release_check)'
 
@@ -81,9 +82,9 @@ check-generated: generate
 check-breaking: $(BUF)
 	proto/breaking.sh
 
-# The programs of each release, in bin/releases/. The tests of the two promises run them.
+# The programs of the oldest and the newest release, in bin/releases/, and with SWEEP=all those of each one.
 releases:
-	for commit in $$(sed 's/#.*//' test/releases.txt); do test/build-release.sh $$commit || exit; done
+	for commit in $$(grep '^[0-9a-f]' test/releases.txt | sed -n '$(if $(SWEEP),p,1p;$$p)'); do test/build-release.sh $$commit || exit; done
 
 # The library of the web pages, as npm has it.
 IDIOMORPH := idiomorph@0.8.0
@@ -131,7 +132,7 @@ release_check = $(call named,test/release-check.txt)
 # Random tests try the same each time, so that only a change can fail them; make nightly tries others.
 test test-race test-long: export RAPID_SEED = 1
 # The compiler, the linker, the linters and the tests are faster when they collect garbage less often.
-build tools releases lint test test-race test-long sweep fuzz: export GOGC = 400
+build tools releases lint test test-race test-long sweep fuzz dist-check: export GOGC = 400
 
 # unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
 # The timeout only ends a test that hangs: a package that starts first shares the cores with all others.
@@ -145,10 +146,11 @@ test: $(GOTESTSUM)
 	@echo "The tests take about three minutes on 2 cores, and longer if Go must compile first. Longer ones: make e2e"
 	@$(call unit_tests,test,$(all_packages),-skip '$(long)')
 
-test-race: export CGO_ENABLED := 1
+# The hosts and guests under the agent's tests run without the detector, which the lab's own tests apply to them.
+test-race: export HOMELAB_SIMULATOR = $(BIN)/hl-lab
 test-race: export GORACE = atexit_sleep_ms=0
-test-race: $(GOTESTSUM)
-	@$(call unit_tests,test-race,$(all_packages) | grep -vxF "$$(go list $(sequential))",-race -gcflags=all=-dwarf=false -skip '$(long)')
+test-race: build $(GOTESTSUM)
+	@CGO_ENABLED=1 $(call unit_tests,test-race,$(all_packages) | grep -vxF "$$(go list $(sequential))",-race -gcflags=all=-dwarf=false -skip '$(long)')
 
 long_packages = grep -rlE --include '*_test.go' '^func $(long:^%$$=%)\b' . | sed 's|/[^/]*$$||' | sort -u
 test-long: $(GOTESTSUM)
@@ -189,10 +191,8 @@ fuzz:
 
 e2e: test-long e2e-system
 
-# system_tests NAME, FLAGS. They run real processes from bin/, so they depend on a machine that is not too busy.
-# One that fails is run once more by itself, and is named at the end. Several failures are no accident.
-system_tests = test/run.sh $(1) --format testname --rerun-fails=1 --rerun-fails-max-failures=6 --rerun-fails-run-root-test \
-	--packages ./test/e2e -- -tags grpcnotrace,e2e -vet=off -count 1 -timeout 90m $(2)
+# system_tests NAME, FLAGS. They run real processes from bin/.
+system_tests = test/run.sh $(1) --format testname --packages ./test/e2e -- -tags grpcnotrace,e2e -vet=off -count 1 -timeout 44m $(2)
 
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
@@ -201,8 +201,7 @@ kubernetes-programs: build $(CRICTL)
 	test/deps.sh kubernetes
 	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
 
-# Real Kubernetes in containers; see docs/developers/kubernetes.md. RUN=PATTERN selects tests. None gets a rerun,
-# because a request that fails now and then is a fault.
+# Real Kubernetes in containers; see docs/developers/kubernetes.md. RUN=PATTERN selects tests.
 e2e-kubernetes: kubernetes-programs $(GOTESTSUM)
 	@test/run.sh kubernetes --format testname --packages ./test/kubernetes -- -tags grpcnotrace,kubernetes -vet=off -count 1 -timeout 90m -run '$(RUN)'
 
@@ -212,12 +211,25 @@ bench-kubernetes: kubernetes-programs
 ci:
 	.ci/run
 
-# What does not fit into CI: the tests that test/release-check.txt names, those on real Kubernetes, and dist-check for all platforms.
+# What CI leaves out. Each part is a target, so that a run can be continued.
+release_parts := sweep e2e-faults e2e-releases e2e-slow e2e-kubernetes dist-check-all
 release-check: export NO_SKIPS = 1
-release-check: test-deps build releases $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
+release-check: test-deps
+	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts) RUN=
+
+# CI's system tests with every fault and every release, where CI takes a sample.
+e2e-faults e2e-releases e2e-slow: export SWEEP = all
+e2e-faults: build releases $(NFPM) $(GOTESTSUM)
+	@$(call system_tests,$@,-skip '$(release_check)|^TestRelease')
+
+e2e-releases: build releases $(GOTESTSUM)
+	@$(call system_tests,$@,-run '^TestRelease' -skip '$(release_check)')
+
+e2e-slow: build releases $(NFPM) $(GOTESTSUM)
 	test/deps.sh release-check
-	@$(call system_tests,release-check,-run '$(release_check)')
-	$(MAKE) --no-print-directory sweep e2e-kubernetes RUN=
+	@$(call system_tests,$@,-run '$(release_check)')
+
+dist-check-all: build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	deploy/packages/twice.sh dist-all
 
 # What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.
@@ -235,7 +247,7 @@ vulncheck: $(GOVULNCHECK)
 # One line per figure. A figure that misses its bound fails. RUN=PATTERN selects tests.
 bench: build
 	go test -tags grpcnotrace,bench -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
-		./test ./controller/plan ./controller/resolve ./controller
+		./test ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip
 
 soak: soak-random soak-life
 
@@ -262,7 +274,7 @@ demo-as-nobody: build
 
 # The validation scenarios, each from nothing.
 scenarios: build
-	bin/hl-lab demo
+	test/thrifty.sh bin/hl-lab demo
 
 clean:
 	rm -rf bin dist

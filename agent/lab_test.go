@@ -115,6 +115,7 @@ func (l *lab) addHost(name string) {
 	t.Helper()
 	err := pve.NewHost(node.Config{
 		Name: name, LabDir: l.dir, QMCost: "none",
+		Binary:   os.Getenv("HOMELAB_SIMULATOR"), // see make test-race; by default, this binary
 		Storages: []node.StorageConfig{{Name: "local", Type: "dir", Path: "/var/lib/vz", TotalBytes: 100 << 30}},
 		Bridges:  []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}}},
 	})

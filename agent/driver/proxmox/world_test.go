@@ -42,7 +42,10 @@ func run(m *testing.M) int {
 	defer os.RemoveAll(dir)
 	sim = filepath.Join(dir, "sim")
 	plugin = filepath.Join(dir, "plugin")
-	if out, err := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", dir, "./testdata/sim", "./testdata/plugin").CombinedOutput(); err != nil {
+
+	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "./testdata/sim", "./testdata/plugin")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make build does, so that Go's cache has the packages
+	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build the simulated programs: %v\n%s", err, out)
 		return 1
 	}
