@@ -56,6 +56,7 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 		}
 	}
 
+	began := time.Now()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
 	check()
 	got := c.scraped(t)
@@ -68,8 +69,8 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 			t.Errorf("%s: %v (%v), want %v", name, have, ok, want)
 		}
 	}
-	if age := time.Since(time.UnixMilli(int64(got["homelab_host_observation_timestamp_seconds pve1"] * 1000))); age.Abs() > 10*time.Second {
-		t.Errorf("pve1 was observed %s ago", age)
+	if at := int64(got["homelab_host_observation_timestamp_seconds pve1"]); at < began.Unix() || at > f.clock.now().Unix() {
+		t.Errorf("pve1 was observed at %d, want a time between %d and now", at, began.Unix())
 	}
 
 	f.stopped()

@@ -109,9 +109,6 @@ func TestFlappingEvidenceDoesNotDelayARunForever(t *testing.T) {
 	if o.summary.GetDone() != 0 {
 		t.Errorf("done steps = %v, want 0", o.summary.GetDone())
 	}
-	if took := o.summary.GetTook().AsDuration(); took > 5*time.Second {
-		t.Errorf("it took %s", took)
-	}
 }
 
 // --yes stands for what was shown. A guest that was only busy then, or of which

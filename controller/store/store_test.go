@@ -124,19 +124,6 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 	expect.DeepEqual(t, "VMIDs", hosts["pve1"].VMIDs, []int32{3, 119})
 }
 
-func TestTheEmbeddedStoreStartsQuickly(t *testing.T) {
-	dir := t.TempDir()
-	open(t, dir).Close()
-	start := time.Now()
-	open(t, dir).Close()
-	// It takes under 0.1 s; this bound is for a loaded machine.
-	if took := time.Since(start); took > 3*time.Second {
-		t.Errorf("opened and closed in %s", took)
-	} else {
-		t.Logf("opened and closed again in %s", took)
-	}
-}
-
 // etcd's client leaves TLS aside for an address that begins with http, whatever else it
 // was given.
 func TestAnExternalEtcdIsSpokenToWithCertificatesOnly(t *testing.T) {

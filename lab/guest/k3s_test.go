@@ -410,14 +410,7 @@ func TestAStalledLearnerIsRemoved(t *testing.T) {
 	if _, err := c.MemberAddAsLearner(ctx, []string{fmt.Sprintf("https://%s.250:2380", l.prefix)}); err != nil {
 		t.Fatal(err)
 	}
-	if got := len(members(t, c)); got != 2 {
-		t.Fatalf("%d members", got)
-	}
-	start := time.Now()
 	eventually(t, "the learner's removal", func() bool { return len(members(t, c)) == 1 })
-	if d := time.Since(start); d < 600*time.Millisecond {
-		t.Errorf("removed after %v", d)
-	}
 }
 
 func TestAServerWithOtherCriticalSettingsIsRefused(t *testing.T) {

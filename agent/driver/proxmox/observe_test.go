@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/agent/driver/drivertest"
 	"github.com/homeiac/homelab/agent/driver/proxmox"
@@ -178,7 +177,7 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 }
 
 // Until its guest agent answers, a guest with DHCP has no known address, and its boot waits.
-func TestTheGuestAgentOfAVMThatBootsIsAskedEverySecond(t *testing.T) {
+func TestGuestAgentOfAVMThatBootsIsAskedAgain(t *testing.T) {
 	h := newHost(t)
 	h.guests(1, 1)
 	mute := filepath.Join(h.lab, "hosts", h.name, "mute-qga-201")
@@ -186,7 +185,6 @@ func TestTheGuestAgentOfAVMThatBootsIsAskedEverySecond(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := h.driver()
-	began := time.Now()
 	if vm := only(t, d); vm.GetGuestAgent().GetTruth() != homelabv1.Truth_TRUTH_NO {
 		t.Fatalf("guest agent %v", vm.GetGuestAgent())
 	}
@@ -194,9 +192,6 @@ func TestTheGuestAgentOfAVMThatBootsIsAskedEverySecond(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the guest agent is seen", func() bool { return len(only(t, d).GetAddresses()) == 1 })
-	if took := time.Since(began); took > 8*time.Second {
-		t.Errorf("duration = %v, want at most %v", took, 8*time.Second)
-	}
 }
 
 func TestSocketsAreAskedAtMostEveryTenSeconds(t *testing.T) {

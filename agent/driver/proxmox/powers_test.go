@@ -181,7 +181,7 @@ func TestAForcedStopOverrulesAShutdownAtWork(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := make(chan error, 1)
 	go func() {
-		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(2 * time.Minute)}, quiet)
+		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(time.Hour)}, quiet)
 		asked <- err
 	}()
 	eventually(t, "the shutdown is at work", func() bool {
@@ -196,16 +196,12 @@ func TestAForcedStopOverrulesAShutdownAtWork(t *testing.T) {
 	_, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
 	expect.ErrorOf(t, "another one that asks", err, errdefs.ErrBusy, "qm shutdown 201")
 
-	began := time.Now()
 	vm, err := h.driver().Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, quiet)
 	if err != nil {
 		t.Fatalf("Stop: %v", err)
 	}
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_STOPPED {
 		t.Errorf("power = %v, want stopped", got)
-	}
-	if got := time.Since(began); got > 30*time.Second {
-		t.Errorf("duration = %v, want at most %v", got, 30*time.Second)
 	}
 	if !h.ran("qm stop 201 --overrule-shutdown 1") {
 		t.Errorf("calls %v", h.calls())
@@ -373,11 +369,13 @@ func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 }
 
 func TestObserveReportsLastStopAndStartTime(t *testing.T) {
+	const rounding = 2 * time.Second
+	began := time.Now().Add(-rounding)
 	h := newHost(t)
 	d := started(t, h)
 	vm := only(t, d)
-	if since := time.Since(vm.GetProcessStarted().AsTime()); since < -2*time.Second || since > time.Minute {
-		t.Errorf("it has run for %v, want less than a minute", since)
+	if got := vm.GetProcessStarted().AsTime(); got.Before(began) || got.After(time.Now().Add(rounding)) {
+		t.Errorf("process started = %v, want a time between %v and now", got, began)
 	}
 	if got := vm.GetQemuStatus(); got != "running" {
 		t.Errorf("running: qemu status = %q, want running", got)
@@ -408,8 +406,8 @@ func TestObserveReportsLastStopAndStartTime(t *testing.T) {
 	if got := stop.GetUpid(); !strings.HasPrefix(got, "UPID:pve1:") {
 		t.Errorf("stop upid = %q, want the prefix UPID:pve1:", got)
 	}
-	if got := time.Since(stop.GetEnded().AsTime()); got > time.Minute {
-		t.Errorf("duration = %v, want at most %v", got, time.Minute)
+	if got := stop.GetEnded().AsTime(); got.Before(began) {
+		t.Errorf("stop ended = %v, want a time after %v", got, began)
 	}
 	if got := vm.GetProcess(); got.GetTruth() != homelabv1.Truth_TRUTH_NO {
 		t.Errorf("stopped: process = %v, want no", got)

@@ -53,3 +53,11 @@ func TestBenchDetection(t *testing.T) {
 		t.Errorf("worst = %v, want at most 5s", worst)
 	}
 }
+
+func TestBenchUnnoticedRestart(t *testing.T) {
+	took := restartUnnoticed(t)
+	fmt.Printf("gossip: a controller that has restarted unnoticed knows the agents after %.1f s (bound 5)\n", took.Seconds())
+	if took > 5*time.Second {
+		t.Errorf("duration = %v, want at most 5s", took)
+	}
+}

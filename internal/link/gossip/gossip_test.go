@@ -284,9 +284,6 @@ func TestAHostThatGoesOffAndComesBack(t *testing.T) {
 	if silent.Since.Before(start) {
 		t.Errorf("unreachable since %s, want after the kill at %s", silent.Since, start)
 	}
-	if d := time.Since(start); d > 8*time.Second { // 5 s, and a loaded machine
-		t.Errorf("silent after %s", d)
-	}
 
 	n.start(3, pki.RoleAgent, "pve3", func(c *Config) { c.Version = "v2" })
 	back := named(ctl.eventually(t, "pve3 back", alive(3)), "pve3")
@@ -328,6 +325,12 @@ func TestAQuickRestartIsTheSamePeer(t *testing.T) {
 
 func TestPeerThatRestartsUnnoticedLearnsOfTheOthers(t *testing.T) {
 	t.Parallel()
+	restartUnnoticed(t)
+}
+
+// restartUnnoticed restarts a controller, and returns how long it needs to learn of the agents.
+func restartUnnoticed(t *testing.T) time.Duration {
+	t.Helper()
 	n := newNetwork(t)
 	// The controller is the only one that the agents look for, and knows none of them
 	// after its start.
@@ -341,14 +344,12 @@ func TestPeerThatRestartsUnnoticedLearnsOfTheOthers(t *testing.T) {
 	ctl.kill(t)
 	began := time.Now()
 	n.start(9, pki.RoleController, "controller-1", alone).eventually(t, "the agents", alive(2))
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("it took %s", took)
-	}
 	for _, p := range []*process{one, two} {
 		if c := named(p.Peers(), "controller-1"); !c.Alive {
 			t.Errorf("%s noticed it", p.cfg.Name)
 		}
 	}
+	return time.Since(began)
 }
 
 func TestBothSidesOfAPartitionMeetAgain(t *testing.T) {

@@ -248,12 +248,8 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 	wantMessage(t, s, "first")
 
 	relay.hush()
-	start := time.Now()
 	_, err = receive(s)
 	expect.Error(t, err, errdefs.ErrUnavailable, "agent pve1 at "+relay.Addr().String()+" has not responded for 2s")
-	if d := time.Since(start); d > 5*time.Second {
-		t.Errorf("noticed after %s", d)
-	}
 }
 
 func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {

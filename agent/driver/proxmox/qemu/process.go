@@ -145,6 +145,14 @@ func (v *VMs) State(ctx context.Context, vmid int32) State {
 	return State{PID: pid, Process: fact.Yes(""), Status: status, Power: homelabv1.Power_POWER_PAUSED, Reason: "QEMU says " + status}
 }
 
+// isRecent reports whether an observation may still use a cached probe.
+func (p Probe) isRecent(stillBoots bool) bool {
+	if p.State.Power == homelabv1.Power_POWER_UNSPECIFIED || stillBoots {
+		return time.Since(p.at) < silenceAge
+	}
+	return time.Since(p.at) < probeAge
+}
+
 // Probe queries a VM's sockets, or returns the cached result. The cache expires after probeAge, or
 // when the process changes. fresh bypasses the cache.
 func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh bool) Probe {
@@ -153,13 +161,9 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 	last, asked := v.probes[vmid]
 	v.mu.Unlock()
 
-	age := probeAge
 	stillBoots := last.pid != 0 && fact.IsNo(last.Agent) && v.age(last.ticks) < bootTime
-	if last.State.Power == homelabv1.Power_POWER_UNSPECIFIED || stillBoots {
-		age = silenceAge
-	}
 	sameProcess := err == nil && asked && last.pid == pid
-	recent := pid == 0 || time.Since(last.at) < age
+	recent := pid == 0 || last.isRecent(stillBoots)
 	if !fresh && sameProcess && recent && (last.Agent != nil) == config.Agent() {
 		return last
 	}
