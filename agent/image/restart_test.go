@@ -1,0 +1,46 @@
+package image_test
+
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
+	for _, etag := range []string{"", `W/"1"`} {
+		g := newGround(t)
+		newer := noise(megs, 2)
+		s := wan.New(noise(megs, 1))
+		s.ETag = etag
+		s.DropEvery = megs / 2
+		s.Gate = func(offset int64, _ <-chan struct{}) {
+			if offset+wan.Step >= megs/2 {
+				s.Change(func(s *wan.Server) {
+					s.Replace(newer)
+					s.DropEvery = 0
+					s.Gate = nil
+				})
+			}
+		}
+
+		src := from(serve(t, s))
+		_, err := g.fetch(src)
+		expect.NoError(t, "Fetch", err)
+		g.wantStored(src, newer)
+		expect.Equal(t, "bytes sent", s.Count(), megs*3/2)
+	}
+}
+
+func TestDownloadWithAWrongChecksumTriesEachMirrorOnce(t *testing.T) {
+	g := newGround(t)
+	source := wan.New(noise(megs, 1))
+	mirror := wan.New(noise(megs, 1))
+	src := from(serve(t, source), serve(t, mirror))
+	src.Sha256 = sum(nil)
+
+	_, err := g.fetch(src)
+	g.refused(err, "should be "+sum(nil))
+	expect.Equal(t, "requests to the source", len(source.Requests()), 1)
+	expect.Equal(t, "requests to the mirror", len(mirror.Requests()), 1)
+}
