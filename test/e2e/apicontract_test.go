@@ -107,7 +107,7 @@ func kubectlCalls() []kubectlCall {
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
 		nodes("cordoned by another"),
 		{script: "k3s kubectl -n db delete pdb web"},
-		{of: "DrainScript", script: k3s.DrainScript("k3s-1", time.Second)},
+		{of: "DrainScript", script: k3s.DrainScript("k3s-1", time.Minute)},
 		{of: "CordonScript", script: k3s.CordonScript("nobody"), fails: true},
 
 		{of: "ProtectScript", script: k3s.ProtectScript, stdin: all, fails: true, read: onlyMissing, want: "true"},
@@ -145,11 +145,11 @@ func kubectlCalls() []kubectlCall {
 }
 
 // Each kubectl command of the product does the same to a real API server and to the lab's, as far as the product
-// reads it. It is short, and runs however little time is left.
-func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
-	t.Parallel()
+// reads it.
+func TestKubectlGetsTheSameAnswersFromLabAndKubernetes(t *testing.T) {
+	begin(t)
 	api := startAPIServer(t)
-	l := newLab(t, options{hosts: 2})
+	l := newLab(t, options{hosts: 2, more: realNodeGrace})
 	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []doc{{"db": contractManifest}} }), 0)
 
 	inLab := func(c kubectlCall) result {
@@ -176,6 +176,8 @@ func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
 			t.Errorf("%s: %q is expected in both\nKubernetes: %s\nthe lab:    %s", c.of, c.want, c.read(want), c.read(got))
 		}
 	}
+
+	t.Run("the application of the guide is valid", api.acceptsTheGuidesApplication)
 }
 
 // becomeLike gives the server the Nodes of a lab, and by hand what k3s, kubelets and controllers would make.

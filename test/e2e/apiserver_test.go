@@ -16,9 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -36,11 +34,7 @@ func startAPIServer(t *testing.T) *apiServer {
 	t.Helper()
 	programs := map[string]string{}
 	for _, name := range []string{"kube-apiserver", "etcd", "kubectl"} {
-		path, err := exec.LookPath(name)
-		if err != nil {
-			lacks(t, name)
-		}
-		programs[name] = path
+		programs[name] = needsProgram(t, name)
 	}
 
 	a := &apiServer{t: t, dir: t.TempDir()}
@@ -93,41 +87,11 @@ func ownPorts(t *testing.T, n int) (ports []uint16) {
 	return ports
 }
 
-// startProgram runs a program in a folder until the test ends.
-func startProgram(t *testing.T, dir, program string, args ...string) *os.Process {
-	t.Helper()
-	var log bytes.Buffer
-	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-
-	started := make(chan error)
-	ended := make(chan struct{})
-	go func() {
-		runtime.LockOSThread() // that signal comes when this thread ends, and other tests end threads
-		defer close(ended)
-		started <- cmd.Start()
-		_ = cmd.Wait() // it is killed
-	}()
-	if err := <-started; err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
-		<-ended
-		if t.Failed() {
-			t.Logf("the end of the log of %s:\n%s", program, log.Bytes()[max(0, log.Len()-1000):])
-		}
-	})
-	return cmd.Process
-}
-
 // run runs a script of the product as a server would.
 func (a *apiServer) run(script, stdin string) result {
 	a.t.Helper()
-	cmd := exec.Command("sh", "-c", strings.ReplaceAll(script, " PATH=", " PATH="+a.dir+":"))
-	cmd.Env = []string{"HOME=" + a.dir, "PATH=" + a.dir + ":" + cmp.Or(os.Getenv("PATH"), "/usr/bin")}
+	cmd := inOwnSession(exec.Command("sh", "-c", strings.ReplaceAll(script, " PATH=", " PATH="+a.dir+":")))
+	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=400", "HOME=" + a.dir, "PATH=" + a.dir + ":" + cmp.Or(os.Getenv("PATH"), "/usr/bin")}
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
 	began := time.Now()

@@ -15,6 +15,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // placesOfBackups returns the names of the backups, newest first, and the places of each.
@@ -71,7 +73,7 @@ func (l *lab) removeAll(pattern string) {
 	}
 }
 
-func TestTheFleetBacksItselfUp(t *testing.T) {
+func TestBackupsAreCopiedVerifiedAndRestored(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{})
 	usb := t.TempDir()
@@ -121,9 +123,7 @@ func TestTheFleetBacksItselfUp(t *testing.T) {
 
 	l.removeAll(l.path("controllers", "controller-1", "state", "store"))
 	l.fault("controller-start", "controller-1")
-	for _, host := range []string{"pve1", "pve2", "pve3"} {
-		l.awaitState(host, "online")
-	}
+	l.awaitOnline("pve1", "pve2", "pve3")
 
 	l.mustPrint(1, "backup create", "no Spec was applied yet")
 	l.apply(spec)
@@ -143,10 +143,7 @@ type seaweed struct {
 
 func startSeaweed(t *testing.T) *seaweed {
 	t.Helper()
-	program, err := exec.LookPath("weed")
-	if err != nil {
-		lacks(t, "weed")
-	}
+	program := needsProgram(t, "weed")
 	dir := t.TempDir()
 	ports := ownPorts(t, 8)
 	mustWrite(t, filepath.Join(dir, "s3.json"), `{"identities": [{"name": "test", "credentials": [{"accessKey": "id", "secretKey": "hunter2"}], "actions": ["Admin", "Read", "Write", "List"]}]}`)
@@ -163,7 +160,7 @@ func startSeaweed(t *testing.T) *seaweed {
 // setQuota limits the bucket. The server then refuses writes if the bucket holds more.
 func (s *seaweed) setQuota(t *testing.T, mebibytes int) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), s.program, "shell", "-master="+s.master)
+	cmd := inOwnSession(exec.CommandContext(t.Context(), s.program, "shell", "-master="+s.master))
 	cmd.Stdin = strings.NewReader(fmt.Sprintf("s3.bucket.quota -name=homelab -op=set -sizeMB=%d\ns3.bucket.quota.enforce -apply\n", mebibytes))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("set the quota: %v: %s", err, out)
@@ -173,7 +170,7 @@ func (s *seaweed) setQuota(t *testing.T, mebibytes int) {
 func TestBackupsGoToARealS3Server(t *testing.T) {
 	begin(t)
 	s3 := startSeaweed(t)
-	l := newLab(t, options{hosts: 1})
+	l := newLab(t, options{hosts: 1, more: realNodeGrace})
 	bucket := "http://" + s3.address + "/homelab/fleet"
 	keys := l.path("files", "s3.env")
 	spec := l.hasty(l.spec, func(d doc) { d["backups"] = doc{"s3": doc{"url": bucket, "credentials": keys}, "keep": 2} })
@@ -227,9 +224,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	kept, _ = l.placesOfBackups(from...)
 	l.mustPrint(3, "backup create", "the S3 server returned")
 	now, _ := l.placesOfBackups(from...)
-	if len(now) != 2 {
-		t.Errorf("backups in the full bucket = %v, want 2 of them", now)
-	}
+	expect.Equal(t, "backups in the full bucket", len(now), 2)
 	if !slices.Equal(now, kept) {
 		t.Errorf("backups in the full bucket = %v, want %v", now, kept)
 	}

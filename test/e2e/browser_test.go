@@ -5,31 +5,38 @@ package e2e
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	goruntime "runtime"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // browser is a headless Chromium with the dashboard of a lab.
 type browser struct {
 	t    *testing.T
+	l    *lab
 	ctx  context.Context
 	base string // http://127.0.0.1:PORT
 	// server is hlctl dashboard.
 	server *os.Process
 	mu     sync.Mutex
 	bad    []string // errors in the console, and requests to elsewhere
+	// audited counts the pages that axe-core has checked.
+	audited int
 }
 
 // chromium finds the browser, or skips the test.
@@ -50,12 +57,8 @@ func (l *lab) browse(program string) *browser {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(bin, "hlctl"), "--config", l.config, "dashboard", "--no-browser")
 	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, "StdoutPipe", err)
+	startTied(t, cmd)
 
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGCONT)
@@ -76,15 +79,20 @@ func (l *lab) browse(program string) *browser {
 		options = append(options, chromedp.NoSandbox) // it does not start as root otherwise
 	}
 
+	// This goroutine starts Chromium, which ends with the thread.
+	options = append(options, chromedp.ModifyCmdFunc(tiedSession), chromedp.WSURLReadTimeout(hangLimit), chromedp.DisableGPU)
+	goruntime.LockOSThread()
+	t.Cleanup(goruntime.UnlockOSThread)
+
 	// The limit covers the whole test, which shares the machine with other labs. It only stops a browser that hangs.
-	ctx, cancel := context.WithTimeout(context.Background(), 12*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*hangLimit)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
 
-	b := &browser{t: t, ctx: ctx, server: cmd.Process}
+	b := &browser{t: t, l: l, ctx: ctx, server: cmd.Process}
 	b.base, _, _ = strings.Cut(url, "/?")
 	b.do(chromedp.Navigate("about:blank"))
 	b.watch()
@@ -158,28 +166,35 @@ func evaluate[T any](b *browser, script string) T {
 	return v
 }
 
-// says waits until the open page says a text, without loading it again.
-func (b *browser) says(text string, limit time.Duration) {
+// stage is a stage of the lab in this browser.
+func (b *browser) stage(name string, test func(*browser)) {
+	whole := b.l
+	whole.stage(name, func(l *lab) {
+		b.t, b.l = l.t, l
+		test(b)
+	})
+	b.t, b.l = whole.t, whole
+}
+
+// awaitScript waits until the result of a script in the open page matches a pattern.
+func (b *browser) awaitScript(script, pattern string) {
 	b.t.Helper()
-	deadline := time.Now().Add(limit)
-	for {
-		page, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](`document.body.innerText`))
-		if err != nil { // the next page may be loading
-			page = err.Error()
-		}
-		if strings.Contains(page, text) {
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("the page does not say %q within %s:\n%s", text, limit, page)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	b.l.eventually("the page has "+pattern, func() (bool, string) {
+		text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script)) // it fails while the next page loads
+		return regexp.MustCompile(pattern).MatchString(text), fmt.Sprint(text, " ", err)
+	})
+}
+
+// says waits until the open page says a text, without loading it again.
+func (b *browser) says(text string) {
+	b.t.Helper()
+	b.awaitScript("document.body.innerText", regexp.QuoteMeta(text))
 }
 
 // click clicks the link or button with that text.
 func (b *browser) click(text string) {
 	b.t.Helper()
+	b.says(text)
 	b.do(chromedp.Click(chromedp.Search(`(//main//*[self::a or self::button][normalize-space()="` + text + `"])[1]`)))
 }
 

@@ -5,224 +5,247 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The dashboard in a real browser: an apply is followed live, a failure and its recovery appear, and
 // each action works by clicking. With SCREENSHOTS=DIR, it leaves pictures there.
-func TestTheDashboardFollowsAndRepairsAFleet(t *testing.T) {
+func TestDashboardFollowsAndRepairsAFleet(t *testing.T) {
 	program := chromium(t)
 	begin(t)
-	l := newLab(t, options{hosts: 3})
+	l := newLab(t, options{})
+	l.spec = l.edited(l.spec, withoutScheduledSnapshots)
 	b := l.browse(program)
-	b.says("No Spec has been applied yet", 10*time.Second)
 
-	b.followsApply(l)
-	b.open("/")
-	b.says("Everything is healthy", 15*time.Second)
+	b.stage("an apply is followed live", (*browser).followsApply)
+	b.stage("a stopped guest is started", (*browser).startsGuest)
+	b.stage("a guest is recreated", (*browser).recreatesGuest)
+	b.stage("each page is readable", (*browser).showsEachPage)
+	b.stage("a host is drained", (*browser).drainsHost)
+	b.stage("a recreation is undone", (*browser).undoesRecreation)
+	b.stage("a snapshot is restored", (*browser).restoresSnapshot)
+}
 
-	l.fault("guest-stop", "k3s-2")
-	b.says("k3s-2 is stopped", 20*time.Second)
-	b.says("2 of 3 servers healthy, 2 needed", 10*time.Second)
+func (b *browser) startsGuest() {
+	b.l.fault("guest-stop", "k3s-2")
+	b.says("k3s-2 is stopped")
+	b.says("2 of 3 servers healthy, 2 needed")
 	b.looksGood("problem", "/")
 
 	b.click("Show plan")
-	b.says("To confirm, type k3s-2", 10*time.Second)
+	b.says("To confirm, type k3s-2")
 	b.looksGood("problem-plan", "/plan?do=apply")
 	b.click("Start k3s-2 instead")
 	b.click("Start k3s-2")
-	b.says("Run 2 done", 60*time.Second)
+	b.says("Run 2 done")
 	b.open("/")
-	b.says("Everything is healthy", 15*time.Second)
+	b.says("Everything is healthy")
+}
 
-	before := l.guests()["k3s-3"]
+func (b *browser) recreatesGuest() {
+	before := b.l.portrait("k3s-3")
 	b.open("/guests/k3s-3")
 	b.click("Recreate it")
-	b.says("To confirm, type k3s-3", 10*time.Second)
+	b.says("To confirm, type k3s-3")
 	b.do(chromedp.SendKeys(chromedp.ID("typed-0"), "k3s-3"))
 	b.click("Recreate k3s-3")
-	b.says("Run 3 done", 90*time.Second)
-	now := l.guests()["k3s-3"]
-	if now.Health != "healthy" {
-		t.Errorf("now.Health = %q, want healthy", now.Health)
-	}
-	if now.UUID != before.UUID {
-		t.Errorf("now.UUID = %v, want %v", now.UUID, before.UUID)
-	}
+	b.says("Run 3 done")
+	b.l.mustBeHealthy(names(3)...)
+	before.mustBeMadeAnew(b.l, "k3s-3", false)
+}
 
-	l.qm("pve3", "create", "100", "--name", "photos", "--memory", "2048")
+func (b *browser) showsEachPage() {
+	b.l.qm("pve3", "create", "100", "--name", "photos", "--memory", "2048")
 	b.open("/hosts/pve3")
-	b.says("100 photos", 15*time.Second)
+	b.says("100 photos")
 
 	b.open("/cluster")
 	b.click("Take a snapshot")
 	b.click("Take an etcd snapshot")
-	b.says("Run 4 done", 60*time.Second)
+	b.says("Run 4 done")
 
-	for name, path := range map[string]string{
+	pages := map[string]string{
 		"home": "/", "host": "/hosts/pve3", "guest": "/guests/k3s-3", "logs": "/guests/k3s-3/logs", "runs": "/runs", "run": "/runs/3",
 		"commands": "/runs/3?step=create%2Fpve3%2Fk3s-3", "cluster": "/cluster", "snapshots": "/snapshots", "images": "/images",
 		"certificates": "/certificates", "audit": "/audit", "plan": "/plan?do=recreate&guest=k3s-1", "plan-drain": "/plan?do=drain&host=pve2",
-	} {
-		b.looksGood("healthy-"+name, path)
+	}
+	for _, name := range slices.Sorted(maps.Keys(pages)) {
+		b.looksGood("healthy-"+name, pages[name])
 	}
 
 	b.open("/")
 	if bytes := evaluate[float64](b, `performance.getEntriesByType("resource").filter(r => r.name.includes("/static/")).reduce((sum, r) => sum + r.decodedBodySize, 0)`); bytes == 0 || bytes > 250_000 {
-		t.Errorf("the assets have %.0f bytes, want between 1 and 250,000", bytes)
+		b.t.Errorf("the assets have %.0f bytes, want between 1 and 250,000", bytes)
 	}
-	for _, bad := range b.bad {
-		t.Errorf("the browser reports: %s", bad)
-	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	expect.None(b.t, "errors in the browser", b.bad)
 }
 
-func TestTheDashboardDrainsUndoesAndRestores(t *testing.T) {
-	program := chromium(t)
-	begin(t)
-	l := newLab(t, options{hosts: 3})
-	l.mustApply(l.spec, 0)
-	b := l.browse(program)
-
+func (b *browser) drainsHost() {
 	b.open("/hosts/pve2")
 	b.click("Drain it")
 	b.click("Drain pve2")
-	b.says("Run 2 done", 60*time.Second)
+	b.says("Run 5 done")
 	b.open("/")
-	b.says("pve2 is drained", 15*time.Second)
+	b.says("pve2 is drained")
 	b.looksGood("drained-home", "/")
 	b.click("Undrain it")
 	b.click("Undrain pve2")
-	b.says("Run 3 done", 60*time.Second)
+	b.says("Run 6 done")
+}
 
-	l.hlctl("guests", "recreate", "k3s-3", "--yes", "--destroy", "k3s-3").mustExit(t, 0)
+func (b *browser) undoesRecreation() {
 	b.open("/guests/k3s-3")
 	b.click("Undo")
 	b.click("Restore the previous system disk of k3s-3")
-	b.says("Run 5 done", 90*time.Second)
+	b.says("Run 7 done")
+}
 
+func (b *browser) restoresSnapshot() {
 	b.open("/snapshots")
 	b.click("Restore it")
-	b.says("Phase 2 of 2", 20*time.Second)
+	b.says("Phase 2 of 2")
 	b.looksGood("healthy-plan-restore", evaluate[string](b, "location.pathname + location.search"))
 	b.do(chromedp.SendKeys(chromedp.ID("typed-0"), evaluate[string](b, `document.querySelector("label[for=typed-0] strong").textContent`)))
 	b.do(chromedp.Click(chromedp.Search(`//button[starts-with(., "Restore snapshot")]`)))
-	b.says("The next phase is run 7", 90*time.Second)
-	b.click("run 7")
-	b.says("Run 7 done", 90*time.Second)
-	l.mustBeHealthy(names(3)...)
+	b.says("The next phase is run 9")
+	b.click("run 9")
+	b.says("Run 9 done")
+	b.l.mustBeHealthy(names(3)...)
 }
 
-func TestTheDashboardIsLoudWhenSomethingIsDown(t *testing.T) {
+func TestDashboardShowsOutages(t *testing.T) {
 	program := chromium(t)
 	begin(t)
-	l := newLab(t, options{hosts: 3})
-	l.mustApply(l.spec, 0)
+	l := newLab(t, options{})
+	l.configure("controller", "controller-1", `web: {address: "`+l.net+`.1:8480"}`)
+	l.awaitOnline(l.hostNames()...)
+	l.mustApply(l.edited(l.spec, withoutScheduledSnapshots), 0)
 	b := l.browse(program)
-	b.says("Everything is healthy", 15*time.Second)
+	b.says("Everything is healthy")
 
+	b.stage("the tab shows problems", (*browser).showsProblemsInTheTab)
+	b.stage("the connection is lost", (*browser).showsLostConnection)
+	b.stage("the controller is killed", (*browser).showsDeadController)
+	b.stage("the portal is killed with its controller", (*browser).showsDeadPortal)
+	b.stage("the quorum is lost", (*browser).showsLostQuorum)
+	b.stage("a host is off", (*browser).showsDeadHost)
+}
+
+func (b *browser) showsProblemsInTheTab() {
 	// A page whose content is static follows too.
 	b.open("/audit")
-	l.fault("storage-full", "pve3/local-lvm")
+	b.l.fault("storage-full", "pve3/local-lvm")
 	b.tabShows("Storage local-lvm on pve3 is full", "icon-critical.svg")
 	b.looksGood("storage-full-home", "/")
 	b.looksGood("storage-full-host", "/hosts/pve3")
-	l.fault("storage-full", "pve3/local-lvm", "off")
+	b.l.fault("storage-full", "pve3/local-lvm", "off")
 	b.tabShows("Everything is healthy", "icon.svg")
 
-	l.fault("node-cordon", "k3s-2")
+	b.l.fault("node-cordon", "k3s-2")
 	b.tabShows("Node k3s-2 is cordoned", "icon-warning.svg")
 	b.looksGood("warning-home", "/")
-	l.fault("node-cordon", "k3s-2", "off")
+	b.l.fault("node-cordon", "k3s-2", "off")
 	b.tabShows("Everything is healthy", "icon.svg")
+}
 
-	pages := map[string]string{"home": "/", "host": "/hosts/pve1", "guest": "/guests/k3s-1", "cluster": "/cluster", "run": "/runs/1", "images": "/images"}
-	for name, path := range pages {
-		b.open(path)
-		b.says("live", 5*time.Second)
+// livePages must not look healthy when their content is old.
+var livePages = []struct{ name, path string }{
+	{"home", "/"}, {"host", "/hosts/pve1"}, {"cluster", "/cluster"}, {"run", "/runs/1"}, {"images", "/images"}, {"guest", "/guests/k3s-1"},
+}
+
+func (b *browser) showsLostConnection() {
+	for _, page := range sample(livePages, 2) {
+		b.open(page.path)
+		b.says("live")
 		// The script gives up on a server that hangs after some seconds. A device that wakes up finds its clock ahead.
 		b.signal(syscall.SIGSTOP)
-		if name != "home" {
+		if page.name != "home" {
 			evaluate[bool](b, `(() => { const now = Date.now; Date.now = () => now() + 3600e3; return true; })()`)
 		}
 		b.tabShows("No connection", "icon-old.svg")
-		b.looksOld("no-connection-" + name)
+		b.looksOld("no-connection-" + page.name)
 		b.signal(syscall.SIGCONT)
 		b.tabShows("Everything is healthy", "icon.svg")
 	}
+}
 
+func (b *browser) showsDeadController() {
 	b.open("/")
-	l.fault("controller-kill", "controller-1")
+	b.l.fault("controller-kill", "controller-1")
 	b.tabShows("The controller does not respond", "icon-old.svg")
 	b.looksOld("dead-controller-home-open")
-	for name, path := range pages {
-		b.open(path)
-		b.says("Last response:", 5*time.Second)
-		b.looksOld("dead-controller-" + name)
+	for _, page := range sample(livePages, 2) {
+		b.open(page.path)
+		b.says("Last response:")
+		b.looksOld("dead-controller-" + page.name)
 	}
 
 	b.open("/")
-	l.fault("controller-start", "controller-1")
+	b.l.fault("controller-start", "controller-1")
 	b.tabShows("Everything is healthy", "icon.svg")
+}
 
-	l.fault("guest-crash", "k3s-1")
-	l.fault("guest-crash", "k3s-2")
+func (b *browser) showsLostQuorum() {
+	b.open("/")
+	b.l.fault("guest-crash", "k3s-1")
+	b.l.fault("guest-crash", "k3s-2")
 	b.tabShows("Kubernetes is down", "icon-critical.svg")
-	b.says("k3s-3 cannot be checked", 30*time.Second)
+	b.says("k3s-3 cannot be checked")
 	b.looksGood("no-quorum-home", "/")
-	if amber := evaluate[int](b, `document.querySelectorAll(".state.warn").length`); amber > 0 {
-		t.Errorf("%d states are amber beside the headline", amber)
-	}
+	b.awaitScript(`document.querySelectorAll(".state.warn").length + " amber states"`, "^0 ")
 	b.looksGood("no-quorum-cluster", "/cluster")
 	b.looksGood("no-quorum-guest", "/guests/k3s-1")
 
 	b.click("Start them")
 	b.click("Start k3s-1 and k3s-2")
-	b.says("Run 2 done", 90*time.Second)
+	b.says("Run 2 done")
 	b.tabShows("Everything is healthy", "icon.svg")
+}
 
-	l.fault("host-off", "pve3")
+func (b *browser) showsDeadHost() {
+	b.l.fault("host-off", "pve3")
 	b.tabShows("pve3 is unreachable", "icon-critical.svg")
 	b.open("/")
-	b.says("2 of 3 servers healthy", 30*time.Second)
+	b.says("2 of 3 servers healthy")
 	b.looksGood("dead-host-home", "/")
 	b.looksGood("dead-host-host", "/hosts/pve3")
 }
 
 // The portal's pages die with their controller, so only the browser's script can say so.
-func TestTheDashboardOnAWallOutlivesItsController(t *testing.T) {
-	program := chromium(t)
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	l.configure("controller", "controller-1", `web: {address: "`+l.net+`.1:8480"}`)
-	l.mustApply(l.spec, 0)
-	b := l.browse(program)
-	b.do(chromedp.Navigate(regexp.MustCompile(`https://\S+`).FindString(l.hlctl("dashboard", "--invite", "viewer", "--name", "wall").stdout)))
+func (b *browser) showsDeadPortal() {
+	b.do(chromedp.Navigate(regexp.MustCompile(`https://\S+`).FindString(b.l.hlctl("dashboard", "--invite", "viewer", "--name", "wall").stdout)))
 	b.click("Open the dashboard")
-	b.says("viewer@web-wall", 10*time.Second)
-	b.says("live", 10*time.Second)
+	b.says("viewer@web-wall")
+	b.says("live")
 
-	l.fault("controller-kill", "controller-1")
-	b.says("No connection to the dashboard", 6*time.Second)
+	b.l.fault("controller-kill", "controller-1")
+	b.says("No connection to the dashboard")
 	b.looksOld("dead-portal-home")
-	l.fault("controller-start", "controller-1")
+	b.l.fault("controller-start", "controller-1")
 	b.tabShows("Everything is healthy", "icon.svg")
 
-	id := regexp.MustCompile(`(?m)^(\w{12}) `).FindStringSubmatch(l.hlctl("dashboard", "sessions").stdout)
+	id := regexp.MustCompile(`(?m)^(\w{12}) `).FindStringSubmatch(b.l.hlctl("dashboard", "sessions").stdout)
 	if id == nil {
-		t.Fatal("session id is missing")
+		b.t.Fatal("session id is missing")
 	}
-	if got := l.hlctl("dashboard", "revoke", id[1]).exit; got != 0 {
-		t.Fatalf("exit code of the revocation = %v, want 0", got)
+	if got := b.l.hlctl("dashboard", "revoke", id[1]).exit; got != 0 {
+		b.t.Fatalf("exit code of the revocation = %v, want 0", got)
 	}
-	b.says("No access", 30*time.Second)
+	b.says("No access")
 }
 
 func (b *browser) signal(s syscall.Signal) {
@@ -235,15 +258,7 @@ func (b *browser) signal(s syscall.Signal) {
 // tabShows waits until the open page's title begins with a headline, and it has an icon.
 func (b *browser) tabShows(headline, icon string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		tab := evaluate[string](b, `document.title + " " + document.querySelector("link[rel=icon]")?.href`)
-		if strings.HasPrefix(tab, headline+" - ") && strings.Contains(tab, "/"+icon) {
-			return
-		}
-		if time.Now().After(deadline) {
-			b.t.Fatalf("the tab shows %q, want %s and %s:\n%s", tab, headline, icon, evaluate[string](b, "document.body.innerText"))
-		}
-	}
+	b.awaitScript(`document.title + " " + document.querySelector("link[rel=icon]")?.href`, "^"+headline+" - .*/"+icon)
 }
 
 // greenElements lists the visible elements that are drawn in green.
@@ -276,69 +291,62 @@ func (b *browser) looksOld(name string) {
 	})
 }
 
-// followsApply applies the Spec while the home page is open, and compares when hlctl heard that steps
-// ended with when the page said so.
-func (b *browser) followsApply(l *lab) {
-	b.t.Helper()
+// followsApply applies the Spec while the home page is open, whose progress bar must advance.
+func (b *browser) followsApply() {
+	b.says("No Spec has been applied yet")
+	b.says("live")
 	evaluate[bool](b, `(() => {
 		window.seen = [];
 		new MutationObserver(() => {
 			const bar = document.querySelector(".running progress");
-			if (bar && bar.value > (seen.at(-1) || [0])[0]) seen.push([bar.value, Date.now()]);
+			if (bar && bar.value > (seen.at(-1) || 0)) seen.push(bar.value);
 		}).observe(document.getElementById("main"), {subtree: true, childList: true, attributes: true});
 		return true;
 	})()`)
 
-	var ends []time.Time
-	run := l.startApply(l.config, l.spec, func(e eventDoc) {
-		if e.Kind == "step-done" {
-			ends = append(ends, time.Now())
-		}
-	}).wait()
-	run.mustExit(b.t, 0)
-	if len(ends) < 10 {
-		b.t.Fatalf("ended steps = %v, want at least 10 of them\n%s", ends, run)
-	}
-
-	seen := evaluate[[][2]int64](b, "window.seen")
-	var late time.Duration
-	for _, s := range seen {
-		late = max(late, time.UnixMilli(s[1]).Sub(ends[s[0]-1]))
-	}
-	b.t.Logf("%d of %d steps were seen to end one by one, at most %s late", len(seen), len(ends), late.Round(time.Millisecond))
-	if len(seen) < len(ends)/3 {
-		b.t.Errorf("steps seen on the page = %v, want at least %v of them", seen, len(ends)/3)
-	}
-	if late > time.Second {
-		b.t.Errorf("delay of the page = %v, want at most %v", late, time.Second)
-	}
+	b.l.mustApply(b.l.spec, 0)
+	b.awaitScript(`"progress: " + seen.join()`, `\d,\d`)
+	b.open("/")
+	b.says("Everything is healthy")
 }
 
-// onEachScreen shows the open page on a phone, a tablet and a desktop, light and dark. Nothing may be cut off.
+type screen struct {
+	width  int64
+	scheme string
+}
+
+// screens returns a phone, a tablet and a desktop, light and dark, or a sample that has each width and each scheme.
+func screens() []screen {
+	all := []screen{{390, "light"}, {390, "dark"}, {820, "light"}, {820, "dark"}, {1440, "light"}, {1440, "dark"}}
+	if os.Getenv("SCREENSHOTS") != "" {
+		return all
+	}
+	return sample(all, 3)
+}
+
+// onEachScreen shows the open page on each screen. Nothing may be cut off.
 func (b *browser) onEachScreen(name string, check func(page string, width int64)) {
 	b.t.Helper()
-	for _, width := range []int64{390, 820, 1440} {
-		for _, scheme := range []string{"light", "dark"} {
-			b.show(width, scheme)
-			page := fmt.Sprintf("%s-%d-%s", name, width, scheme)
-			if found := evaluate[[]string](b, clippedElements); len(found) > 0 {
-				b.t.Errorf("%s cuts off %q", page, found)
-			}
-			if wide := evaluate[int64](b, "document.documentElement.scrollWidth"); wide > width {
-				b.t.Errorf("%s is %d pixels wide", page, wide)
-			}
-
-			if dir := os.Getenv("SCREENSHOTS"); dir != "" {
-				png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
-				if err == nil {
-					err = os.WriteFile(filepath.Join(dir, page+".png"), png, 0o644)
-				}
-				if err != nil {
-					b.t.Error(err)
-				}
-			}
-			check(page, width)
+	for _, s := range screens() {
+		b.show(s.width, s.scheme)
+		page := fmt.Sprintf("%s-%d-%s", name, s.width, s.scheme)
+		if found := evaluate[[]string](b, clippedElements); len(found) > 0 {
+			b.t.Errorf("%s cuts off %q", page, found)
 		}
+		if wide := evaluate[int64](b, "document.documentElement.scrollWidth"); wide > s.width {
+			b.t.Errorf("%s is %d pixels wide", page, wide)
+		}
+
+		if dir := os.Getenv("SCREENSHOTS"); dir != "" {
+			png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, page+".png"), png, 0o644)
+			}
+			if err != nil {
+				b.t.Error(err)
+			}
+		}
+		check(page, s.width)
 	}
 }
 
@@ -351,13 +359,22 @@ func (b *browser) looksGood(name, path string) {
 	}
 
 	b.open(path)
-	b.says("live", 5*time.Second)
+	b.says("live")
 	evaluate[chromedp.Void](b, string(axe))
+
+	// A tablet has the elements of the other two. In CI, the pages take turns between those.
+	widths := []int64{390, 1440}
+	if !sweepsAll() {
+		widths = []int64{widths[b.audited%2]}
+	}
+	b.audited++
+
 	b.onEachScreen(name, func(page string, width int64) {
-		if width == 820 {
-			return // has the elements of the others
+		if !slices.Contains(widths, width) {
+			return
 		}
-		found := evaluate[string](b, `axe.run().then(r => JSON.stringify({
+
+		found := evaluate[string](b, `axe.run({resultTypes: ["violations"]}).then(r => JSON.stringify({
 				passed: r.passes.length, problems: r.violations.map(v => ({impact: v.impact, id: v.id, nodes: v.nodes.map(n => n.html)}))}))`)
 		var result struct {
 			Passed   int

@@ -5,19 +5,15 @@ package e2e
 import (
 	"os"
 	"strings"
-	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestNoDryRunChangesAnything(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 3})
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
+func dryRunsChangeNothing(l *lab) {
+	t := l.t
 	l.mustDo(0, "k3s", "snapshot", "--name", "before")
 	l.publishUpdates("plain,kernel", "pve1", "k3s-2")
-	larger := l.edited(spec, func(d doc) { at(d, "defaults")["memory"] = "5GiB" })
+	larger := l.edited(l.spec, func(d doc) { at(d, "defaults")["memory"] = "5GiB" })
 
 	stored := func() (all []string) {
 		for _, line := range []string{"runs -o json", "spec", "k3s snapshot ls -o json"} {
@@ -61,5 +57,5 @@ func TestNoDryRunChangesAnything(t *testing.T) {
 		}
 	}
 	l.mustHaveBooted(boots())
-	l.mustChangeNothing(spec)
+	l.mustChangeNothing(l.spec)
 }

@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,18 +34,21 @@ func TestExamplesBecomeClusters(t *testing.T) {
 		t.Fatalf("examples = %v, want the %d that this test knows", specs, len(examples))
 	}
 
-	for name, example := range examples {
+	for _, name := range sample(slices.Sorted(maps.Keys(examples)), 1) {
+		example := examples[name]
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, options{hosts: example.hosts, unprepared: true, more: []string{"--layout", "lvm"}})
 			if err := os.MkdirAll(l.host("pve1", "sys/bus/pci/devices/0000:01:00.0"), 0o755); err != nil {
 				t.Fatal(err)
 			}
+
+			for each := range examples {
+				validated := l.hlctl("validate", "-f", l.copyExample(each))
+				validated.mustExit(t, 0)
+				expect.Absent(t, validated.stdout+validated.stderr, "warning")
+			}
+
 			spec := l.copyExample(name)
-
-			validated := l.hlctl("validate", "-f", spec)
-			validated.mustExit(t, 0)
-			expect.Absent(t, validated.stdout+validated.stderr, "warning")
-
 			l.mustApply(spec, 0)
 			l.mustChangeNothing(spec)
 

@@ -23,16 +23,15 @@ import (
 
 // The main job as the README tells it, with five hosts, and what
 // people ask of the cluster then.
-func TestOneFileInAClusterOutAndTheSecondRunDoesNothing(t *testing.T) {
+func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 5})
+	l.spec = l.edited(l.spec, withoutScheduledSnapshots)
 	apiPortIsWatched(l)
 
 	before := len(l.calls())
 	p, exit := l.plan(l.spec)
-	if exit != 2 {
-		t.Errorf("exit code = %v, want 2", exit)
-	}
+	expect.Equal(t, "exit code", exit, 2)
 	if len(p.Steps) == 0 {
 		t.Error("the plan has no steps, want at least one")
 	}
@@ -49,27 +48,32 @@ func TestOneFileInAClusterOutAndTheSecondRunDoesNothing(t *testing.T) {
 	l.mustBeHealthy(names(5)...)
 	l.mustBeClean("k3s-1", "k3s-2", "k3s-3")
 
-	t.Run("the second apply calls nothing", func(t *testing.T) {
-		l.in(t).mustChangeNothing(l.spec)
-		if _, exit := l.in(t).plan(l.spec); exit != 0 {
-			t.Errorf("plan of a finished fleet: exit %d", exit)
+	l.stage("the second apply calls nothing", func(l *lab) {
+		l.mustChangeNothing(l.spec)
+		if _, exit := l.plan(l.spec); exit != 0 {
+			l.t.Errorf("plan of a finished fleet: exit %d", exit)
 		}
 	})
-	t.Run("mutatingCalls is what calls.jsonl holds", func(t *testing.T) { mutatingCallsAgree(l.in(t), a) })
-	t.Run("the join token is in no log, argument, environment or file", func(t *testing.T) { tokenIsNowhere(l.in(t), lines, a) })
-	t.Run("one create makes a guest", func(t *testing.T) { oneCreateEach(l.in(t)) })
-	t.Run("the members are known", func(t *testing.T) { membersAreKnown(l.in(t)) })
-	t.Run("exec keeps arguments and exit codes", func(t *testing.T) { execIsFaithful(l.in(t)) })
-	t.Run("logs of guests and of k3s", func(t *testing.T) { logsAreShown(l.in(t)) })
-	t.Run("kubeconfig is for the outside", func(t *testing.T) { kubeconfigWorks(l.in(t)) })
-	t.Run("runs are remembered", func(t *testing.T) { runsAreRemembered(l.in(t)) })
-	t.Run("the real ssh logs in", func(t *testing.T) { realSSHLogsIn(l.in(t)) })
-	t.Run("the example Spec validates", func(t *testing.T) { exampleValidates(l.in(t)) })
+	l.stage("mutatingCalls is what calls.jsonl holds", func(l *lab) { mutatingCallsAgree(l, a) })
+	l.stage("the join token is in no log, argument, environment or file", func(l *lab) { tokenIsNowhere(l, lines, a) })
+	l.stage("one create makes a guest", oneCreateEach)
+	l.stage("the members are known", membersAreKnown)
+	l.stage("exec keeps arguments and exit codes", execIsFaithful)
+	l.stage("logs of guests and of k3s", logsAreShown)
+	l.stage("kubeconfig is for the outside", kubeconfigWorks)
+	l.stage("runs are remembered", runsAreRemembered)
+	l.stage("the real ssh logs in", realSSHLogsIn)
+	l.stage("the example Spec validates", exampleValidates)
+	l.stage("dry runs change nothing", dryRunsChangeNothing)
 
 	// The tests above break nothing. Add such a test there, and not with a lab of its own.
-	t.Run("a stopped guest is recreated", func(t *testing.T) { stoppedGuestIsMadeAnew(l.in(t)) })
-	t.Run("the real kubectl works", func(t *testing.T) { realKubectlWorks(l.in(t)) })
+	l.stage("a stopped guest is recreated", stoppedWorkerIsRecreated)
+	l.stage("an added host gets its guest", addedHostGetsItsGuest)
+	l.stage("the real kubectl works", realKubectlWorks)
 }
+
+// withoutScheduledSnapshots is for tests that count runs.
+func withoutScheduledSnapshots(d doc) { at(d, "k3s")["snapshots"] = doc{"every": 0} }
 
 // mutatingCallsAgree compares what the agents counted with what the simulated
 // programs wrote down, and with the files that were made.
@@ -106,12 +110,8 @@ func mutatingCallsAgree(l *lab, a applied) {
 		if err != nil {
 			l.t.Fatal(err)
 		}
-		if counted[program] != len(files) {
-			l.t.Errorf("counted writes = %v, want %v", counted[program], len(files))
-		}
-		if len(files) != 5 {
-			l.t.Errorf("files = %v, want 5 of them", files)
-		}
+		expect.Equal(l.t, "counted writes", counted[program], len(files))
+		expect.Equal(l.t, "files", len(files), 5)
 	}
 
 	// Each guest takes its configuration, the binary, the script and the run of
@@ -188,12 +188,8 @@ func execIsFaithful(l *lab) {
 	for _, code := range []int{0, 1, 7, 100} {
 		r := l.hlctl("exec", "k3s-1", "--", "sh", "-c", fmt.Sprintf("echo out; echo err >&2; exit %d", code))
 		r.wantExit(l.t, code)
-		if r.stdout != "out\n" {
-			l.t.Errorf("stdout = %q, want %q", r.stdout, "out\n")
-		}
-		if r.stderr != "err\n" {
-			l.t.Errorf("stderr = %q, want %q", r.stderr, "err\n")
-		}
+		expect.Equal(l.t, "stdout", r.stdout, "out\n")
+		expect.Equal(l.t, "stderr", r.stderr, "err\n")
 	}
 
 	if r := l.hlctl("exec", "k3s-1", "--", "no-such-command"); r.exit != 127 {
@@ -263,7 +259,7 @@ func kubeconfigWorks(l *lab) {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(plain(config.Clusters[0].Cluster.CA))
-	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
+	client := &http.Client{Timeout: hangLimit, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
 	}}
 	defer client.CloseIdleConnections()
@@ -277,9 +273,7 @@ func kubeconfigWorks(l *lab) {
 	if err != nil {
 		l.t.Fatalf("io.ReadAll: %v", err)
 	}
-	if resp.StatusCode != http.StatusOK {
-		l.t.Errorf("resp.StatusCode = %v, want %v", resp.StatusCode, http.StatusOK)
-	}
+	expect.Equal(l.t, "resp.StatusCode", resp.StatusCode, http.StatusOK)
 	expect.Contains(l.t, string(body), "k3s-5")
 }
 
@@ -330,30 +324,24 @@ func runsAreRemembered(l *lab) {
 	if runs[1].Summary.MutatingCalls == 0 {
 		l.t.Error("runs[1].Summary.MutatingCalls = 0, want at least 1")
 	}
-	if runs[0].Summary.MutatingCalls != 0 {
-		l.t.Errorf("runs[0].Summary.MutatingCalls = %v, want 0", runs[0].Summary.MutatingCalls)
-	}
+	expect.Equal(l.t, "runs[0].Summary.MutatingCalls", runs[0].Summary.MutatingCalls, 0)
 
 	r := l.hlctl("runs", "show", fmt.Sprint(runs[1].Run))
 	r.wantExit(l.t, 0)
 	r.wantStdout(l.t, "qm create 203")
 }
 
-func stoppedGuestIsMadeAnew(l *lab) {
+func stoppedWorkerIsRecreated(l *lab) {
 	before := l.portrait("k3s-5")
 	l.fault("guest-stop", "k3s-5")
 	g := l.guests()["k3s-5"]
 	if g.Power == nil {
 		l.t.Fatal("Power is missing")
 	}
-	if *g.Power != "stopped" {
-		l.t.Errorf("Power = %q, want stopped", *g.Power)
-	}
+	expect.Equal(l.t, "Power", *g.Power, "stopped")
 
 	p, exit := l.plan(l.spec)
-	if exit != 2 {
-		l.t.Errorf("exit code = %v, want 2", exit)
-	}
+	expect.Equal(l.t, "exit code", exit, 2)
 	if !slices.ContainsFunc(p.Steps, func(s stepDoc) bool { return s.ID == "destroy/pve5/k3s-5" }) {
 		l.t.Errorf("plan = %+v, want it to destroy k3s-5", p)
 	}
@@ -368,4 +356,41 @@ func stoppedGuestIsMadeAnew(l *lab) {
 	l.mustBeHealthy(names(5)...)
 	before.mustBeMadeAnew(l, "k3s-5", false)
 	l.mustChangeNothing(l.spec)
+}
+
+func addedHostGetsItsGuest(l *lab) {
+	t := l.t
+	before := map[string]string{}
+	for _, c := range l.confs() {
+		before[c.name] = c.text
+	}
+
+	first := l.read("homelab.yaml")
+	l.up("--hosts", "6")
+	if l.read("homelab.yaml") != first {
+		t.Error("the first Spec was changed")
+	}
+	l.awaitState("pve6", "online")
+
+	calls := len(l.calls())
+	a := l.mustApply(l.path("homelab-6.yaml"), 0)
+	for _, s := range a.steps() {
+		if !strings.Contains(s, "/pve6/") {
+			t.Errorf("step %s was carried out", s)
+		}
+	}
+	for _, c := range l.calls()[calls:] {
+		if c.Host != "pve6" {
+			t.Errorf("%s was called: %q", c.Host, c.Argv)
+		}
+	}
+	for _, c := range l.confs() {
+		if old, ok := before[c.name]; ok && old != c.text {
+			t.Errorf("%s was changed", c.name)
+		}
+	}
+
+	l.mustBeHealthy(names(6)...)
+	l.mustBeClean(names(3)...)
+	l.mustChangeNothing(l.path("homelab-6.yaml"))
 }

@@ -14,7 +14,7 @@ type standIn struct {
 func (g *guideReader) standIns() []standIn {
 	l := g.l
 	nothing := func() {}
-	const overSSH = "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"
+	const overSSH = "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"
 	return []standIn{
 		{"make ", "test.TestDistMakeInstallAndUninstall", nothing},
 		{"hlctl hosts add root@192.0.2.11", overSSH, func() { // the lab's fleet replaces the one of init
@@ -27,10 +27,10 @@ func (g *guideReader) standIns() []standIn {
 		}},
 		{"hlctl hosts upgrade", overSSH, nothing},
 		{"hlctl hosts remove pve", overSSH, nothing},
-		{"ssh root@192.0.2.11 'mkdir -p /mnt/pve/nas/homelab && touch /mnt/pve/nas/homelab/.homelab-backups'", "TestTheFleetBacksItselfUp", func() {
+		{"ssh root@192.0.2.11 'mkdir -p /mnt/pve/nas/homelab && touch /mnt/pve/nas/homelab/.homelab-backups'", "TestBackupsAreCopiedVerifiedAndRestored", func() {
 			g.must("mkdir -p ../nas/homelab && touch ../nas/homelab/.homelab-backups")
 		}},
-		{"hlctl recover root@192.0.2.12", "TestALostControllerIsReplacedFromTheSavedKeys", func() {
+		{"hlctl recover root@192.0.2.12", "TestRecoverReplacesALostController", func() {
 			g.typeAndSee("hlctl recover root@"+l.net+".201 --hosts "+l.net+".2 --no-ssh", "with the backup of")
 			l.fault("controller-start", "controller-1", g.dir+"/.config/homelab/controller-controller-1")
 			g.await("hlctl hosts", func(out string) bool { return strings.Count(out, "online") == 3 })

@@ -8,14 +8,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -72,10 +71,8 @@ type guideReader struct {
 
 // A reader begins with one host and no keys, writes each file of the guide, and types each command. The output that the guide
 // shows must appear.
-func TestTheGuideWorksFromItsFirstPageToItsLast(t *testing.T) {
-	if _, err := exec.LookPath("kubectl"); err != nil {
-		lacks(t, "kubectl")
-	}
+func TestGuideWorksFromFirstPageToLast(t *testing.T) {
+	needsProgram(t, "kubectl")
 
 	begin(t)
 	g := newGuideReader(newLab(t, options{hosts: 1, unprepared: true, more: []string{"--layout", "lvm"}}))
@@ -214,10 +211,8 @@ func (g *guideReader) runWorkflow(text string) {
 	g.typeAndSee("hlctl plan -f homelab.yaml", "nothing to do")
 }
 
-func TestActionlintAcceptsTheGuidesWorkflow(t *testing.T) {
-	if _, err := exec.LookPath("actionlint"); err != nil {
-		lacks(t, "actionlint")
-	}
+func TestGuideWorkflowPassesActionlint(t *testing.T) {
+	needsProgram(t, "actionlint")
 	cmd := exec.CommandContext(t.Context(), "actionlint", "-")
 	cmd.Stdin = strings.NewReader(guideFile(t, workflowFile))
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -225,13 +220,9 @@ func TestActionlintAcceptsTheGuidesWorkflow(t *testing.T) {
 	}
 }
 
-// The lab has no Deployments, Services or Ingresses.
-func TestARealAPIServerTakesTheGuidesApplication(t *testing.T) {
-	begin(t)
-	api := startAPIServer(t)
-	create := "printf %s " + sh.Quote(guideFile(t, "hello.yaml")) + " | k3s kubectl apply --validate=strict -o name -f -"
-	(&lab{t: t}).eventually("it has the three objects", func() (bool, string) {
-		r := api.run(create, "")
-		return slices.Equal(strings.Fields(r.stdout), []string{"deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello"}), r.String()
-	})
+// acceptsTheGuidesApplication needs a real API server, because the lab has no Ingresses.
+func (a *apiServer) acceptsTheGuidesApplication(t *testing.T) {
+	r := a.run("k3s kubectl apply --validate=strict -o name -f -", guideFile(t, "hello.yaml"))
+	r.mustExit(t, 0)
+	expect.DeepEqual(t, "objects", strings.Fields(r.stdout), []string{"deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello"})
 }

@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -17,32 +15,13 @@ import (
 )
 
 // added is what hlctl hosts add -o json prints.
-type added []struct {
-	Name, Result, Error string
-	Warnings            []string
-	Seconds             float64
-	Steps               []struct {
-		Step    string
-		Changed bool
-		Text    string
-		Seconds float64
-	}
-}
+type added []struct{ Name, Result, Error string }
 
-// pack makes the package of a version, and gives the flags by which hlctl hosts trusts it.
-// agent is what takes the place of hl-agent, if anything does.
-func (s *site) pack(version string, agent ...string) []string {
+// pack returns the flags with which hlctl hosts finds and trusts the package of a version.
+func (s *site) pack(version string) []string {
 	s.t.Helper()
-	dir := s.path("packages-" + version)
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		s.t.Fatal(err)
-	}
-	data, err := os.ReadFile(buildPackage(s.t, dir, version, agent...))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	sum := sha256.Sum256(data)
-	return []string{"--from", dir, "--checksum", hex.EncodeToString(sum[:])}
+	p := packageOf(s.t, version)
+	return []string{"--from", filepath.Dir(p.file), "--checksum", p.sha256}
 }
 
 // add is hlctl hosts add of one machine, which must succeed.
@@ -65,9 +44,23 @@ func (s *site) add(m *machine, flags ...string) added {
 
 // Three empty hosts, one file and one command each: agents and a controller under systemd,
 // then a cluster of three servers, while daemons are killed and a host reboots.
-func TestThreeEmptyHostsBecomeACluster(t *testing.T) {
+func TestHostsAreAddedAndRecovered(t *testing.T) {
 	begin(t)
 	s := newSite(t, 3)
+
+	s.stage("empty hosts are added", (*site).addsHosts)
+	s.stage("a cluster is created despite kills and a reboot", (*site).createsCluster)
+	s.stage("a host returns from a power cut by itself", (*site).survivesPowerCut)
+	s.stage("a lost controller and a lost agent are replaced", (*site).recovers)
+}
+
+func (s *site) stage(name string, test func(*site)) {
+	s.t.Helper()
+	s.lab.stage(name, func(l *lab) { test(s.in(l.t)) })
+}
+
+func (s *site) addsHosts() {
+	t := s.t
 	pack := s.pack("1.0")
 	first := s.machines[0]
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--out", s.path("home", "homelab.yaml"))
@@ -94,13 +87,13 @@ func TestThreeEmptyHostsBecomeACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.report(s.add(first, append(pack, "--host-key", strings.Fields(string(print))[1])...))
+	s.add(first, append(pack, "--host-key", strings.Fields(string(print))[1])...)
 	if err := os.WriteFile(known, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	for _, m := range s.machines[1:] {
-		s.report(s.add(m, pack...))
+		s.add(m, pack...)
 	}
 
 	for _, m := range s.machines {
@@ -113,7 +106,11 @@ func TestThreeEmptyHostsBecomeACluster(t *testing.T) {
 		}
 	}
 	first.mustHave("hl-controller", "ActiveState=active", "UnitFileState=enabled", "NRestarts=0")
+}
 
+func (s *site) createsCluster() {
+	t := s.t
+	first := s.machines[0]
 	s.convergesAgainst(map[string]trouble{
 		"create/pve2/k3s-2": {"the agent is killed", func() (string, bool) { return s.machines[1].try("systemctl kill -s KILL hl-agent") }},
 		"boot/pve3/k3s-3":   {"the host reboots", func() (string, bool) { return s.machines[2].try("systemctl reboot") }},
@@ -128,26 +125,47 @@ func TestThreeEmptyHostsBecomeACluster(t *testing.T) {
 	if servers := s.members(); len(servers) != 3 {
 		t.Errorf("members: %+v", servers)
 	}
+}
 
-	t.Run("a host whose power is cut comes back by itself", func(t *testing.T) {
-		m := s.machines[2].in(t)
-		m.powerOff()
-		m.s.awaitState(m.name, "silent")
-		m.powerOn()
-		m.awaitUp()
-		m.awaitOnline()
-		m.s.eventually("k3s-3 to be healthy", func() (bool, string) {
-			g := m.s.guests()["k3s-3"]
-			return g.Health == "healthy", g.Reason
-		})
-		m.s.mustChangeNothing(m.s.spec)
-	})
+func (s *site) survivesPowerCut() {
+	m := s.machines[2]
+	m.powerOff()
+	s.awaitState(m.name, "silent")
 
-	for _, part := range fleetLife {
-		if !t.Run(part.name, func(t *testing.T) { part.test(s.in(t)) }) {
-			t.FailNow() // each needs what those before have left
-		}
+	m.powerOn()
+	m.awaitUp()
+	m.awaitOnline()
+	s.mustBeHealthy(names(3)...)
+	s.mustChangeNothing(s.spec)
+}
+
+// recovers purges the package on two hosts, and later damages the controller's store.
+func (s *site) recovers() {
+	t := s.t
+	pack := s.pack("1.0")
+	first := s.machines[0]
+	s.mustHlctl("backup", "create")
+	recoverFirst := []string{"recover", "root@" + first.address, "--hosts", s.machines[1].address, "--yes", "--package", pack[1], "--checksum", pack[3]}
+
+	first.root("dpkg --purge homelab")
+	s.mustSay(s.hlctl(recoverFirst...), 0, "with the backup of", "a new host agent on pve1", "The controller c1 is running")
+	s.awaitOnline(pves(3)...)
+	s.eventually("the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
+	s.mustBeHealthy(names(3)...)
+
+	s.machines[1].root("dpkg --purge homelab")
+	s.add(s.machines[1], append(pack, "--replace")...)
+	s.awaitOnline(pves(3)...)
+	s.settles(s.spec, names(3)...)
+
+	first.root("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
+	if said := first.journal("hl-controller"); !strings.Contains(said, "hlctl recover root@"+first.address) {
+		t.Errorf("the journal has no way out:\n%s", said)
 	}
+	s.mustSay(s.hlctl(recoverFirst...), 0, "the old controller's keys and store were moved to")
+	first.mustHave("hl-controller", "ActiveState=active", "UnitFileState=enabled")
+	s.awaitOnline(pves(3)...)
+	s.mustChangeNothing(s.spec)
 }
 
 // trouble is what is done to a host.
@@ -171,7 +189,7 @@ func (s *site) convergesAgainst(troubles map[string]trouble) {
 
 	began := time.Now()
 	for done := false; !done; {
-		if time.Since(began) > 3*time.Minute {
+		if time.Since(began) > 3*hangLimit {
 			s.t.Fatalf("it does not converge\n%s", strings.Join(story, "\n"))
 		}
 		a := s.startApply(s.config, s.spec, func(e eventDoc) {
@@ -199,16 +217,6 @@ func (s *site) convergesAgainst(troubles map[string]trouble) {
 		s.t.Errorf("step %s never began, so it was not seen what happens when %s", step, trouble.what)
 	}
 	s.t.Logf("it is there after %.1f s\n%s", time.Since(began).Seconds(), strings.Join(story, "\n"))
-}
-
-// report says how long the parts of hosts add took.
-func (s *site) report(docs added) {
-	s.t.Helper()
-	var steps []string
-	for _, step := range docs[0].Steps {
-		steps = append(steps, fmt.Sprintf("%s %.1f s", step.Step, step.Seconds))
-	}
-	s.t.Logf("%s %s after %.1f s: %s", docs[0].Name, docs[0].Result, docs[0].Seconds, strings.Join(steps, ", "))
 }
 
 // beside runs a command on the machine's files, whether or not it can be logged in.

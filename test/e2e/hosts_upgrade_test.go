@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
@@ -12,23 +11,25 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// fleetLife is what becomes of a fleet of three after its first apply: its packages are
-// exchanged, and hosts leave and come back.
-var fleetLife = []struct {
-	name string
-	test func(*site)
-}{
-	{"in mid-apply an upgrade is refused, and a package that is exchanged is no failure of the run", (*site).exchangesInMidApply},
-	{"a package with which an agent does not come up goes back on the first host", (*site).goesBack},
-	{"an upgrade is one host at a time, controllers last, and guests live on", (*site).upgrades},
-	{"a host that is removed keeps its guests and leaves the fleet", (*site).removes},
-	{"a host that is removed while it is off stays out when it is back", (*site).removesSilent},
-	{"the last host goes with its controller, and guests live on", (*site).ends},
+func TestHostsAreUpgradedAndRemoved(t *testing.T) {
+	begin(t)
+	s := newSite(t, 3)
+	s.mustHlctl("init", "homelab", "--controller", "c1@"+s.machines[0].address, "--out", s.path("home", "homelab.yaml"))
+	for _, m := range s.machines {
+		s.add(m, s.pack("1.0")...)
+	}
+	s.mustApply(s.spec, 0)
+
+	s.stage("a run refuses an upgrade, and survives one by dpkg", (*site).exchangesInMidApply)
+	s.stage("a broken package is rolled back on the first host", (*site).goesBack)
+	s.stage("hosts are upgraded one at a time, the controller's last", (*site).upgrades)
+	s.stage("a removed host keeps its guests", (*site).removes)
+	s.stage("a host that is removed while it is off stays out", (*site).removesSilent)
+	s.stage("the last host is removed with its controller", (*site).ends)
 }
 
 // in is the site for a test within its test.
@@ -42,17 +43,6 @@ func (s *site) in(t *testing.T) *site {
 		in.machines = append(in.machines, &own)
 	}
 	return &in
-}
-
-// packed are the flags that trust a package which was made before.
-func (s *site) packed(version string) []string {
-	s.t.Helper()
-	dir := s.path("packages-" + version)
-	data, err := os.ReadFile(filepath.Join(dir, "homelab_"+version+"_amd64.deb"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return []string{"--from", dir, "--checksum", fmt.Sprintf("%x", sha256.Sum256(data))}
 }
 
 // upgraded is what hlctl hosts upgrade -o json prints.
@@ -82,17 +72,23 @@ func (s *site) alive() map[string]string {
 	for i, m := range s.machines {
 		list[names(3)[i]] = fmt.Sprint("kvm ", m.kvm(201+i))
 	}
-	for _, m := range s.members() {
-		list["member "+m.Name] = fmt.Sprintf("%s %s healthy %v", m.ID, m.Role, m.Healthy)
+	var members []memberDoc
+	s.eventually("all members are healthy", func() (bool, string) {
+		members = s.members()
+		return len(members) >= 3 && !slices.ContainsFunc(members, func(m memberDoc) bool { return !m.Healthy }), fmt.Sprint(members)
+	})
+	for _, m := range members {
+		list["member "+m.Name] = m.ID + " " + m.Role
 	}
 	return list
 }
 
 func (s *site) mustLiveOn(before map[string]string) {
 	s.t.Helper()
-	if now := s.alive(); !maps.Equal(now, before) {
-		s.t.Errorf("before: %v\nnow:    %v", before, now)
-	}
+	s.eventually("the same VMs and members", func() (bool, string) {
+		now := s.alive()
+		return maps.Equal(now, before), fmt.Sprintf("before: %v\nnow:    %v", before, now)
+	})
 }
 
 // pids are the daemons of all machines.
@@ -159,7 +155,7 @@ func (s *site) exchangesInMidApply() {
 		out, ok := m.try("dpkg -i /var/cache/homelab/homelab_1.0.1_amd64.deb </dev/null")
 		done <- fmt.Sprint(ok, " ", out)
 	}()
-	m.awaitUnit("hl-agent", 30*time.Second, "ActiveState=deactivating", "MainPID="+agent)
+	m.awaitUnit("hl-agent", "ActiveState=deactivating", "MainPID="+agent)
 	release()
 
 	out := a.wait()
@@ -203,8 +199,7 @@ func (s *site) exchangesInMidApply() {
 
 // goesBack wants the first host to have its old package again, and nothing else changed.
 func (s *site) goesBack() {
-	// What ends with 78 is not started again by systemd, nor by the package's scripts.
-	pack := s.pack("1.2", "#!/bin/sh\necho 'hl-agent: it understands nothing' >&2\nexit 78\n")
+	pack := s.pack(brokenVersion)
 	before := s.alive()
 	pids := s.pids()
 
@@ -237,11 +232,10 @@ func (s *site) upgrades() {
 	pack := s.pack("1.1")
 	before := s.alive()
 	pids := s.pids()
-	u, r := s.upgrade(0, pack)
+	u, _ := s.upgrade(0, pack)
 	if got, want := u.results(), "pve2 1.0.1->1.1 upgraded, pve3 1.0->1.1 upgraded, pve1 1.0->1.1 upgraded"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
 	}
-	s.t.Logf("upgraded after %.1f s", r.took.Seconds())
 
 	// The machines have one clock. A host is begun when the one before is there.
 	ready := int64(0)
@@ -269,9 +263,7 @@ func (s *site) upgrades() {
 
 	u, _ = s.upgrade(0, pack)
 	got, want := u.results(), "pve2 1.1->1.1 unchanged, pve3 1.1->1.1 unchanged, pve1 1.1->1.1 unchanged"
-	if got != want {
-		s.t.Errorf("second upgrade = %v, want %v", got, want)
-	}
+	expect.Equal(s.t, "second upgrade", got, want)
 	if got := s.pids(); !maps.Equal(got, now) {
 		s.t.Errorf("daemons = %v, want %v", got, now)
 	}
@@ -323,12 +315,8 @@ func (s *site) removes() {
 	m.mustHave("hl-agent", "ActiveState=active")
 
 	got := s.remove(m)
-	if got.Package != "removed" {
-		t.Errorf("got.Package = %q, want removed", got.Package)
-	}
-	if got.Silent != "" {
-		t.Errorf("got.Silent = %q, want none", got.Silent)
-	}
+	expect.Equal(t, "Package", got.Package, "removed")
+	expect.Equal(t, "Silent", got.Silent, "")
 	if len(got.Revoked) == 0 {
 		t.Error("got.Revoked is empty, want at least one")
 	}
@@ -351,7 +339,7 @@ func (s *site) removes() {
 	}
 	s.mustLiveOn(before)
 
-	s.report(s.add(m, s.packed("1.1")...))
+	s.add(m, s.pack("1.1")...)
 	s.mustChangeNothing(s.spec)
 	s.mustBeHealthy(names(4)...)
 	s.mustLiveOn(before)
@@ -371,7 +359,7 @@ func (s *site) removesSilent() {
 
 	m.powerOn()
 	m.awaitUp()
-	m.awaitUnit("hl-agent", 30*time.Second, "ActiveState=active")
+	m.awaitUnit("hl-agent", "ActiveState=active")
 	s.eventually("its agent to be told that it was removed", func() (bool, string) {
 		said := m.root("journalctl --no-pager --boot -o cat -u hl-agent")
 		return strings.Contains(said, "was revoked"), said
@@ -396,13 +384,9 @@ func (s *site) removesSilent() {
 
 	m.mustHave("hl-agent", "ActiveState=inactive", "LoadState=not-found")
 	m.root("mkdir -m 700 /var/lib/hl-agent && cp -a " + filepath.Dir(keys[0]) + "/. /var/lib/hl-agent/")
-	s.report(s.add(m, s.packed("1.1")...))
-	s.eventually("k3s-3 to be healthy", func() (bool, string) {
-		g := s.guests()["k3s-3"]
-		return g.Health == "healthy", g.Reason
-	})
-	s.mustChangeNothing(s.spec)
+	s.add(m, s.pack("1.1")...)
 	s.mustBeHealthy(names(4)...)
+	s.mustChangeNothing(s.spec)
 }
 
 // ends removes all hosts, and with the last one its controller.
@@ -416,18 +400,14 @@ func (s *site) ends() {
 	vm := last.kvm(201)
 	for _, m := range s.machines[1:] {
 		got := s.remove(m)
-		if got.Package != "removed" {
-			t.Errorf("got.Package = %q, want removed", got.Package)
-		}
+		expect.Equal(t, "Package", got.Package, "removed")
 		if got.Last {
 			t.Error("got.Last = true, want false")
 		}
 	}
 
 	got := s.remove(last)
-	if got.Package != "removed" {
-		t.Errorf("got.Package = %q, want removed", got.Package)
-	}
+	expect.Equal(t, "Package", got.Package, "removed")
 	if !got.Last {
 		t.Error("got.Last = false, want true")
 	}

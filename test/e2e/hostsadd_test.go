@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,9 +14,9 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"testing"
 
 	"github.com/homeiac/homelab/cli/remote/remotetest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // sshHost lends a lab's host to hlctl hosts add: its sshd is in this process, enrolment
@@ -126,7 +125,7 @@ func (h *sshHost) run(c remotetest.Command) int {
 }
 
 func (h *sshHost) really(c remotetest.Command, argv ...string) int {
-	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd := inOwnSession(exec.Command(argv[0], argv[1:]...))
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
 	err := cmd.Run()
@@ -206,11 +205,9 @@ func (h *sshHost) login() []string {
 
 // From a fleet that init has made to a host that is online, with the controller on it,
 // by one command; and the second time it does nothing.
-func TestAnEmptyHostIsAddedWithOneCommand(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	l.fault("agent-kill", "pve1")
-	l.config = l.path("home", "hlctl.yaml")
+func hostIsAddedOverSSH(l *lab) {
+	t := l.t
+	l.config = l.path("laptop", "hlctl.yaml")
 	l.hlctl("init", "home", "--controller", "c1@"+l.net+".210", "--out", l.path("home.yaml")).mustExit(t, 0)
 
 	h := newSSHHost(l, "pve1", l.net+".1", l.net+".210")
@@ -224,64 +221,14 @@ func TestAnEmptyHostIsAddedWithOneCommand(t *testing.T) {
 	r = add(sum)
 	r.mustExit(t, 0)
 	r.wantStdout(t, "c1, listening on "+l.net+".210:8401", "pve1 is online.")
-	if state, r := l.state("pve1"); state != "online" {
-		t.Errorf("pve1 is %q, want online\n%s", state, r)
-	}
+	l.awaitOnline("pve1")
 
-	var docs []struct{ Name, Address, Result string }
-	r = add(sum, "-o", "json")
-	r.wantExit(t, 0)
-	if got := json.Unmarshal([]byte(r.stdout), &docs); got != nil {
-		t.Errorf("decoding error = %v, want nil\n%v", got, r)
-	}
-	if len(docs) != 1 {
-		t.Fatalf("docs = %v, want one\n%v", docs, r)
-	}
-	if docs[0].Name != "pve1" {
-		t.Errorf("docs[0].Name = %q, want pve1\n%v", docs[0].Name, r)
-	}
-	if docs[0].Address != l.net+".1" {
-		t.Errorf("docs[0].Address = %v, want %v\n%v", docs[0].Address, l.net+".1", r)
-	}
-	if docs[0].Result != "unchanged" {
-		t.Errorf("docs[0].Result = %q, want unchanged\n%v", docs[0].Result, r)
-	}
+	type hosts []struct{ Name, Address, Result string }
+	expect.DeepEqual(t, "the second time", decode[hosts](l, 0, add(sum, "-o", "json")), hosts{{"pve1", l.net + ".1", "unchanged"}})
 	r = l.hlctl("trust")
 	r.wantExit(t, 0)
 	r.wantStdout(t, "pve1")
 	if !slices.Equal(h.daemons, []string{"hl-controller.service", "hl-agent.service"}) {
 		t.Errorf("daemons = %v, want the controller, then the agent", h.daemons)
 	}
-}
-
-// A further controller, in a fleet whose controllers share an etcd.
-func TestAFurtherControllerIsAddedWithItsHost(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 1, controllers: 2})
-	l.fault("agent-kill", "pve1")
-	h := newSSHHost(l, "spare", l.net+".220")
-	sum := h.packaged()
-	pki := func(name string) string { return l.path("pki", name) }
-	further := func() result {
-		return h.add("--checksum", sum, "--controller", "--root-cert", pki("ca.pem"), "--root-key", pki("ca.key"),
-			"--etcd-endpoints", "https://"+l.net+".250:2379", "--etcd-ca", pki("etcd-ca.pem"), "--etcd-cert", pki("etcd-client.pem"), "--etcd-key", pki("etcd-client.key"))
-	}
-
-	r := further()
-	r.mustExit(t, 0)
-	r.wantStdout(t, "spare, listening on "+l.net+".220:8401", "spare is online.")
-	r = further()
-	r.wantExit(t, 0)
-	r.wantStdout(t, "nothing to do")
-
-	// It is one of them: it knows what they know, and gives certificates.
-	l.fault("controller-kill", "controller-1")
-	l.fault("controller-kill", "controller-2")
-	r = l.hlctl("version")
-	r.wantExit(t, 0)
-	r.wantStdout(t, "(spare)")
-	r = l.hlctl("trust")
-	r.wantExit(t, 0)
-	r.wantStdout(t, "pve1")
-	l.hlctl("token", "create", "pve9").wantExit(t, 0)
 }

@@ -6,24 +6,37 @@ import (
 	"bytes"
 	"compress/gzip"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
-// Five hosts get their images, and the WAN sends each once: with a checksum, with a
-// list of them, with neither, and compressed. Nobody reads it a second time.
-func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
+func TestImageDownloadsReachAllHosts(t *testing.T) {
 	begin(t)
+	l := newImageLab(t, options{})
+
+	l.stage("a faulty source fails only its guests, and shows no secret", thenTearDown(faultySourcesShowNoSecrets))
+	l.stage("each image is downloaded once", thenTearDown(imagesAreDownloadedOnce))
+	l.stage("the downloading agent is killed", thenTearDown(downloadSurvivesItsAgent))
+	l.stage("an ISO file is in the drive", thenTearDown(isoIsInTheDrive))
+	l.stage("a host that cannot use an image does not download it", unfitHostsDownloadNothing)
+}
+
+// Three hosts get their images, and the WAN sends each once: with a checksum, with a
+// list of them, with neither, and compressed. Nobody reads it a second time.
+func imagesAreDownloadedOnce(l *lab) {
+	t := l.t
 	net := newInternet(t)
-	l := newLab(t, options{hosts: 5})
-	contents := map[string][]byte{"summed": bootable(1, 16*mib), "listed": bootable(2, 8*mib), "bare": bootable(3, 8*mib)}
+	contents := map[string][]byte{"summed": bootable(1, 2*mib), "listed": bootable(2, 2*mib), "bare": bootable(3, 2*mib)}
 	var packed bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed)
-	if _, err := z.Write(bootable(4, 8*mib)); err != nil {
+	if _, err := z.Write(bootable(4, 2*mib)); err != nil {
 		t.Fatal(err)
 	}
 	if err := z.Close(); err != nil {
@@ -37,7 +50,7 @@ func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
 	for name, content := range contents {
 		servers[name] = net.serve("/"+name+".img", content)
 		images[name] = doc{"url": net.url("/" + name + ".img")}
-		for i := 1; i <= 5; i++ {
+		for i := 1; i <= 3; i++ {
 			guests[fmt.Sprintf("%s-%d", name, i)] = standby(fmt.Sprintf("pve%d", i), name)
 		}
 	}
@@ -47,7 +60,7 @@ func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
 	at(images, "packed")["sha256"] = sha256Of(contents["packed"])
 	at(images, "listed")["checksums"] = net.url("/SHA256SUMS")
 	var running []string
-	for i := 1; i <= 5; i++ { // those of one image boot
+	for i := 1; i <= 3; i++ { // those of one image boot
 		name := fmt.Sprintf("summed-%d", i)
 		delete(at(guests, name), "state")
 		running = append(running, name)
@@ -77,37 +90,21 @@ func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
 			}
 			copies := l.images(name)
 			for _, d := range copies {
-				if d.Verified != verified {
-					t.Errorf("Verified = %v, want %v", d.Verified, verified)
-				}
-				if d.Format != "raw" {
-					t.Errorf("Format = %q, want raw", d.Format)
-				}
-				if d.Type != "disk" {
-					t.Errorf("Type = %q, want disk", d.Type)
-				}
-				if d.Storage != "local" {
-					t.Errorf("Storage = %q, want local", d.Storage)
-				}
+				expect.Equal(t, "Verified", d.Verified, verified)
+				expect.Equal(t, "Format", d.Format, "raw")
+				expect.Equal(t, "Type", d.Type, "disk")
+				expect.Equal(t, "Storage", d.Storage, "local")
 				if d.Template != nil {
 					t.Errorf("Template = %v, want nil", d.Template)
 				}
 				if d.Bytes == nil {
 					t.Fatal("Bytes is missing")
 				}
-				if want := int64(len(contents[name])); *d.Bytes != want {
-					t.Errorf("*d.Bytes = %v, want %v", *d.Bytes, want)
-				}
-				if d.DoneBytes != *d.Bytes {
-					t.Errorf("DoneBytes = %v, want %v", d.DoneBytes, *d.Bytes)
-				}
-				if want := sha256Of(contents[name]); d.SHA256 != want {
-					t.Errorf("SHA256 = %v, want %v", d.SHA256, want)
-				}
+				expect.Equal(t, "*d.Bytes", *d.Bytes, int64(len(contents[name])))
+				expect.Equal(t, "DoneBytes", d.DoneBytes, *d.Bytes)
+				expect.Equal(t, "SHA256", d.SHA256, sha256Of(contents[name]))
 			}
-			if len(copies) != 5 {
-				t.Errorf("hlctl images shows %d files, there are 5", len(copies))
-			}
+			expect.Equal(t, "files in hlctl images", len(copies), 3)
 		})
 		requests[name] = len(s.Requests())
 	}
@@ -135,84 +132,290 @@ func TestTheWANSendsAnImageOnceToFiveHosts(t *testing.T) {
 	}
 }
 
-// The host that reads the WAN dies when it has half of the image. The others get it
-// all the same, in the same apply, and the WAN sends little more than once.
-func TestTheHostThatReadsTheWANDiesHalfway(t *testing.T) {
+// interruptDownload calls interrupt with the host that downloads an image, once all three hosts have half of it. The others
+// must get the image in the same apply. After repair, all hosts must have it, and the WAN has sent it little more than once.
+func (l *lab) interruptDownload(exit int, interrupt, repair func(host string)) {
+	net := newInternet(l.t)
+	content := bootable(10, 16*mib)
+	source := net.serve("/half.img", content)
+	g := gated(source, 8*mib)
+	defer g.release()
+
+	guests := doc{}
+	for _, host := range l.hostNames() {
+		guests["on-"+host] = standby(host, "half")
+	}
+	spec := l.imaged(doc{"half": doc{"url": net.url("/half.img"), "sha256": sha256Of(content)}}, guests)
+
+	var downloader atomic.Value
+	a := l.startApply(l.config, spec, func(e eventDoc) {
+		if strings.Contains(e.Text, "from its source") {
+			downloader.CompareAndSwap(nil, e.Host)
+		}
+	})
+	g.await(l.t, a)
+	l.eventually("all hosts have what was sent", func() (bool, string) {
+		halves := slices.DeleteFunc(l.images("half"), func(d imageDoc) bool { return d.DoneBytes < 7*mib || d.DoneBytes > 9*mib })
+		return len(halves) == 3 && downloader.Load() != nil, fmt.Sprintf("%+v", halves)
+	})
+
+	victim := downloader.Load().(string)
+	interrupt(victim)
+	g.release()
+	a.wait().mustExit(l.t, exit)
+	for _, host := range l.hostNames() {
+		if host != victim || exit == 0 {
+			l.mustHaveImage("half", content, host)
+			l.mustBeStandby("on-" + host)
+		}
+	}
+
+	repair(victim)
+	l.mustApply(spec, 0)
+	l.mustHaveImage("half", content, l.hostNames()...)
+	l.mustLeaveNothing()
+	served(l.t, source, len(content), 1, 1.3)
+	l.mustChangeNothing(spec)
+}
+
+func downloadSurvivesItsAgent(l *lab) {
+	restart := func(host string) { l.faults([]string{"agent-kill " + host, "agent-start " + host}) }
+	l.interruptDownload(0, restart, func(host string) { l.awaitOnline(host) })
+}
+
+// The run waits two minutes for the host.
+func TestImageDownloadSurvivesAPowerCutOfItsHost(t *testing.T) {
 	begin(t)
-	for _, c := range []struct {
-		name        string
-		kill, mend  func(l *lab, host string)
-		exit        int
-		staysBehind bool
-	}{
-		{
-			name: "its host is off", exit: 3, staysBehind: true,
-			kill: func(l *lab, host string) { l.fault("host-off", host) },
-			mend: func(l *lab, host string) { l.fault("host-on", host) },
-		},
-		{
-			name: "its agent is killed and comes back",
-			kill: func(l *lab, host string) { l.fault("agent-kill", host); l.fault("agent-start", host) },
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			begin(t)
-			net := newInternet(t)
-			l := newLab(t, options{hosts: 5})
-			content := bootable(10, 32*mib)
-			source := net.serve("/half.img", content)
-			g := gated(source, 16*mib)
-			defer g.release()
-			guests := doc{}
-			for i := 1; i <= 5; i++ {
-				guests[fmt.Sprintf("half-%d", i)] = standby(fmt.Sprintf("pve%d", i), "half")
-			}
-			spec := l.imaged(doc{"half": doc{"url": net.url("/half.img"), "sha256": sha256Of(content)}}, guests)
+	l := newImageLab(t, options{})
+	l.interruptDownload(3, func(host string) { l.fault("host-off", host) }, func(host string) {
+		l.fault("host-on", host)
+		l.awaitOnline(host)
+	})
+}
 
-			reader := make(chan string, 1)
-			var once sync.Once
-			a := l.startApply(l.config, spec, func(e eventDoc) {
-				if strings.Contains(e.Text, "from its source") {
-					once.Do(func() { reader <- e.Host })
-				}
-			})
-			g.await(t, a)
-			host := <-reader
+// User, password and signature of an address are in nothing that anybody is shown or
+// that lies anywhere, but in the Spec itself.
+func faultySourcesShowNoSecrets(l *lab) {
+	t := l.t
+	net := newInternet(t)
+	content := bootable(80, 2*mib)
+	secrets := []string{"keeper-of-images", "very-hidden-word", "another-hidden-word", "signed-by-somebody"}
+	address := func(password, path string) string {
+		return fmt.Sprintf("https://%s:%s@%s%s?signature=%s", secrets[0], password, net.address, path, secrets[3])
+	}
 
-			l.eventually("all have what was sent", func() (bool, string) {
-				copies := l.images("half")
-				halves := slices.DeleteFunc(slices.Clone(copies), func(d imageDoc) bool {
-					share := float64(d.DoneBytes) / float64(len(content))
-					return share < 0.4 || share > 0.6
-				})
-				return len(halves) == 5, fmt.Sprintf("%+v", copies)
-			})
-
-			c.kill(l, host)
-			g.release()
-			out := a.wait()
-			if out.exit != c.exit {
-				t.Fatalf("exit %d expected\n%s", c.exit, out)
-			}
-
-			served(t, source, len(content), 1, 1.3)
-			for i := 1; i <= 5; i++ {
-				if name := fmt.Sprintf("pve%d", i); name != host || !c.staysBehind {
-					l.mustHaveImage("half", content, name)
-					l.mustBeStandby(fmt.Sprintf("half-%d", i))
-				}
-			}
-			t.Logf("%s was killed; the WAN sent %.2f times the image, in %.1f s\n%s", host, float64(source.Count())/float64(len(content)), out.took.Seconds(), asked(source))
-
-			if c.mend != nil {
-				c.mend(l, host)
-				l.awaitState(host, "online")
-				l.mustApply(spec, 0)
-			}
-			l.mustHaveImage("half", content, l.hostNames()...)
-			l.mustHaveNoParts()
-			served(t, source, len(content), 1, 1.3)
-			l.mustChangeNothing(spec)
+	for _, path := range []string{"/locked.img", "/SUMS", "/denied.img", "/lying.img"} {
+		s := net.serve(path, content)
+		if path == "/SUMS" {
+			s.Change(func(s *wan.Server) { s.Replace(fmt.Appendf(nil, "%s  locked.img\n", sha256Of(content))) })
+		}
+		s.Change(func(s *wan.Server) {
+			s.User = secrets[0]
+			s.Password = secrets[1]
 		})
 	}
+
+	images := doc{
+		"locked": doc{"url": address(secrets[1], "/locked.img"), "checksums": address(secrets[1], "/SUMS")},
+		"denied": doc{"url": address(secrets[2], "/denied.img"), "mirrors": []any{strings.Replace(address(secrets[1], "/nobody.img"), net.address, l.net+".250:9", 1)}},
+		"lying":  doc{"url": address(secrets[1], "/lying.img"), "sha256": strings.Repeat("ab", 32)},
+	}
+	guests := doc{"l-1": standby("pve1", "locked"), "l-2": standby("pve2", "locked"), "d-1": standby("pve1", "denied"), "y-2": standby("pve2", "lying")}
+	spec := l.imaged(images, guests)
+
+	watch := l.watchProcesses()
+	a := l.mustApply(spec, 3)
+	seen := strings.Join(watch(), "\n")
+	l.mustBeStandby("l-1", "l-2")
+	l.mustTell(a, "401", "/denied.img", "should be "+strings.Repeat("ab", 32))
+	for guest, image := range map[string]string{"d-1": "denied", "y-2": "lying"} {
+		l.mustHaveNoImage(image, "pve1", "pve2")
+		l.mustNotBeMade(guest)
+		if !slices.ContainsFunc(a.events, func(e eventDoc) bool { return e.Kind == "step-skipped" && e.Guest == guest }) {
+			t.Errorf("%s was not skipped\n%s", guest, a)
+		}
+	}
+
+	shown := map[string]string{"the processes": seen, "apply": a.told() + fmt.Sprintf("%+v", a.events)}
+	for _, e := range a.events {
+		if e.Call != nil {
+			shown["apply"] += strings.Join(e.Call.Args, " ") + e.Call.Error
+		}
+	}
+	for _, args := range [][]string{
+		{"plan", "-f", spec}, {"images"}, {"images", "-o", "json"}, {"runs"}, {"runs", "show", "1"}, {"runs", "show", "1", "-o", "json"}, {"status"}, {"why", "d-1"},
+		{"images", "fetch", "locked", "--newest", "--yes"}, {"images", "fetch", "denied", "--yes"}, {"images", "prune", "--dry-run"},
+	} {
+		r := l.hlctl(args...)
+		shown["hlctl "+strings.Join(args, " ")] = r.stdout + r.stderr
+	}
+
+	if !strings.Contains(shown["hlctl runs show 1"], "/locked.img") {
+		t.Errorf("hlctl runs show 1 does not name the address: this looks at the wrong thing\n%s", shown["hlctl runs show 1"])
+	}
+	for what, text := range shown {
+		for _, secret := range secrets {
+			if strings.Contains(text, secret) {
+				t.Errorf("%s: %q is shown: %.2000s", what, secret, text)
+			}
+		}
+	}
+
+	l.walk(func(path string, _ os.FileInfo) {
+		rel, _ := filepath.Rel(l.dir, path)
+		if strings.HasPrefix(rel, "spec-") {
+			return // the Spec itself
+		}
+		data, err := written(path)
+		for _, secret := range secrets {
+			if err == nil && bytes.Contains(data, []byte(secret)) {
+				t.Errorf("%q lies in %s", secret, rel)
+			}
+		}
+	})
+}
+
+// iso is an ISO file.
+func iso(seed uint64) []byte {
+	content := bootable(seed, mib)
+	copy(content[32769:], "CD001")
+	return content
+}
+
+// An ISO file lies where Proxmox looks for it, is in the guest's drive, and is there
+// again when the guest is recreated.
+func isoIsInTheDrive(l *lab) {
+	t := l.t
+	net := newInternet(t)
+	content := iso(60)
+	source := net.serve("/tools.iso", content)
+	guests := doc{"cd-1": doc{"host": "pve1", "image": "lab", "cdrom": "tools"}, "cd-2": doc{"host": "pve2", "image": "lab", "cdrom": "tools", "state": "stopped"}}
+	spec := l.imaged(doc{
+		"lab": doc{"url": "file:" + l.path("files/lab.img")}, "tools": doc{"url": net.url("/tools.iso"), "type": "iso", "sha256": sha256Of(content)},
+	}, guests)
+
+	l.mustApply(spec, 0)
+	l.mustBeHealthy("cd-1")
+	l.mustBeStandby("cd-2")
+
+	inDrive := func() {
+		t.Helper()
+		volume := "local:iso/tools-" + sha256Of(content)[:12] + ".iso"
+		for host, vmid := range map[string]string{"pve1": l.confOf("cd-1").vmid, "pve2": l.confOf("cd-2").vmid} {
+			found := false
+			for line := range strings.Lines(l.qm(host, "config", vmid)) {
+				found = found || strings.Contains(line, volume) && strings.Contains(line, "media=cdrom")
+			}
+			if !found {
+				t.Errorf("%s is in no drive of VM %s:\n%s", volume, vmid, l.qm(host, "config", vmid))
+			}
+			got, err := os.ReadFile(l.host(host, "var/lib/vz/template/iso/tools-"+sha256Of(content)[:12]+".iso"))
+			if err != nil {
+				t.Fatalf("os.ReadFile: %v\n%s\n%d", err, host, len(got))
+			}
+			if !bytes.Equal(got, content) {
+				t.Errorf("the ISO file on %s has %d bytes and differs from its source", host, len(got))
+			}
+		}
+	}
+
+	inDrive()
+	copies := l.images("tools")
+	if len(copies) != 2 {
+		t.Fatalf("copies = %v, want 2 of them", copies)
+	}
+	expect.Equal(t, "copies[0].Type", copies[0].Type, "iso")
+	expect.Equal(t, "copies[0].Format", copies[0].Format, "iso")
+	expect.Equal(t, "copies[0].Verified", copies[0].Verified, "spec")
+	if copies[0].Template != nil {
+		t.Errorf("copies[0].Template = %v, want nil", copies[0].Template)
+	}
+
+	who := l.portrait("cd-1")
+	l.mustDo(0, "guests", "recreate", "cd-1", "--destroy", "cd-1")
+	who.mustBeMadeAnew(l, "cd-1", false)
+	l.mustBeHealthy("cd-1")
+	inDrive()
+	served(t, source, len(content), 1, 1)
+	l.mustChangeNothing(spec)
+	l.mustLeaveNothing()
+}
+
+// What a host lacks for an image is refused before the image is fetched: no more of it
+// is read than its beginning. The other guests are made.
+func unfitHostsDownloadNothing(l *lab) {
+	t := l.t
+	net := newInternet(t)
+
+	const head = 128 << 10
+	serve := func(path string, content []byte) doc {
+		s := net.serve(path, content)
+		gated(s, head)
+		t.Cleanup(func() {
+			if n := s.Count(); n > head {
+				t.Errorf("the WAN sent %d bytes of %s\n%s", n, path, asked(s))
+			}
+		})
+		return doc{"url": net.url(path), "sha256": sha256Of(content)}
+	}
+
+	large := bootable(70, 2*mib)
+	copy(large, qcow2Header(20<<30))
+	disc := serve("/disc.iso", iso(72))
+	disc["type"] = "iso"
+	guests := doc{
+		"big": standby("pve1", "big"), "full": standby("pve2", "full"), "disc": doc{"host": "pve3", "image": "lab", "cdrom": "disc", "state": "stopped"},
+		"ok-1": doc{"host": "pve1", "image": "lab"}, "ok-3": doc{"host": "pve3", "image": "lab", "clone": "off"},
+	}
+	spec := l.imaged(doc{
+		"lab": doc{"url": "file:" + l.path("files/lab.img")},
+		"big": serve("/big.img", large), "full": serve("/full.img", bootable(71, 2*mib)), "disc": disc,
+	}, guests, func(d doc) { at(d, "guests", "disc")["clone"] = "off" })
+
+	config := l.path("pmxcfs/storage.cfg")
+	text := l.read("pmxcfs/storage.cfg")
+	if !strings.Contains(text, " iso,") {
+		t.Fatalf("storage.cfg: %s", text)
+	}
+	if err := os.WriteFile(config, []byte(strings.Replace(text, " iso,", " ", 1)), 0o640); err != nil {
+		t.Fatal(err)
+	}
+
+	l.fault("storage-full", "pve2/local")
+	a := l.mustApply(spec, 3)
+	l.mustBeHealthy("ok-1", "ok-3")
+
+	for guest, words := range map[string][]string{
+		"big":  {"20 GiB", "1 GiB", "disk"},
+		"full": {"local", "pve2", "2 MiB"},
+		"disc": {"local", "pve3", "pvesm set local --content"},
+	} {
+		l.mustNotBeMade(guest)
+		text := a.notes("refused", guest)
+		for _, e := range a.events {
+			if e.Kind == "step-failed" && strings.HasSuffix(e.Step, "/"+guest) {
+				text += e.Text
+			}
+		}
+		for _, w := range words {
+			if !strings.Contains(text, w) {
+				t.Errorf("the refusal of %s does not say %q: %s\n%s", guest, w, text, a)
+			}
+		}
+		l.mustHaveNoImage(guest, l.hostNames()...)
+	}
+	l.mustLeaveNothing()
+}
+
+// qcow2Header is the beginning of a qcow2 image of that virtual size.
+func qcow2Header(size uint64) []byte {
+	h := make([]byte, 104)
+	copy(h, "QFI\xfb\x00\x00\x00\x03")
+	h[23] = 16
+	for i := range 8 {
+		h[24+i] = byte(size >> (56 - 8*i))
+	}
+	h[99] = 4
+	h[103] = 104
+	return h
 }

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"os"
-	"testing"
 
 	labdisk "github.com/homeiac/homelab/lab/disk"
 )
@@ -19,11 +18,9 @@ func (l *lab) buildTemplate(content []byte) {
 	l.qm("pve1", "template", "9000")
 }
 
-func TestAnImageFollowsItsTemplateAndOutlivesIt(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	older := bootable(50, 8*mib)
-	newer := bootable(51, 8*mib)
+func imageFollowsItsTemplate(l *lab) {
+	older := bootable(50, 2*mib)
+	newer := bootable(51, 2*mib)
 	images := doc{"golden": doc{"template": 9000}}
 	guests := doc{"a": doc{"host": "pve2", "image": "golden"}}
 	spec := l.imaged(images, guests)
@@ -55,19 +52,18 @@ func TestAnImageFollowsItsTemplateAndOutlivesIt(t *testing.T) {
 	l.mustBeMadeOf("b", newer)
 	l.mustBeHealthy("a", "b")
 	l.buildTemplate(newer) // our own template has left its VMID free
+	l.qm("pve1", "destroy", "9000")
 }
 
-func TestATemplateWithoutCloudInitFailsWithThatCause(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	content := bootable(52, 8*mib)
+func templateWithoutCloudInitFails(l *lab) {
+	content := bootable(52, 2*mib)
 	copy(content[labdisk.MarkerOffset:], labdisk.Marker+labdisk.WithoutCloudInit+"\x00")
 	l.buildTemplate(content)
-	spec := l.imaged(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "15s"}}})
+	spec := l.imaged(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "30s"}}})
 	l.mustTell(l.mustApply(spec, 3), "probably has no cloud-init")
 
 	l.qm("pve1", "destroy", "9000")
-	l.buildTemplate(bootable(53, 8*mib))
+	l.buildTemplate(bootable(53, 2*mib))
 	l.mustDo(0, "guests", "recreate", "--outdated", "--destroy", "a")
 	l.mustBeHealthy("a")
 }

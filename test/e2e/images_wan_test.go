@@ -16,10 +16,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/wan"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // internet is the WAN of a test: web servers that count, by path, at one address.
@@ -28,7 +28,7 @@ type internet struct {
 	mux     *http.ServeMux
 }
 
-// newInternet is to be made before the lab, so that it ends after it.
+// newInternet must be called before the lab starts, unless that is an image lab.
 func newInternet(t *testing.T) *internet {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -45,6 +45,21 @@ func newInternet(t *testing.T) *internet {
 
 // trustInternet makes the agents of labs that start from now on accept the certificate.
 var trustInternet = sync.OnceValue(func() error { return wan.Trust(os.TempDir()) })
+
+// newImageLab starts a lab whose stages can each have an internet of their own.
+func newImageLab(t *testing.T, o options) *lab {
+	t.Helper()
+	expect.NoError(t, "trust the internet", trustInternet())
+	return newLab(t, o)
+}
+
+// thenTearDown returns a stage that leaves empty hosts for the next one.
+func thenTearDown(stage func(*lab)) func(*lab) {
+	return func(l *lab) {
+		stage(l)
+		l.mustDo(0, "destroy", "--all", "--confirm", "homelab")
+	}
+}
 
 // serve puts a file at a path, with a strong ETag.
 func (n *internet) serve(path string, content []byte) *wan.Server {
@@ -293,7 +308,5 @@ func (g *gate) await(t *testing.T, a *applying) {
 	case <-g.reached:
 	case <-a.done:
 		t.Fatalf("the apply ended before byte %d was asked for\n%s", g.at, a.wait())
-	case <-time.After(time.Minute):
-		t.Fatalf("byte %d was not asked for within a minute", g.at)
 	}
 }

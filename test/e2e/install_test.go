@@ -14,6 +14,17 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
+// The second stage stops the lab's agent. Each later one makes the host a part of a new fleet.
+func TestInstallationOfAFirstHost(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+
+	l.stage("every socket of the daemons needs a certificate", socketsNeedACertificate)
+	l.stage("the agent notifies systemd", agentNotifiesSystemd)
+	l.stage("a fleet is installed by hand", fleetIsInstalledByHand)
+	l.stage("a host is added with one command", hostIsAddedOverSSH)
+}
+
 // start starts a program that ends with the test, and gives its log's file.
 func (l *lab) start(name, program string, args ...string) (log string) {
 	l.t.Helper()
@@ -26,9 +37,7 @@ func (l *lab) start(name, program string, args ...string) (log string) {
 
 	cmd := exec.Command(filepath.Join(bin, program), args...)
 	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		l.t.Fatal(err)
-	}
+	startTied(l.t, cmd)
 
 	l.t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
@@ -42,7 +51,7 @@ func (l *lab) start(name, program string, args ...string) (log string) {
 // pasted runs a line that is shown to people, with our programs.
 func (l *lab) pasted(line string) result {
 	l.t.Helper()
-	cmd := exec.Command("sh", "-c", line)
+	cmd := inOwnSession(exec.Command("sh", "-c", line))
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	r := result{argv: []string{line}, stdout: string(out)}
@@ -55,10 +64,8 @@ func (l *lab) pasted(line string) result {
 
 // A fleet of one controller and one host, from nothing, by the commands of
 // docs/reference/install.md. The lab lends the host; the fleet is another one than the lab's.
-func TestAFleetFromNothing(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	l.fault("agent-kill", "pve1")
+func fleetIsInstalledByHand(l *lab) {
+	t := l.t
 	dir := l.path("home")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -119,10 +126,7 @@ func TestAFleetFromNothing(t *testing.T) {
 	}
 
 	l.start("home-pve1", "hl-agent", "--config", config)
-	l.eventually("pve1 to be online", func() (bool, string) {
-		state, r := l.state("pve1")
-		return state == "online", r.String()
-	})
+	l.awaitOnline("pve1")
 
 	r = l.hlctl("trust")
 	r.wantExit(t, 0)
@@ -136,9 +140,7 @@ func TestAFleetFromNothing(t *testing.T) {
 	r = l.hlctl(init...)
 	r.wantExit(t, 0)
 	expect.Absent(t, r.stdout, "Created for")
-	if state, r := l.state("pve1"); state != "online" {
-		t.Errorf("pve1 is %q, want online\n%s", state, r)
-	}
+	l.awaitOnline("pve1")
 }
 
 // replace puts one text for another in a file.

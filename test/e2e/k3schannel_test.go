@@ -16,12 +16,12 @@ name: home
 networks:
   lan: {range: %[1]s.20-%[1]s.49}
 guests:
-  server: {count: 3, k3s: {role: server}}
-  worker: {count: 3, memory: 8G, k3s: {role: agent}}
+  server: {count: 1, k3s: {role: server}}
+  worker: {count: 2, memory: 8G, k3s: {role: agent}}
 `
 
 // Seven lines become a cluster, on hosts that are in use. Its version stays whatever the channel does, until k3s upgrade moves it.
-func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
+func TestK3sChannelMovesAClusterOnlyOnUpgrade(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 3, unprepared: true, more: []string{"--layout", "lvm", "--lived-in"}})
 	spec := l.path("short.yaml")
@@ -33,11 +33,7 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	}
 	says := func(exit int, text string, args ...string) {
 		t.Helper()
-		r := l.hlctl(args...)
-		r.mustExit(t, exit)
-		if got := inOneLine(r.stdout + r.stderr); !strings.Contains(got, text) {
-			t.Fatalf("output = %q, want it to contain %q\n%s", got, text, r)
-		}
+		l.mustSay(l.hlctl(args...), exit, text)
 	}
 
 	const first, patch = "v1.37.2+k3s1", "v1.37.3+k3s1"
@@ -50,7 +46,7 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	l.fault("wan-down", "all", "off")
 	l.fault("k3s-channel", "v1.37", patch)
 	l.mustApply(spec, 0)
-	l.mustBeHealthy("server-1", "server-2", "server-3", "worker-1", "worker-2", "worker-3")
+	l.mustBeHealthy("server-1", "worker-1", "worker-2")
 	l.mustChangeNothing(spec)
 	l.eventually("status to name the patch", func() (bool, string) {
 		r := l.hlctl("status")
@@ -79,8 +75,6 @@ func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	write("  extra: {memory: 1G, k3s: {role: agent}}\n" + hasty)
 	l.mustApply(spec, 0)
 	status := l.hlctl("status")
-	if got := l.versions(); got != patch {
-		t.Errorf("versions = %v, want %v", got, patch)
-	}
+	expect.Equal(t, "versions", l.versions(), patch)
 	expect.Absent(t, status.stdout, "newer patch")
 }

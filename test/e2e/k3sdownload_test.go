@@ -13,7 +13,7 @@ import (
 
 // k3s comes from the WAN once, also over a line that breaks. A wrong file reaches no guest, a recreation needs no WAN,
 // and guests download k3s by themselves where the hosts cannot.
-func TestK3sComesFromTheInternetOnce(t *testing.T) {
+func TestK3sIsDownloadedOnce(t *testing.T) {
 	begin(t)
 	const first, second, third = "v1.35.0+k3s1", "v1.35.1+k3s1", "v1.35.2+k3s1"
 	internet := newInternet(t)

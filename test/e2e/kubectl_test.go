@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // realKubectlWorks uses the kubeconfig that hlctl prints, in a lab of five hosts. It deletes the Node k3s-5.
@@ -29,17 +31,13 @@ func realKubectlWorks(l *lab) {
 		{"label node k3s-1 mine=kept", "labeled"}, {"get nodes --show-labels", "mine=kept"},
 		{"delete node k3s-5", "deleted"},
 	} {
-		cmd := exec.Command(kubectl, append([]string{"--kubeconfig", l.path("kubeconfig")}, strings.Fields(c.args)...)...)
+		cmd := inOwnSession(exec.Command(kubectl, append([]string{"--kubeconfig", l.path("kubeconfig")}, strings.Fields(c.args)...)...))
 		cmd.Env = append(os.Environ(), "HOME="+t.TempDir())
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("kubectl %s: cmd.CombinedOutput: %v\n%s", c.args, err, out)
 		}
-		if !strings.Contains(string(out), c.want) {
-			t.Errorf("kubectl %s: output = %q, want it to contain %q\n%s", c.args, string(out), c.want, out)
-		}
-		if strings.Contains(string(out), "Warning") {
-			t.Errorf("kubectl %s: output = %q, want it not to contain %q\n%s", c.args, string(out), "Warning", out)
-		}
+		expect.Contains(t, string(out), c.want)
+		expect.Absent(t, string(out), "Warning")
 	}
 }

@@ -21,7 +21,7 @@ var notInALife = []string{
 }
 
 // A new command or fault needs an event.
-func TestALifeHasEveryCommandAndFault(t *testing.T) {
+func TestLifeHasEveryCommandAndFault(t *testing.T) {
 	files, _ := filepath.Glob("life_*test.go")
 	var events strings.Builder
 	for _, file := range slices.DeleteFunc(files, func(f string) bool { return f == "life_cover_test.go" }) {

@@ -203,7 +203,7 @@ var episodes = []lifeEvent{
 		l.drain(host)
 		l.cause("host-off %s", host)
 		l.cause("host-on %s", host)
-		l.online(time.Minute, host)
+		l.awaitOnline(host)
 		l.do("hosts undrain %s", host)
 	}},
 	{"a host dies, is removed, and comes back", (*life).replaceHost},
@@ -315,7 +315,7 @@ var episodes = []lifeEvent{
 	{"the controller loses its store", func(l *life) {
 		l.concernBoth()
 		l.lose("controller", "controller-1", l.path("controllers/controller-1/state/store"))
-		l.online(time.Minute, pves(4)...)
+		l.awaitOnline(pves(4)...)
 		l.apply()
 		l.trial.unapplied = true
 	}},

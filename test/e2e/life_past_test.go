@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 )
 
 // recoverController replaces the controller, with the newest backup or with the one that more names.
@@ -28,7 +27,7 @@ func (l *life) recoverOlderBackup() {
 	wish.happen(l)
 	l.settle()
 	l.recoverController("--from " + files[0])
-	l.online(time.Minute, pves(4)...)
+	l.awaitOnline(pves(4)...)
 	l.unapplied = true
 	l.trial.unapplied = true
 }

@@ -94,7 +94,7 @@ func (l *life) replaceHost() {
 
 	l.cause("host-on %s", host)
 	l.enrol(host)
-	l.online(time.Minute, host)
+	l.awaitOnline(host)
 	for _, vm := range old {
 		l.eventually("the old VM of "+vm.name+" to be destroyed", func() (bool, string) { // its host may still be starting it
 			l.qmOn(vm, "stop")

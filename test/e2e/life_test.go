@@ -82,7 +82,7 @@ type life struct {
 
 // A homelab lives through random events. After each, the faults end, and only what the product advises is typed. It may refuse none of
 // that.
-func TestAHomelabsLife(t *testing.T) {
+func TestLifeOfRandomEventsLosesNothing(t *testing.T) {
 	lives := cmp.Or(os.Getenv(lifeVar), fixedLives)
 	only := regexp.MustCompile(os.Getenv(onlyVar))
 	t.Parallel()

@@ -61,6 +61,9 @@ WantedBy=multi-user.target
 `)
 	m.link("/etc/systemd/system/pve.service", "etc/systemd/system/multi-user.target.wants/pve.service")
 
+	// The same settings as for the programs of other labs.
+	m.write("etc/systemd/system.conf.d/lab.conf", 0o644, "[Manager]\nDefaultEnvironment=GOMAXPROCS=1 GOGC=400\n")
+
 	// So that the journal outlives a reboot.
 	if err := os.MkdirAll(m.file("var/log/journal"), 0o755); err != nil {
 		s.t.Fatal(err)
@@ -170,14 +173,15 @@ func (m *machine) awaitUp() {
 // sshArgs are the options of ssh and scp.
 func (s *site) sshArgs() []string {
 	return []string{"-F", "none", "-i", s.key(), "-o", "BatchMode=yes", "-o", "UserKnownHostsFile=" + s.path("home", ".ssh", "known_hosts"),
-		"-o", "ConnectTimeout=2", "-o", "LogLevel=ERROR", "-o", "ControlPath=none"}
+		"-o", "ConnectTimeout=60", "-o", "LogLevel=ERROR", "-o", "ControlPath=none",
+		"-o", "KexAlgorithms=curve25519-sha256", "-c", "aes128-gcm@openssh.com"} // cheaper than the defaults
 }
 
 // shell is a command of root's, logged in by SSH.
 func (m *machine) shell(command string) *exec.Cmd {
 	argv := append(append([]string{}, m.s.enter...), "--net", "--", "ssh")
 	argv = append(append(argv, m.s.sshArgs()...), "root@"+m.address, command)
-	return exec.Command(argv[0], argv[1:]...)
+	return inOwnSession(exec.Command(argv[0], argv[1:]...))
 }
 
 // try runs a command of root's and gives its output and whether it succeeded.
@@ -203,7 +207,7 @@ func (m *machine) copy(from, to string) {
 	m.s.t.Helper()
 	argv := append(append([]string{}, m.s.enter...), "--net", "--", "scp", "-r")
 	argv = append(append(argv, m.s.sshArgs()...), from, "root@"+m.address+":"+to)
-	if out, err := exec.CommandContext(m.s.t.Context(), argv[0], argv[1:]...).CombinedOutput(); err != nil {
+	if out, err := inOwnSession(exec.CommandContext(m.s.t.Context(), argv[0], argv[1:]...)).CombinedOutput(); err != nil {
 		m.s.t.Fatalf("scp to %s: %v\n%s", m.name, err, out)
 	}
 }
@@ -211,5 +215,5 @@ func (m *machine) copy(from, to string) {
 // journal is what the units' journal holds of a unit.
 func (m *machine) journal(unit string) string {
 	m.s.t.Helper()
-	return m.root("journalctl --no-pager -o cat -u " + unit)
+	return m.root("journalctl --sync && journalctl --no-pager -o cat -u " + unit)
 }

@@ -5,24 +5,19 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
-	"testing"
 )
 
 // The manual check of docs/reference/selftest.md. Each line that it promises appears, and all other VMs stay as they were.
-func TestThePageToValidateItWorks(t *testing.T) {
-	ssh, err := exec.LookPath("ssh")
-	if err != nil {
-		lacks(t, "ssh")
-	}
+func selftestPageWorks(l *lab) {
+	t := l.t
+	ssh := needsProgram(t, "ssh")
 
-	begin(t)
-	l := newLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
-	l.qm("pve1", "create", "117", "--name", "photos", "--scsi0", "local:4", "--net0", "virtio,bridge=vmbr0")
+	l.qm("pve1", "create", "118", "--name", "photos", "--scsi0", "local:4", "--net0", "virtio,bridge=vmbr0")
 	r := newReader(l)
+	defer removeAll(r.dir)
 	r.must(fmt.Sprintf(`mkdir .ssh; cp ../hosts.ssh_config .ssh/config; printf '#!/bin/sh\nexec %s -F "$HOME/.ssh/config" "$@"\n' >path/ssh`, ssh))
 	const others = `cat ../pmxcfs/nodes/*/qemu-server/[12]*.conf ../hosts/*/root/run/qemu-server/*.pid`
 	before := r.sh(others)

@@ -21,16 +21,16 @@ import (
 
 // notTyped are the commands of the manual that a lab cannot take, and what runs them instead.
 var notTyped = []struct{ command, by string }{
-	{`^hlctl recover `, "TestALostControllerIsReplacedFromTheSavedKeys, TestAClusterComesBackInANewLab"},
-	{`^hlctl backup .*--from`, "TestTheFleetBacksItselfUp, TestBackupsGoToARealS3Server"},
+	{`^hlctl recover `, "TestRecoverReplacesALostController, TestRecoverRestoresAClusterOnNewHosts"},
+	{`^hlctl backup .*--from`, "TestBackupsAreCopiedVerifiedAndRestored, TestBackupsGoToARealS3Server"},
 	{`^make (un)?install`, "test.TestDistMakeInstallAndUninstall"},
 	{`^make `, ".ci/run"},
-	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"},
+	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"},
 	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
-	{`--from-api`, "cli/setup.TestATokenAndRootWriteTheSameSpec, TestThePageToValidateItWorks, hl-lab demo ssl"},
+	{`--from-api`, "cli/setup.TestATokenAndRootWriteTheSameSpec, TestManualCommandsWork, hl-lab demo ssl"},
 	{`^hlctl init$`, "cli/setup.TestOnATerminalInitAsksForWhatItNeeds"},
-	{`selftest --to`, "TestASelftestWorksOnANewHostWith4GiBToSpare"},
-	{`hl-agent enrol`, "TestAFleetFromNothing"},
+	{`selftest --to`, "TestSelftestWorksOnANewHostWith4GiBToSpare"},
+	{`hl-agent enrol`, "TestInstallationOfAFirstHost"},
 }
 
 var (
@@ -97,7 +97,7 @@ func (r *reader) sh(script string) result {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
 	cmd.Dir = r.dir
-	cmd.Env = []string{"HOME=" + r.dir, "PATH=" + r.dir + "/path:" + bin + ":" + os.Getenv("PATH")}
+	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=400", "HOME=" + r.dir, "PATH=" + r.dir + "/path:" + bin + ":" + os.Getenv("PATH")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	var stdout, stderr bytes.Buffer
@@ -142,7 +142,7 @@ func (r *reader) typeAndSee(command, promised string) {
 }
 
 // docs/developers/lab.md from top to bottom. Its last apply is partial, because a host is off.
-func TestTheLabsPageWorks(t *testing.T) {
+func TestManualOfTheLabWorks(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 5})
 	r := newReader(l)
@@ -173,9 +173,16 @@ func TestTheLabsPageWorks(t *testing.T) {
 
 // Every other command of the README and the reference is typed in a lab. One that changes VMs runs up to its question,
 // so that it does not spoil the next. The test of the guide carries its commands out.
-func TestEveryCommandOfTheManualWorks(t *testing.T) {
+func TestManualCommandsWork(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 4})
+	l := newLab(t, options{hosts: 4, more: realNodeGrace})
+
+	l.stage("the page of the selftest", selftestPageWorks)
+	l.stage("the README and the reference", referenceCommandsWork)
+}
+
+func referenceCommandsWork(l *lab) {
+	t := l.t
 	r := newReader(l)
 	r.furnish()
 
@@ -192,13 +199,14 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 	commands := manualCommands(t)
 	for _, line := range commands {
 		res := r.sh(here.Replace(line))
+		t.Logf("%.1f s: %s", res.took.Seconds(), line)
 		if res.exit != 0 && !confirmation.MatchString(res.stderr) && (res.exit != 2 || !strings.HasPrefix(line, "hlctl plan")) {
 			t.Errorf("%s: want success or a request for confirmation\n%s", line, res)
 		}
 		if strings.HasPrefix(line, "hlctl pause") {
 			r.must("hlctl resume")
 		}
-		r.must("cp applied.yaml homelab.yaml")
+		mustWrite(t, r.dir+"/homelab.yaml", l.read("reader/applied.yaml"))
 	}
 
 	t.Logf("%d commands", len(commands))
@@ -250,9 +258,7 @@ func (l *lab) notificationReceiver() string {
 func (r *reader) furnish() {
 	l := r.l
 	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s']}", l.net, l.notificationReceiver()))
-	for _, host := range l.hostNames() {
-		l.awaitState(host, "online")
-	}
+	l.awaitOnline(l.hostNames()...)
 	spec := l.edited(l.spec, func(d doc) {
 		for _, name := range []string{"k3s-5", "media", "backup", "web"} {
 			at(d, "guests")[name] = doc{"host": "pve2", "networks": []string{"lan"}, "memory": "1GiB"}

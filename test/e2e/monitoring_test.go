@@ -11,11 +11,12 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // configure adds a line to the configuration of an agent or a controller, and restarts it.
@@ -110,21 +111,8 @@ func (l *lab) watched(program, jobs string) prometheus {
 		}
 	}
 
-	log, err := os.Create(l.path("log", "prometheus.log"))
-	if err != nil {
-		l.t.Fatal(err)
-	}
 	p := prometheus(l.net + ".240:9090")
-	cmd := exec.CommandContext(l.t.Context(), program, "--config.file", l.path("prometheus.yml"), "--storage.tsdb.path", l.path("prometheus"),
-		"--web.listen-address", string(p))
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		l.t.Fatal(err)
-	}
-	l.t.Cleanup(func() {
-		_ = cmd.Wait()
-		_ = log.Close()
-	})
+	startProgram(l.t, l.dir, program, "--config.file", "prometheus.yml", "--storage.tsdb.path", "prometheus", "--web.listen-address", string(p))
 
 	l.eventually("Prometheus scrapes all", func() (bool, string) {
 		var got struct {
@@ -143,24 +131,68 @@ func (l *lab) watched(program, jobs string) prometheus {
 	return p
 }
 
-// Debian's Prometheus scrapes the lab. A server that is killed raises its alert, and the alert ends when the
-// server was repaired. Each query of the dashboard finds something then.
-func TestPrometheusRaisesAnAlertForAKilledServer(t *testing.T) {
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		lacks(t, "prometheus")
-	}
+// ntfyTopic receives notifications as an ntfy server does.
+type ntfyTopic struct {
+	mu       sync.Mutex
+	messages string
+}
 
+func (n *ntfyTopic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	text, _ := io.ReadAll(r.Body)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.messages += string(text) + "\n"
+	fmt.Fprint(w, "{}")
+}
+
+// awaitOnce waits until each text has arrived exactly once.
+func (n *ntfyTopic) awaitOnce(l *lab, texts ...string) {
+	l.t.Helper()
+	for _, text := range texts {
+		l.eventually("one notification with "+text, func() (bool, string) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			return strings.Count(n.messages, text) == 1, n.messages
+		})
+	}
+}
+
+func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
+	program := needsProgram(t, "prometheus")
 	begin(t)
-	l := newLab(t, options{hosts: 3})
-	p := l.watched(program, l.measured())
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
+	topic := new(ntfyTopic)
+	mux := http.NewServeMux()
+	mux.Handle("/my-topic", topic)
+	receiver := httptest.NewServer(mux)
+	t.Cleanup(receiver.Close)
+
+	l := newLab(t, options{hosts: 2})
+	password := rand.Text()
+	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
+	jobs := l.measured()
+
+	l.stage("a trace follows the apply to qm", func(l *lab) { applyIsTraced(l, mux, receiver.URL) })
+	l.stage("a crash raises an alert and a notification", func(l *lab) {
+		p := l.watched(program, jobs)
+		crashIsReported(l, p, topic)
+		grafanaQueriesFindSeries(l, p)
+	})
+	l.stage("the repair is notified once", func(l *lab) {
+		l.mustSay(l.hlctl("notify", "test"), 0)
+		topic.awaitOnce(l, "This is a test", "k3s-2 is healthy again", "k3s-2 is stopped: crashed")
+		expect.Absent(l.t, l.read("log/controller-1.log"), password, "my-topic")
+	})
+	l.stage("MQTT has the state of the fleet", mqttHasTheState)
+	l.stage("a new MQTT broker learns of outages", mqttFollowsOutages)
+}
+
+func crashIsReported(l *lab, p prometheus, topic *ntfyTopic) {
+	t := l.t
 	l.eventually("no alert", func() (bool, string) {
 		var seen struct{ Result []any }
 		err := p.ask(t, "query?query="+url.QueryEscape(`homelab_guest_health{health="healthy"} == 1`), &seen)
 		firing := p.firing(t)
-		return err == nil && len(seen.Result) == 3 && len(firing) == 0, fmt.Sprint(err, seen, firing)
+		return err == nil && len(seen.Result) == 2 && len(firing) == 0, fmt.Sprint(err, seen, firing)
 	})
 
 	l.fault("guest-crash", "k3s-2")
@@ -169,13 +201,17 @@ func TestPrometheusRaisesAnAlertForAKilledServer(t *testing.T) {
 		firing := strings.Join(p.firing(t), "; ")
 		return strings.Contains(firing, want), firing
 	})
+	topic.awaitOnce(l, "k3s-2 is stopped: crashed")
 
-	l.mustApply(spec, 0)
+	l.mustApply(l.spec, 0)
 	l.eventually("the alert ends", func() (bool, string) {
 		firing := strings.Join(p.firing(t), "; ")
 		return firing == "", firing
 	})
+}
 
+func grafanaQueriesFindSeries(l *lab, p prometheus) {
+	t := l.t
 	var board struct {
 		Panels []struct {
 			Title   string
@@ -193,58 +229,11 @@ func TestPrometheusRaisesAnAlertForAKilledServer(t *testing.T) {
 	for _, panel := range board.Panels {
 		for _, target := range panel.Targets {
 			query := strings.NewReplacer("$__rate_interval", "5m").Replace(target.Expr)
-			var found struct{ Result []any }
-			if err := p.ask(t, "query?query="+url.QueryEscape(query), &found); err != nil {
-				t.Fatalf("%s: ask: %v\n%s", panel.Title, err, query)
-			}
-			if len(found.Result) == 0 {
-				t.Errorf("%s: %s finds nothing, want a series", panel.Title, query)
-			}
+			l.eventually("a series for "+panel.Title, func() (bool, string) {
+				var found struct{ Result []any }
+				err := p.ask(t, "query?query="+url.QueryEscape(query), &found)
+				return len(found.Result) > 0, fmt.Sprint(query, " ", err)
+			})
 		}
-	}
-}
-
-// A server that is killed gives one notification, and one when it was repaired. The receiver takes them as an
-// ntfy server does.
-func TestAKilledServerGivesOneNotificationAndOneWhenItIsWell(t *testing.T) {
-	begin(t)
-	var mu sync.Mutex
-	var got []string
-	password := rand.Text()
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		text, _ := io.ReadAll(r.Body)
-		mu.Lock()
-		defer mu.Unlock()
-		got = append(got, r.URL.Path+" "+string(text))
-		fmt.Fprint(w, "{}")
-	}))
-	defer receiver.Close()
-
-	l := newLab(t, options{hosts: 3})
-	received := func(n int, words string) {
-		t.Helper()
-		l.eventually(words, func() (bool, string) {
-			mu.Lock()
-			defer mu.Unlock()
-			return len(got) == n && strings.Contains(got[n-1], words), strings.Join(got, "\n")
-		})
-	}
-
-	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
-	l.eventually("the test message is sent", func() (bool, string) {
-		r := l.hlctl("notify", "test") // until the controller is up, nothing is sent
-		return r.exit == 0, r.String()
-	})
-	received(1, "/my-topic homelab: This is a test")
-
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(3)...)
-	l.fault("guest-crash", "k3s-2")
-	received(2, "homelab: k3s-2 is stopped: crashed")
-	l.mustApply(spec, 0)
-	received(3, "homelab: Guest k3s-2 is healthy again")
-	if log := l.read("log/controller-1.log"); strings.Contains(log, password) || strings.Contains(log, "my-topic") {
-		t.Error("the controller's log has the secrets of the URL")
 	}
 }

@@ -6,11 +6,9 @@ import (
 	"encoding/hex"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
-	"testing"
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -18,15 +16,16 @@ import (
 )
 
 // With the usual variables set, one trace shows an apply from hlctl over the controller and an agent to qm.
-func TestATraceShowsARunFromHlctlToQm(t *testing.T) {
-	begin(t)
+func applyIsTraced(l *lab, mux *http.ServeMux, endpoint string) {
+	t := l.t
 	var mu sync.Mutex
 	spans := make(map[string]*tracepb.Span)
-	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("/v1/traces", func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		req := new(collector.ExportTraceServiceRequest)
 		if err := proto.Unmarshal(body, req); err != nil {
-			t.Error(err)
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
 		}
 
 		mu.Lock()
@@ -38,17 +37,15 @@ func TestATraceShowsARunFromHlctlToQm(t *testing.T) {
 				}
 			}
 		}
-	}))
-	defer receiver.Close()
-	env := []string{"env", "OTEL_EXPORTER_OTLP_ENDPOINT=" + receiver.URL}
+	})
+	env := []string{"env", "OTEL_EXPORTER_OTLP_ENDPOINT=" + endpoint}
 
-	l := newLab(t, options{hosts: 1})
 	for kind, target := range map[string]string{"controller": "controller-1", "agent": "pve1"} {
 		l.fault(kind+"-kill", target)
 		runIn(t, env, "hl-lab", "fault", "--dir", l.dir, kind+"-start", target).mustExit(t, 0)
 	}
 
-	l.awaitState("pve1", "online")
+	l.awaitOnline(l.hostNames()...)
 	runIn(t, env, "hlctl", "--config", l.config, "apply", "-f", l.spec, "--yes").mustExit(t, 0)
 
 	l.eventually("the call of qm is in the trace", func() (bool, string) {

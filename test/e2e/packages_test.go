@@ -36,7 +36,7 @@ func unpackDebian(tar string) (string, error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return "", err
 	}
-	if out, err := exec.Command("tar", "-C", dir, "-xpf", tar).CombinedOutput(); err != nil {
+	if out, err := inOwnSession(exec.Command("tar", "-C", dir, "-xpf", tar)).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("unpack %s: %w\n%s", tar, err, out)
 	}
 	// Each machine has a key of its own.
@@ -80,7 +80,7 @@ func newDebian(t *testing.T) *debian {
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "tar", "-C", d.dir, "-xpf", tar).CombinedOutput(); err != nil {
+	if out, err := inOwnSession(exec.CommandContext(t.Context(), "tar", "-C", d.dir, "-xpf", tar)).CombinedOutput(); err != nil {
 		t.Fatalf("unpack %s: %v\n%s", tar, err, out)
 	}
 	return d
@@ -89,7 +89,7 @@ func newDebian(t *testing.T) *debian {
 // run runs a program in the root folder and gives what it says.
 func (d *debian) run(args ...string) string {
 	d.t.Helper()
-	cmd := exec.CommandContext(d.t.Context(), "chroot", append([]string{d.dir}, args...)...)
+	cmd := inOwnSession(exec.CommandContext(d.t.Context(), "chroot", append([]string{d.dir}, args...)...))
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -136,76 +136,84 @@ func (d *debian) files() []string {
 	return all
 }
 
-// build makes the package of a version with the programs under test, and gives its
-// path in the root folder.
+// build puts the package of a version into the root folder, and returns its path there.
 func (d *debian) build(version string) string {
 	d.t.Helper()
-	dir := filepath.Join(d.dir, "packages")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		d.t.Fatal(err)
-	}
-	return "/packages/" + filepath.Base(buildPackage(d.t, dir, version))
+	name := "/packages/" + version + ".deb"
+	expect.NoError(d.t, "MkdirAll", os.MkdirAll(d.dir+"/packages", 0o755))
+	expect.NoError(d.t, "Link", os.Link(packageOf(d.t, version).file, d.dir+name))
+	return name
 }
 
-// buildPackage makes the package of a version in a folder, and gives its path. agent is
-// what takes the place of hl-agent, if anything does.
-func buildPackage(t *testing.T, dir, version string, agent ...string) string {
+// brokenVersion is the package whose agent exits with 78, after which systemd does not start it again.
+const brokenVersion = "1.2"
+
+// builtPackage is a package with the programs under test, alone in its folder.
+type builtPackage struct{ file, sha256 string }
+
+var (
+	builtPackagesMu sync.Mutex
+	builtPackages   = map[string]builtPackage{}
+)
+
+// packageOf builds each version once for all tests.
+func packageOf(t *testing.T, version string) builtPackage {
+	t.Helper()
+	builtPackagesMu.Lock()
+	defer builtPackagesMu.Unlock()
+	if _, ok := builtPackages[version]; !ok {
+		builtPackages[version] = buildPackage(t, version)
+	}
+	return builtPackages[version]
+}
+
+func buildPackage(t *testing.T, version string) builtPackage {
 	t.Helper()
 	stage := t.TempDir()
-	programs := filepath.Join(stage, "linux", "amd64")
-	if err := os.MkdirAll(programs, 0o755); err != nil {
-		t.Fatal(err)
+	programs := filepath.Join(stage, "linux/amd64")
+	docs := filepath.Join(stage, "homelab/doc/homelab")
+	target := filepath.Join(os.TempDir(), "package-"+version)
+	for _, dir := range []string{programs, docs, target} {
+		expect.NoError(t, "MkdirAll", os.MkdirAll(dir, 0o755))
 	}
 
-	for _, p := range []string{"hl-agent", "hl-controller"} {
-		if p == "hl-agent" && agent != nil {
-			if err := os.WriteFile(filepath.Join(programs, p), []byte(agent[0]), 0o755); err != nil {
-				t.Fatal(err)
-			}
-			continue
-		}
-		if err := os.Link(filepath.Join(bin, p), filepath.Join(programs, p)); err != nil {
-			data, err := os.ReadFile(filepath.Join(bin, p))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(programs, p), data, 0o755); err != nil {
-				t.Fatal(err)
-			}
-		}
+	expect.NoError(t, "copy the programs", inOwnSession(exec.Command("cp", bin+"/hl-agent", bin+"/hl-controller", programs)).Run())
+	if version == brokenVersion {
+		mustWrite(t, programs+"/hl-agent", "#!/bin/sh\necho 'hl-agent: it understands nothing' >&2\nexit 78\n")
 	}
-
-	if err := os.MkdirAll(filepath.Join(stage, "homelab", "doc", "homelab"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(stage, "homelab", "doc", "homelab", "copyright"), []byte("Apache-2.0\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	mustWrite(t, docs+"/copyright", "Apache-2.0\n")
 	config, err := os.ReadFile("../../deploy/packages/homelab.yaml")
-	if err == nil { // gzip, as what is released has it, takes nfpm twenty seconds
-		err = os.WriteFile(filepath.Join(stage, "homelab.yaml"), append(config, "deb: {compression: zstd}\n"...), 0o644)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(t, "ReadFile", err)
+	mustWrite(t, stage+"/homelab.yaml", string(config)+"deb: {compression: none}\n")
 
-	name := filepath.Join(dir, "homelab_"+version+"_amd64.deb")
-	cmd := exec.CommandContext(t.Context(), filepath.Join(bin, "nfpm"), "package", "--config", filepath.Join(stage, "homelab.yaml"), "--packager", "deb", "--target", name)
+	file := filepath.Join(target, "homelab_"+version+"_amd64.deb")
+	cmd := inOwnSession(exec.CommandContext(t.Context(), bin+"/nfpm", "package", "--config", stage+"/homelab.yaml", "--packager", "deb", "--target", file))
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "ARCH=amd64", "DEB_VERSION="+version, "STAGE="+stage)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("nfpm: %v\n%s", err, out)
 	}
-	return name
+
+	data, err := os.ReadFile(file)
+	expect.NoError(t, "ReadFile", err)
+	return builtPackage{file, sha256Of(data)}
 }
 
 // The life of a package where no systemd runs, as in a chroot.
-func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
+func TestPackageIsInstalledUpgradedAndPurged(t *testing.T) {
 	begin(t)
 	d := newDebian(t)
-	before := d.files()
 	first := d.build("1.0")
 	second := d.build("1.1")
+
+	t.Run("a purge keeps keys and snapshots", func(t *testing.T) { purgeKeepsKeys(&debian{t, d.dir}, first, second) })
+	t.Run("a purge leaves mounted folders", func(t *testing.T) { purgeLeavesMounts(&debian{t, d.dir}, first) })
+	t.Run("an upgrade restarts the units, and a removal stops them", func(t *testing.T) { packageCallsSystemd(&debian{t, d.dir}, first, second) })
+}
+
+func purgeKeepsKeys(d *debian, first, second string) {
+	t := d.t
+	before := d.files()
 
 	d.run("dpkg", "-i", first)
 	d.run("/usr/sbin/hl-agent", "version")
@@ -239,9 +247,7 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 	if d.read("usr/sbin/hl-agent") != "" {
 		t.Error("the removal has left hl-agent, want it gone")
 	}
-	if got := d.read("etc/homelab/agent.yaml"); got != "name: pve1\n" {
-		t.Errorf("configuration after the removal = %q, want %q", got, "name: pve1\n")
-	}
+	expect.Equal(t, "configuration after the removal", d.read("etc/homelab/agent.yaml"), "name: pve1\n")
 	for name, text := range state {
 		if d.read(name) != text {
 			t.Errorf("removal took %s", name)
@@ -276,9 +282,7 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 	if err != nil {
 		t.Fatalf("os.Stat: %v", err)
 	}
-	if got := info.Mode().Perm(); got != 0o700 {
-		t.Errorf("info.Mode.Perm = %v, want 0o700", got)
-	}
+	expect.Equal(t, "info.Mode.Perm", info.Mode().Perm(), 0o700)
 
 	// Another life: what was kept of the first one stays beside it.
 	d.run("dpkg", "-i", second)
@@ -288,9 +292,7 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 	if err != nil {
 		t.Fatalf("filepath.Glob: %v", err)
 	}
-	if len(keys) != 2 {
-		t.Errorf("keys = %v, want 2 of them", keys)
-	}
+	expect.Equal(t, "keys", len(keys), 2)
 
 	// And one in which there was nothing to keep says nothing.
 	d.run("dpkg", "-i", second)
@@ -300,15 +302,14 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 }
 
 // Snapshots are large, and may have a disk of their own.
-func TestAPurgeLeavesWhatIsMountedInTheAgentsFolder(t *testing.T) {
-	begin(t)
-	d := newDebian(t)
-	d.run("dpkg", "-i", d.build("1.0"))
+func purgeLeavesMounts(d *debian, deb string) {
+	t := d.t
+	d.run("dpkg", "-i", deb)
 	d.write("var/lib/hl-agent/agent.key", "renewable")
 	d.write("var/lib/hl-agent/saved/k3s-1.conf", "memory: 2048")
 	const script = `cd /var/lib/hl-agent && mkdir snapshots && mount -t tmpfs disk snapshots && echo etcd >snapshots/a.db
 cd / && dpkg -P homelab && echo "left: $(ls -A /var/lib/hl-agent) $(cat /var/lib/hl-agent/snapshots/a.db)"`
-	out, err := exec.CommandContext(t.Context(), "unshare", "--mount", "chroot", d.dir, "/bin/sh", "-c", "PATH=/usr/sbin:/usr/bin:/sbin:/bin; "+script).CombinedOutput()
+	out, err := inOwnSession(exec.CommandContext(t.Context(), "unshare", "--mount", "chroot", d.dir, "/bin/sh", "-c", "PATH=/usr/sbin:/usr/bin:/sbin:/bin; "+script)).CombinedOutput()
 	said := string(out)
 	if err != nil {
 		t.Errorf("purge: %v\n%s", err, said)
@@ -317,11 +318,8 @@ cd / && dpkg -P homelab && echo "left: $(ls -A /var/lib/hl-agent) $(cat /var/lib
 }
 
 // What systemd is asked for, where it runs: by a stand-in that writes it down.
-func TestAnUpgradeRestartsWhatRunsAndARemovalStopsIt(t *testing.T) {
-	begin(t)
-	d := newDebian(t)
-	first := d.build("1.0")
-	second := d.build("1.1")
+func packageCallsSystemd(d *debian, first, second string) {
+	t := d.t
 	d.write("run/systemd/system/.keep", "")
 	d.write("usr/bin/systemctl", "#!/bin/sh\necho \"$*\" >>/asked\n[ \"$2\" != try-restart ] || [ \"$3\" != hl-agent.service ]\n")
 	if err := os.Chmod(filepath.Join(d.dir, "usr/bin/systemctl"), 0o755); err != nil {

@@ -59,7 +59,7 @@ func mustJudge(t *testing.T, kubectl podnet.Kubectl, nodes []string, want podnet
 
 // Two Nodes have a real kubelet, containerd, kube-proxy and CNI plugins, and one has the control plane and CoreDNS. The
 // VXLAN between them is the kernel's, set up by a script in place of flannel.
-func TestThePodNetworkIsJudgedOnRealKubernetes(t *testing.T) {
+func TestPodNetworkIsCheckedOnRealKubernetes(t *testing.T) {
 	begin(t)
 	s := newContainerSite(t, "pods.tar")
 	nodes := []string{"node-1", "node-2"}
@@ -149,10 +149,8 @@ func (c *container) kubectl(ctx context.Context, stdin []byte, args ...string) (
 }
 
 // The lab's pods get the same verdicts, and the way out of a small MTU helps.
-func TestThePodNetworkPassesInALabWhoseMTUFits(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	l.mustApply(l.spec, 0)
+func podNetworkNeedsAFittingMTU(l *lab) {
+	t := l.t
 	kubectl := func(_ context.Context, stdin []byte, args ...string) ([]byte, error) {
 		r := l.hlctl("exec", "k3s-1", "--", "sudo", "sh", "-c", "printf %s "+sh.Quote(string(stdin))+" | "+kubectlLine(args))
 		if r.exit != 0 {

@@ -33,18 +33,18 @@ func (l *lab) withPackages(names string) string {
 	return l.specFile(fmt.Sprintf(everydaySpec, l.net, names))
 }
 
-func TestEverydayWorkNeedsNoSecondTool(t *testing.T) {
+func TestPoolsAreRepairedChangedAndRestored(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
 
-	oneCommandEndsAFailedFirstApply(l)
-	packagesReachRunningGuests(l)
-	aPendingChangeIsReverted(l)
-	aRemovedKeyKeepsItsValue(l)
-	theResolvedSpecChangesNoGuest(l)
-	poolsStandForTheirGuests(l)
-	aHungGuestRestartsAtOnce(l)
-	onlyAResetThatK3sConfirmsIsARestore(l)
+	l.stage("one command repairs a failed first apply", oneCommandEndsAFailedFirstApply)
+	l.stage("packages reach running guests", packagesReachRunningGuests)
+	l.stage("a pending change is reverted", aPendingChangeIsReverted)
+	l.stage("a removed key keeps its value", aRemovedKeyKeepsItsValue)
+	l.stage("the resolved Spec changes no guest", theResolvedSpecChangesNoGuest)
+	l.stage("a pool stands for its guests", poolsStandForTheirGuests)
+	l.stage("a forced restart tries no shutdown", aHungGuestRestartsAtOnce)
+	l.stage("a failed reset fails the restore", onlyAResetThatK3sConfirmsIsARestore)
 }
 
 func oneCommandEndsAFailedFirstApply(l *lab) {

@@ -13,7 +13,7 @@ import (
 )
 
 // Ubuntu's images have a group admin, and none of the name anna. cloud-init runs in a root folder without a network.
-func TestRealCloudInitCreatesTheLoginUser(t *testing.T) {
+func TestCloudInitCreatesTheLoginUser(t *testing.T) {
 	begin(t)
 	needsDebian(t)
 	image := filepath.Join(bin, "deps", "kubernetes-guest.tar")

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// The later parts of TestAHostIsUpdatedWithRealApt. The host runs 6.8.12-10-pve.
+// The later parts of TestUpdateOfAHostWithRealApt. The host runs 6.8.12-10-pve.
 
 func (a realAgent) publishKernel(metapackage, version string) {
 	a.publishDebs(version, metapackage+"="+version+" proxmox-kernel-"+version+"-pve=1")

@@ -8,7 +8,7 @@ import (
 )
 
 // Two machines with real systemd and apt. The controller runs on the first, and so reboots in the middle of each command.
-func TestTheControllerRebootsItsOwnMachine(t *testing.T) {
+func TestRebootOfTheControllersHostUnderSystemd(t *testing.T) {
 	begin(t)
 	s := newSiteForUpdates(t, 2)
 	needsDebian(t)

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var (
@@ -88,7 +88,7 @@ func mustNeedAPerson(t *testing.T, p *homelabv1.Packages, reason string) {
 }
 
 // The agent's steps on a machine with real systemd, apt, dpkg and DKMS, in the order of a host's life.
-func TestAHostIsUpdatedWithRealApt(t *testing.T) {
+func TestUpdateOfAHostWithRealApt(t *testing.T) {
 	begin(t)
 	m := newSiteForUpdates(t, 1).machines[0]
 	m.serveRepositories()
@@ -127,12 +127,8 @@ func (a realAgent) namesRepositories() {
 	if !fact.IsYes(p.GetKnown()) {
 		a.s.t.Errorf("known = %v, want yes", p.GetKnown())
 	}
-	if p.GetUpdates() != 0 {
-		a.s.t.Errorf("Updates = %v, want 0", p.GetUpdates())
-	}
-	if p.GetRebootNeeded() != "" {
-		a.s.t.Errorf("RebootNeeded = %q, want none", p.GetRebootNeeded())
-	}
+	expect.Equal(a.s.t, "Updates", p.GetUpdates(), 0)
+	expect.Equal(a.s.t, "RebootNeeded", p.GetRebootNeeded(), "")
 
 	const fetches = "stat -c %y /var/lib/apt/lists/partial"
 	before := a.root(fetches)
@@ -198,7 +194,7 @@ func (a realAgent) attachesAfterAKill() {
 	kill := sync.OnceFunc(func() {
 		a.awaitTrue("test -e /run/slow")
 		a.root("systemctl kill --signal=KILL hl-agent")
-		a.awaitUnit("hl-agent", time.Minute, "ActiveState=active", "NRestarts=1")
+		a.awaitUnit("hl-agent", "ActiveState=active", "NRestarts=1")
 	})
 	r := a.installOnHost(p, func(string) { kill() })
 	if r.err == nil {
@@ -279,12 +275,8 @@ func (a realAgent) rebootsWithModules() {
 		return o.GetBootId() != step.GetBootId() && o.GetPackages() != nil
 	})
 	after := o.GetPackages()
-	if after.GetRebootNeeded() != "" {
-		t.Errorf("after.RebootNeeded = %q, want none", after.GetRebootNeeded())
-	}
-	if after.GetOldKernel() != "" {
-		t.Errorf("after.OldKernel = %q, want none", after.GetOldKernel())
-	}
+	expect.Equal(t, "after.RebootNeeded", after.GetRebootNeeded(), "")
+	expect.Equal(t, "after.OldKernel", after.GetOldKernel(), "")
 	a.run(step, nil, nil).mustSay(t, 0, "the host has already rebooted")
 }
 
@@ -301,7 +293,7 @@ func (a realAgent) itselfAsGuest() *homelabv1.GuestWant {
 	}
 }
 
-func TestAGuestIsUpdatedWithRealDnf(t *testing.T) {
+func TestUpdateOfAGuestWithRealDnf(t *testing.T) {
 	begin(t)
 	m := newSiteForUpdates(t, 1).machines[0]
 	m.serveRepositories()
@@ -324,9 +316,7 @@ func TestAGuestIsUpdatedWithRealDnf(t *testing.T) {
 	if !fact.IsUnknown(p.GetKnown()) {
 		t.Errorf("known = %v, want unknown without lists", p.GetKnown())
 	}
-	if p.GetManager() != "dnf" {
-		t.Errorf("Manager = %q, want dnf", p.GetManager())
-	}
+	expect.Equal(t, "Manager", p.GetManager(), "dnf")
 	mustNeedAPerson(t, inspect(true), "repository test fails: Curl error (7)")
 
 	want.Proxy = []string{"http_proxy=" + repositories}
@@ -408,7 +398,7 @@ nodelist {
 }
 `
 
-func TestVotesComeFromRealCorosync(t *testing.T) {
+func TestRebootCountsTheVotesOfRealCorosync(t *testing.T) {
 	begin(t)
 	s := newSiteForUpdates(t, 2)
 	a := s.machines[0].startAgent()

@@ -14,9 +14,10 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestTheSettingsComeBackOnAnotherHost(t *testing.T) {
+func TestRecoverRestoresTheSettings(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
@@ -64,9 +65,7 @@ advertise:`, service.URL, l.net))
 	if err != nil {
 		t.Fatalf("os.Stat: %v", err)
 	}
-	if got := info.Mode().Perm(); got != 0o600 {
-		t.Errorf("info.Mode.Perm = %v, want 0o600", got)
-	}
+	expect.Equal(t, "info.Mode.Perm", info.Mode().Perm(), 0o600)
 
 	// The host's own settings win, except those with which its controller would not start.
 	h.stop("hl-controller.service")

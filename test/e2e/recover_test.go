@@ -39,14 +39,18 @@ func (l *lab) mustSay(r result, exit int, words ...string) result {
 func (l *lab) awaitOnline(hosts ...string) {
 	l.t.Helper()
 	for _, name := range hosts {
-		l.awaitState(name, "online")
+		l.eventually(name+" to be online", func() (bool, string) {
+			state, r := l.state(name)
+			return state == "online", r.String()
+		})
 	}
 }
 
 // The rows of docs/reference/recovery.md about laptop, controller and addresses, one after the other.
-func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
+func TestRecoverReplacesALostController(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{})
+	l := newLab(t, options{more: realNodeGrace})
+	l.spec = l.edited(l.spec, oneServer)
 	l.mustApply(l.spec, 0)
 	l.mustSay(l.hlctl("backup", "create"), 0)
 
@@ -121,7 +125,7 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 }
 
 // After a fire, the two keys and one off-site file are left.
-func TestAClusterComesBackInANewLab(t *testing.T) {
+func TestRecoverRestoresAClusterOnNewHosts(t *testing.T) {
 	begin(t)
 	old := newLab(t, options{})
 	old.mustApply(old.spec, 0)
@@ -150,7 +154,10 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	l.config = config
 	l.mustSay(l.hlctl("recover", "root@"+l.net+".201", "--from", offSite, "--no-ssh", "--controller", "controller-1", "--yes"), 0, "--replace if pve2 is reinstalled")
 	l.fault("controller-start", "controller-1", filepath.Join(filepath.Dir(config), "controller-controller-1"))
-	l.eventually("the controller answers", func() (bool, string) { r := l.hlctl("version"); return r.exit == 0, r.String() })
+	l.eventually("the controller answers", func() (bool, string) {
+		r := l.hlctl("version")
+		return r.exit == 0, r.String()
+	})
 	for _, name := range hosts { // what hosts add --replace does over SSH
 		token := decode[struct{ Token string }](l, 0, l.hlctl("token", "create", name, "--replace", "-o", "json")).Token
 		l.mustSay(l.pasted("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", name, "agent/agent.yaml")), 0)
@@ -163,40 +170,4 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	l.mustBeHealthy(names(3)...)
 	l.mustSay(l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "node", "k3s-1", "-o", "json"), 0, "photos", "3000")
 	l.mustChangeNothing(l.spec)
-}
-
-// Both hosts are installed again, and later the controller's store is damaged. systemd, dpkg and sshd are real.
-func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
-	begin(t)
-	s := newSite(t, 2)
-	pack := s.pack("1.0")
-	first := s.machines[0]
-	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--out", s.path("home", "homelab.yaml"))
-	for _, m := range s.machines {
-		s.add(m, pack...)
-	}
-
-	s.mustApply(s.spec, 0)
-	s.mustHlctl("backup", "create")
-	recoverFirst := []string{"recover", "root@" + first.address, "--hosts", s.machines[1].address, "--yes", "--package", pack[1], "--checksum", pack[3]}
-
-	first.root("dpkg --purge homelab")
-	s.mustSay(s.hlctl(recoverFirst...), 0, "with the backup of", "a new host agent on pve1", "The controller c1 is running")
-	s.awaitOnline("pve1", "pve2")
-	s.eventually("the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
-	s.mustBeHealthy(names(2)...)
-
-	s.machines[1].root("dpkg --purge homelab")
-	s.add(s.machines[1], append(pack, "--replace")...)
-	s.awaitOnline("pve1", "pve2")
-	s.settles(s.spec, names(2)...)
-
-	first.root("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
-	if said := first.root("journalctl --no-pager -o cat -u hl-controller"); !strings.Contains(said, "hlctl recover root@"+first.address) {
-		t.Errorf("the journal has no way out:\n%s", said)
-	}
-	s.mustSay(s.hlctl(recoverFirst...), 0, "the old controller's keys and store were moved to")
-	first.mustHave("hl-controller", "ActiveState=active", "UnitFileState=enabled")
-	s.awaitOnline("pve1", "pve2")
-	s.mustChangeNothing(s.spec)
 }

@@ -17,7 +17,7 @@ var (
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?`)
 )
 
-func TestEachReleasedCommandAndFlagStillExists(t *testing.T) {
+func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	begin(t)
 	var current sync.Map // the help by command: all releases ask for the same
 	forEachRelease(t, func(t *testing.T, r release) {

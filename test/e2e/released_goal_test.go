@@ -8,7 +8,7 @@ import (
 )
 
 // The release's controller is killed when the first host has its updates, and has not rebooted yet.
-func TestAnUpdateThatAReleaseHasBegunIsFinished(t *testing.T) {
+func TestReleasedUpdateIsFinishedAfterAnUpgrade(t *testing.T) {
 	begin(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if !r.has(sinceUpdates) {

@@ -149,7 +149,7 @@ func lossesOfEntry(path string, was any, list []any, changing []string) []string
 	return fewest
 }
 
-func TestLossesOfJSONAreFound(t *testing.T) {
+func TestReleasedJSONComparisonFindsLosses(t *testing.T) {
 	const was = `[{"name": "a", "vmid": 201, "age": 5}, {"name": "b"}]`
 	for now, want := range map[string]string{
 		`[{"name": "c"}, {"name": "b", "new": 1}, {"name": "a", "vmid": 201, "age": 6}]`: "",

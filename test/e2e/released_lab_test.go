@@ -10,7 +10,7 @@ import (
 // sinceLabFolders is the first release whose lab folders later versions must open.
 const sinceLabFolders = "c594e4f"
 
-func TestTheLabFolderOfAReleaseStillWorks(t *testing.T) {
+func TestReleasedLabFolderStillWorks(t *testing.T) {
 	begin(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if !r.has(sinceLabFolders) {

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 // scraper reads the metrics of a lab's controller and of one agent.
@@ -71,7 +70,7 @@ func (s scraper) scrape(role string) string {
 	t.Helper()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(s.l.read("pki/trusted.pem")))
-	client := http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{
+	client := http.Client{Timeout: hangLimit, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: role + ".homelab.internal", MinVersion: tls.VersionTLS13},
 	}}

@@ -13,7 +13,7 @@ import (
 )
 
 // A fleet of each release is upgraded: the controller first, then the agents. Each part needs the one before.
-func TestAFleetOfEachReleaseIsUpgraded(t *testing.T) {
+func TestReleasedFleetIsUpgraded(t *testing.T) {
 	begin(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		l := newReleasedLab(t, r)
@@ -179,7 +179,6 @@ func (l *releasedLab) mustBeRevoked(host string) {
 // awaitHosts waits until a controller answers that has heard from all hosts.
 func (l *releasedLab) awaitHosts() {
 	l.t.Helper()
-	l.eventually("the controller answers", func() (bool, string) { r := l.hlctl("hosts"); return r.exit == 0, r.String() })
 	l.awaitOnline(l.hostNames()...)
 }
 

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,6 +36,12 @@ type release struct {
 // forEachRelease runs a subtest for the oldest and the newest release, and in the release check for each one.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Helper()
+	forSomeReleases(t, 2, test)
+}
+
+// forSomeReleases is forEachRelease with a sample of n releases.
+func forSomeReleases(t *testing.T, n int, test func(*testing.T, release)) {
+	t.Helper()
 	list, err := os.ReadFile("../releases.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +51,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		t.Fatal("test/releases.txt lists no release")
 	}
 
-	for _, commit := range sample(commits, 2) {
+	for _, commit := range sample(commits, n) {
 		t.Run(commit, func(t *testing.T) {
 			// Before the subtests run beside each other: one compiler at a time.
 			if out, err := exec.CommandContext(t.Context(), "../build-release.sh", commit).CombinedOutput(); err != nil {
@@ -116,17 +121,10 @@ func newReleasedLab(t *testing.T, r release) *releasedLab {
 		t.Fatal(err)
 	}
 
-	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // the sockets in it need a short path
-	if err != nil {
-		t.Fatal(err)
-	}
-	fmt.Fprintln(undertaker, dir)
-	l := &releasedLab{&lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}, r, starter, ""}
-	t.Cleanup(l.end)
-
+	l := &releasedLab{lab: emptyLab(t), release: r, starter: starter}
 	// Health is compared, so a busy machine must not make a Node NotReady.
-	l.mustSay(runFrom(t, starter, "hl-lab", "up", "--dir", dir, "--detach", "--hosts", "2", "--learner-tick", "200ms", "--node-grace", "40s"), 0, "ready")
-	allowSnippets(t, dir) // the first release cannot
+	l.mustSay(runFrom(t, starter, "hl-lab", "up", "--dir", l.dir, "--detach", "--hosts", "2", "--learner-tick", "200ms", "--node-grace", "40s"), 0, "ready")
+	allowSnippets(t, l.dir) // the first release cannot
 	l.net = l.readConfig().Net
 	return l
 }

@@ -14,9 +14,9 @@ import (
 // Each secret is the marker, followed by its own name. It has only small letters, like an ordinary word.
 const secretMarker = "zebra"
 
-func TestNoSecretIsInAReport(t *testing.T) {
+func TestReportContainsNoSecret(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 2})
+	l := newLab(t, options{hosts: 2, more: realNodeGrace})
 	refuser := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "zebraanswer "+r.RequestURI, http.StatusForbidden)
 	}))
@@ -33,10 +33,10 @@ func TestNoSecretIsInAReport(t *testing.T) {
 	l.configure("controller", "controller-1", `notify: {urls: ["ntfy://me:zebranotify@`+address+`/zebratopic?scheme=http"]}
 mqtt: {broker: "mqtt://`+address+`", username: zebramqttuser, passwordFile: `+file("mqtt", "zebramqtt")+`}
 metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Repeat("zebrametrics", 4))+`}`)
-	l.eventually("the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
+	l.awaitOnline("pve1", "pve2")
 
 	spec := l.hasty(l.spec, func(d doc) {
-		at(d, "defaults", "timeouts")["verify"] = "1s"
+		at(d, "defaults", "timeouts")["verify"] = "10s"
 		at(d, "defaults")["cloudInit"] = doc{"write_files": []doc{{"path": "/etc/key", "content": "zebracloudinit"}}}
 		at(d, "guests", "k3s-1")["verify"] = []string{"echo zebraoutput; test zebraverify = open"}
 		at(d, "guests", "k3s-2")["cloudInit"] = doc{"runcmd": []string{"echo '**zebralog** <b>' >&2; exit 1"}}

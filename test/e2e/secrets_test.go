@@ -5,8 +5,10 @@ package e2e
 import (
 	"bytes"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -19,19 +21,26 @@ func (l *lab) watchProcesses() (stop func() []string) {
 	seen := map[string]bool{}
 	go func() {
 		defer close(done)
+		reads := map[string]int{}
 		for {
-			for _, kind := range []string{"cmdline", "environ"} {
-				files, _ := filepath.Glob("/proc/[0-9]*/" + kind)
-				for _, file := range files {
-					exe, err := os.Readlink(filepath.Join(filepath.Dir(file), "exe"))
-					if err != nil || !strings.HasPrefix(exe, bin+"/") {
-						continue
-					}
-					if text, err := os.ReadFile(file); err == nil && len(text) > 0 {
-						seen[string(text)] = true
-					}
+			entries, _ := os.ReadDir("/proc")
+			for _, e := range entries {
+				// Only a new process changes its arguments, when it executes its program.
+				if reads[e.Name()] == 10 {
+					continue
+				}
+				reads[e.Name()]++
+
+				dir := filepath.Join("/proc", e.Name())
+				if exe, _ := os.Readlink(dir + "/exe"); !strings.HasPrefix(exe, bin+"/") {
+					continue
+				}
+				for _, file := range []string{"/cmdline", "/environ"} {
+					text, _ := os.ReadFile(dir + file)
+					seen[string(text)] = true
 				}
 			}
+
 			select {
 			case <-end:
 				return
@@ -43,11 +52,7 @@ func (l *lab) watchProcesses() (stop func() []string) {
 	return func() []string {
 		close(end)
 		<-done
-		var list []string
-		for s := range seen {
-			list = append(list, s)
-		}
-		return list
+		return slices.Collect(maps.Keys(seen))
 	}
 }
 

@@ -33,19 +33,15 @@ var selftestRow = regexp.MustCompile(`^(\S.*?) +(passed|failed|skipped) `)
 // selftest runs hlctl selftest, which stands still after each row while ended is called. If that returns false, hlctl is killed.
 func (l *lab) selftest(ended func(row, state string) bool, args ...string) (exit int, output string) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*hangLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", l.config, "selftest", "--yes"}, args...)...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stderr = &stderr
 
 	pipe, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	expect.NoError(l.t, "StdoutPipe", err)
+	startTied(l.t, cmd)
 
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
 		fmt.Fprintln(&stdout, lines.Text())
@@ -97,10 +93,10 @@ func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
 }
 
 // No Spec has been applied yet, and the user's file has what the test must not take.
-func TestASelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
+func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
-	l.patience = 5 * time.Minute
+	l.patience = 5 * hangLimit
 	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) {
 		at(d, "hosts", "pve1")["reserve"] = doc{"memory": "12GiB"}
 		at(d, "defaults")["cloudInit"] = doc{"runcmd": []string{"false"}}
@@ -126,12 +122,8 @@ func TestASelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 		}
 	}
 	text, err := os.ReadFile(report)
-	if got.Passed != 9 {
-		t.Errorf("passed rows = %v, want 9", got.Passed)
-	}
-	if got.Skipped != 1 {
-		t.Errorf("skipped rows = %v, want 1", got.Skipped)
-	}
+	expect.Equal(t, "passed rows", got.Passed, 9)
+	expect.Equal(t, "skipped rows", got.Skipped, 1)
 	if !bytes.Contains(text, []byte("stuck VM")) {
 		t.Errorf("the report lacks the row of the stuck VM: %s, %v", text, err)
 	}
@@ -139,7 +131,7 @@ func TestASelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 	l.mustSay(l.hlctl("status"), 0, "No Spec has been applied yet")
 }
 
-func TestEachRowOfASelftestFailsUnderItsOwnFault(t *testing.T) {
+func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 	begin(t)
 	for i, c := range []struct {
 		fault []string
@@ -156,6 +148,10 @@ func TestEachRowOfASelftestFailsUnderItsOwnFault(t *testing.T) {
 		{[]string{"qm-fail", "pve1", "create"}, "create hl-selftest-server-"},
 		{[]string{"qm-fail", "pve1", "destroy"}, "to finish the cleanup: hlctl selftest"},
 	} {
+		if i > 0 && !sweepsAll() {
+			break // a later row needs all rows before it
+		}
+
 		t.Run(selftestRows[i], func(t *testing.T) {
 			begin(t)
 			l := newLab(t, options{hosts: 1})
@@ -199,18 +195,28 @@ func (l *lab) clearOnbootOf(guest string) {
 	}
 }
 
-// Each run removes what the one before has left, and gets one row further.
-func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
+func TestSelftestLeavesAClusterInUseAlone(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
-	hosts := []string{"pve1", "pve2"}
 	told := l.receiveNotifications("")
-	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) {
+	l.spec = l.edited(l.spec, func(d doc) {
+		l.fromTheInternet(d)
 		d["heal"] = "auto"
 		at(d, "defaults")["memory"] = "2GiB"
+		at(d, "defaults", "timeouts")["unwellAfter"] = "10s"
 	})
+	l.awaitOnline("pve1", "pve2")
+	l.mustApply(l.spec, 0)
 
-	l.mustApply(spec, 0)
+	l.stage("a killed selftest is cleaned up by the next", func(l *lab) { killedSelftestIsCleanedUp(l, told) })
+	l.stage("the pod network needs a fitting MTU", podNetworkNeedsAFittingMTU)
+}
+
+// Each run removes what the one before has left, and gets further. told returns the notifications so far.
+func killedSelftestIsCleanedUp(l *lab, told func() []string) {
+	t := l.t
+	hosts := l.hostNames()
+	l.mustDo(0, "k3s", "snapshot") // so that no scheduled one is due
 	l.mustSay(l.hlctl("backup", "create"), 0)
 	before := l.belongings(hosts...)
 	calls := len(l.calls())
@@ -219,7 +225,7 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 	backups := l.hlctl("backup", "ls", "-o", "json").stdout
 	stored := l.hlctl("spec", "-o", "json").stdout
 
-	for _, last := range selftestRows[:len(selftestRows)-1] {
+	for _, last := range sample(selftestRows[:len(selftestRows)-1], 1) {
 		exit, output := l.selftest(func(row, state string) bool {
 			if state != "passed" {
 				t.Errorf("%s has %s", row, state)
@@ -237,9 +243,7 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 
 	exit, output := l.selftest(func(string, string) bool { return true })
 	t.Log(output)
-	if exit != 0 {
-		t.Errorf("exit code = %v, want 0", exit)
-	}
+	expect.Equal(t, "exit code", exit, 0)
 	expect.Contains(t, output, "An earlier selftest has left")
 
 	l.mustHaveAsBefore(before, hosts...)
@@ -254,14 +258,10 @@ func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
 		}
 	}
 
-	if now := l.hlctl("backup", "ls", "-o", "json").stdout; now != backups {
-		t.Errorf("backups = %v, want %v", now, backups)
-	}
-	if got := l.hlctl("spec", "-o", "json").stdout; got != stored {
-		t.Errorf("default Spec = %v, want %v", got, stored)
-	}
+	expect.Equal(t, "backups", l.hlctl("backup", "ls", "-o", "json").stdout, backups)
+	expect.Equal(t, "default Spec", l.hlctl("spec", "-o", "json").stdout, stored)
 	if news := told()[messages:]; len(news) > 0 {
 		t.Errorf("notifications: %q", news)
 	}
-	l.mustChangeNothing(spec)
+	l.mustChangeNothing(l.spec)
 }

@@ -124,7 +124,7 @@ func (s *site) open(base string) {
 // inside is a command in the site's namespaces, where its folder is /run/site.
 func (s *site) inside(args ...string) *exec.Cmd {
 	argv := append(append([]string{}, s.enter...), append([]string{"--mount", "--net", "--pid", "--"}, args...)...)
-	return exec.CommandContext(s.t.Context(), argv[0], argv[1:]...)
+	return inOwnSession(exec.CommandContext(s.t.Context(), argv[0], argv[1:]...))
 }
 
 // must runs one of our programs, which must succeed.
@@ -168,7 +168,7 @@ func groups(top string) []string {
 // buryGroups removes the control groups of a site that has ended: the kernel keeps them.
 func buryGroups(t *testing.T, top string) {
 	for _, group := range groups(top) {
-		deadline := time.Now().Add(5 * time.Second)
+		deadline := time.Now().Add(hangLimit)
 		for exec.Command("find", group, "-depth", "-type", "d", "-delete").Run() != nil {
 			if _, err := os.Stat(group); err != nil {
 				break

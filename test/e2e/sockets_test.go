@@ -33,6 +33,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // socket is one that a process listens at.
@@ -293,7 +294,7 @@ func enrolsOnly(s socket) string {
 		return err.Error()
 	}
 	defer func() { _ = conn.Close() }()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
 
 	tried := 0
@@ -329,24 +330,9 @@ func enrolsOnly(s socket) string {
 	return ""
 }
 
-func TestNothingThatListensAnswersAStranger(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	tried := l.nothingAnswers()
-	if tried["hl-agent"] != 2 {
-		t.Errorf("tried[hl-agent] = %v, want 2\n%v", tried["hl-agent"], l.processes())
-	}
-	if tried["hl-agent driver"] != 2 {
-		t.Errorf("tried[hl-agent driver] = %v, want 2\n%v", tried["hl-agent driver"], l.processes())
-	}
-	if tried["hl-controller"] != 1 {
-		t.Errorf("tried[hl-controller] = %v, want 1\n%v", tried["hl-controller"], l.processes())
-	}
-
-	// They live on.
-	r := l.hlctl("hosts", "-o", "json")
-	r.wantExit(t, 0)
-	if got := strings.Count(r.stdout, `"online"`); got != 2 {
-		t.Errorf("online hosts = %v, want 2\n%s", got, r)
-	}
+func socketsNeedACertificate(l *lab) {
+	hosts := l.hostNames()
+	want := map[string]int{"hl-agent": len(hosts), "hl-agent driver": len(hosts), "hl-controller": 1}
+	expect.DeepEqual(l.t, "programs tried", l.nothingAnswers(), want)
+	l.awaitOnline(hosts...)
 }

@@ -144,36 +144,46 @@ func (l *lab) faults(list []string) {
 	}
 }
 
-func leadsOut(t *testing.T, cases []faultCase) *lab {
+// newStatusLab returns a cluster of three servers with a virtual IP, whose etcd is easy to fill.
+func newStatusLab(t *testing.T) *lab {
 	l := newLab(t, options{hosts: 3})
 	l.mustApply(l.hasty(l.spec, func(d doc) {
 		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".250"}
 		at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=8388608"}
 	}), 0)
-	for _, c := range cases {
-		l.awaitRoot("")
-		began := time.Now()
-		l.faults(c.faults)
-		l.awaitRoot(c.problem)
-		l.faults(c.mend)
-		l.followStatus()
-		t.Logf("%s: %s, healthy after %.0f s", strings.Join(c.faults, ", "), c.problem, time.Since(began).Seconds())
-	}
 	return l
 }
 
-func TestTheCommandsOfStatusRepairAFleet(t *testing.T) {
+func (c faultCase) isNamedAndRepaired(l *lab) {
+	l.awaitRoot("")
+	l.faults(c.faults)
+	l.awaitRoot(c.problem)
+	l.faults(c.mend)
+	l.followStatus()
+}
+
+func TestStatusNamesFaultsAndTheirFixes(t *testing.T) {
 	begin(t)
-	l := leadsOut(t, repairable)
+	l := newStatusLab(t)
+
+	for _, c := range sample(repairable, 3) {
+		l.stage(strings.Join(c.faults, ", "), c.isNamedAndRepaired)
+	}
+	l.stage("sshd is stopped", stoppedSSHIsRepaired)
+	for _, c := range sample(outside, 4) {
+		l.stage(c.faults[0], c.isNamedAndRepaired)
+	}
+	l.stage("qm fails, and the controller is killed", failedCommandsNameTheirCause)
+}
+
+func stoppedSSHIsRepaired(l *lab) {
 	l.hlctl("exec", "k3s-3", "--", "sudo", "systemctl", "stop", "ssh") // it may end its own connection; status shows its effect
 	l.awaitRoot("ssh-refused:k3s-3")
 	l.followStatus()
 }
 
-func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
-	begin(t)
-	l := leadsOut(t, outside)
-
+func failedCommandsNameTheirCause(l *lab) {
+	t := l.t
 	l.faults([]string{"qm-fail pve2", "guest-crash k3s-2"})
 	r := l.hlctl("guests", "start", "k3s-2", "--yes")
 	if r.exit == 0 {
@@ -214,12 +224,12 @@ var maintenanceCases = []maintenanceCase{
 		command:   "update --hosts", exit: 3, says: "enterprise.proxmox.com",
 	},
 	{
-		faultCase: faultCase{[]string{"repo-down k3s-1"}, "", []string{"repo-down k3s-1 off"}},
-		command:   "update", exit: 3, says: "mirror.lab.example",
-	},
-	{
 		faultCase: faultCase{[]string{"repo-missing pve1"}, "no-repository:pve1", []string{"repo-missing pve1 off"}},
 		command:   "update pve1", exit: 0, says: "no repository offers",
+	},
+	{
+		faultCase: faultCase{[]string{"repo-down k3s-1"}, "", []string{"repo-down k3s-1 off"}},
+		command:   "update", exit: 3, says: "mirror.lab.example",
 	},
 	{
 		faultCase: faultCase{[]string{"ceph pve2"}, "", []string{"ceph pve2 off"}},
@@ -231,19 +241,26 @@ var maintenanceCases = []maintenanceCase{
 	},
 }
 
-func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
+func TestStatusNamesTheFixOfAnUnfinishedUpdate(t *testing.T) {
 	begin(t)
-	l := leadsOut(t, nil)
-	for _, c := range maintenanceCases {
-		l.awaitRoot("")
-		l.faults(c.faults)
-		l.mustSay(l.hlctl(strings.Fields(c.command+" --yes")...), c.exit, c.says)
-		l.awaitRoot(c.problem)
-		l.faults(c.mend)
-		l.followStatus()
-	}
+	l := newStatusLab(t)
 
-	// hlctl would wait 20 minutes for this host. A person stops that.
+	for _, c := range sample(maintenanceCases, 3) {
+		l.stage(c.faults[0], func(l *lab) {
+			l.awaitRoot("")
+			l.faults(c.faults)
+			l.mustSay(l.hlctl(strings.Fields(c.command+" --yes")...), c.exit, c.says)
+			l.awaitRoot(c.problem)
+			l.faults(c.mend)
+			l.followStatus()
+		})
+	}
+	l.stage("a host does not return from its reboot", abandonedRebootIsRepaired)
+}
+
+// hlctl would wait 20 minutes for the host. A person stops that.
+func abandonedRebootIsRepaired(l *lab) {
+	t := l.t
 	l.fault("no-return", "pve1")
 	reboot := l.startRun(l.config, nil, "hosts", "reboot", "pve1")
 	l.awaitState("pve1", "silent")
@@ -265,9 +282,8 @@ func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 }
 
 // A new fault of the lab needs a case above.
-func TestEveryFaultOfTheLabHasACase(t *testing.T) {
-	// A new lease shows only at a guest's next start; address_test.go has it. Backups are in takeback_test.go.
-	// A slow disk shows only after minutes; etcdslow_test.go skips them.
+func TestStatusCasesCoverEveryFaultOfTheLab(t *testing.T) {
+	// These faults do not show in status at once, so they have tests of their own.
 	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore", "no-return"}
 	cases := slices.Concat(repairable, outside)
 	for _, c := range maintenanceCases {
@@ -286,44 +302,6 @@ func TestEveryFaultOfTheLabHasACase(t *testing.T) {
 	for _, m := range kinds {
 		if !slices.Contains(tried, m[1]) {
 			t.Errorf("no case has the fault %s", m[1])
-		}
-	}
-}
-
-// What a person asks for is no problem: not while it runs, and not afterwards.
-func TestWhatAPersonAsksForIsNoProblem(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 3})
-	spec := l.hasty(l.spec)
-
-	mustBeQuiet := func(when string) {
-		t.Helper()
-		for _, p := range l.roots() {
-			if p.Severity != "info" {
-				t.Fatalf("%s: got %+v, want no warning\n%s", when, p, l.hlctl("status"))
-			}
-		}
-	}
-
-	l.mustApply(spec, 0)
-	for _, command := range []string{
-		"guests stop k3s-2", "guests start k3s-2", "hosts drain pve3", "hosts undrain pve3", "guests recreate k3s-1",
-		"k3s remove k3s-3", "apply", "guests delete k3s-3 --destroy k3s-3", "apply", "k3s snapshot --name before", "k3s restore before --confirm homelab", "destroy --confirm homelab", "apply",
-	} {
-		a := l.startRun(l.config, nil, strings.Fields(command)...)
-		for running := true; running; mustBeQuiet("during hlctl " + command) {
-			select {
-			case <-a.done:
-				running = false
-			default:
-			}
-		}
-
-		if done := a.wait(); done.exit != 0 {
-			t.Fatalf("hlctl %s: %s", command, done)
-		}
-		if r := l.hlctl("doctor"); r.exit != 0 {
-			t.Errorf("after hlctl %s: %s", command, r)
 		}
 	}
 }

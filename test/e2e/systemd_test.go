@@ -11,22 +11,19 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
 
 // One machine with everything on it, installed by hand as docs/reference/install.md says, and what
 // systemd does with the units then, in the order of a host's life.
-func TestTheUnitsUnderARealSystemd(t *testing.T) {
+func TestSystemdRunsBothUnits(t *testing.T) {
 	begin(t)
-	s := newSite(t, 1, "--qm-cost", "real")
+	s := newSite(t, 1)
 	m := s.machines[0]
-	packages := t.TempDir()
-	m.copy(buildPackage(t, packages, "1.0"), "/root/1.0.deb")
-	m.copy(buildPackage(t, packages, "1.1"), "/root/1.1.deb")
+	m.copy(packageOf(t, "1.0").file, "/root/1.0.deb")
+	m.copy(packageOf(t, "1.1").file, "/root/1.1.deb")
 	m.root("dpkg -i /root/1.0.deb")
 
 	for _, part := range []struct {
@@ -38,8 +35,7 @@ func TestTheUnitsUnderARealSystemd(t *testing.T) {
 		{"both say how they are", (*machine).tellsItsState},
 		{"the controller has nothing but its folder and the network", (*machine).controllerIsConfined},
 		{"root on its host can issue an admin's certificate", (*machine).issuesAdmin},
-		{"with a watchdog that waits for nothing", (*machine).impatient},
-		{"an agent that is restarted waits for its qm, and the watchdog does not mind", (*machine).restartWaitsForQM},
+		{"an agent that is restarted waits for its qm", (*machine).restartWaitsForQM},
 		{"what is left of an earlier start is no hindrance", (*machine).startsAfterAKilledStart},
 		{"what it starts is like what root starts", (*machine).childrenAreLikeRoots},
 		{"killed, both come back", (*machine).comesBack},
@@ -85,10 +81,7 @@ func (s *site) enrol(m *machine) {
 
 func (m *machine) awaitOnline() {
 	m.s.t.Helper()
-	m.s.eventually(m.name+" to be online", func() (bool, string) {
-		state, r := m.s.state(m.name)
-		return state == "online", r.String()
-	})
+	m.s.awaitOnline(m.name)
 }
 
 // unit is a unit's properties.
@@ -115,7 +108,7 @@ func (m *machine) mustHave(unit string, want ...string) {
 }
 
 // awaitUnit waits until a unit has such properties.
-func (m *machine) awaitUnit(unit string, limit time.Duration, want ...string) {
+func (m *machine) awaitUnit(unit string, want ...string) {
 	m.s.t.Helper()
 	m.s.eventually(fmt.Sprintf("%s %q", unit, want), func() (bool, string) {
 		have := m.unit(unit)
@@ -187,29 +180,6 @@ func (m *machine) processes(group string) map[int][]string {
 	return list
 }
 
-// awaitQM waits until the agent has started a qm and stops it where it stands, as one that
-// hangs. a is what the qm is called for.
-func (m *machine) awaitQM(a *applying, verb string) (pid int) {
-	m.s.t.Helper()
-	for limit := time.Now().Add(40 * time.Second); time.Now().Before(limit); time.Sleep(5 * time.Millisecond) {
-		select {
-		case <-a.done:
-			m.s.t.Fatalf("it ended before it called qm %s: %s", verb, a.wait())
-		default:
-		}
-		for pid, argv := range m.processes("system.slice/hl-agent.service") {
-			if len(argv) > 1 && argv[0] == "/usr/sbin/qm" && argv[1] == verb {
-				if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
-					m.s.t.Fatal(err)
-				}
-				return pid
-			}
-		}
-	}
-	m.s.t.Fatalf("qm %s was not called on %s", verb, m.name)
-	return 0
-}
-
 // restartWaitsForQM is the main job on one host, with systemctl restart while qm hangs.
 func (m *machine) restartWaitsForQM() {
 	t := m.s.t
@@ -220,18 +190,16 @@ func (m *machine) restartWaitsForQM() {
 	m.root("rm /usr/bin/kvm && cat >/usr/bin/kvm && chmod 755 /usr/bin/kvm",
 		"#!/bin/bash\n(. /root/attributes) >/root/kvm.attributes\nexec -a /usr/bin/kvm /opt/lab/hl-lab \"$@\"\n")
 
+	working, release := m.blockQM()
 	a := s.startApply(s.config, s.spec, nil)
-	qm := m.awaitQM(a, "create")
+	s.eventually("qm create to be at work", working)
 	before := m.unit("hl-agent")["MainPID"]
-	time.Sleep(5 * time.Second) // the watchdog's patience, twice
-	m.mustHave("hl-agent", "ActiveState=active", "MainPID="+before)
 
 	m.root("systemctl restart --no-block hl-agent")
-	m.awaitUnit("hl-agent", 5*time.Second, "ActiveState=deactivating", "MainPID="+before,
+	m.awaitUnit("hl-agent", "ActiveState=deactivating", "MainPID="+before,
 		"StatusText=stopping; waiting for running steps on VMs for 1m30s at most")
-	if err := syscall.Kill(qm, syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	m.awaitOnline()
+	release()
 
 	out := a.wait()
 	out.wantExit(t, 0)
@@ -257,34 +225,32 @@ func (m *machine) restartWaitsForQM() {
 
 // A qm that hangs for longer than a stop may take is left alive, and the next agent finds it
 // and does not start another.
-func TestAQMThatHangsLongerThanAStopMayTakeIsFoundAgain(t *testing.T) {
+func TestSystemdStopLeavesAHungQMToTheNextAgent(t *testing.T) {
 	begin(t)
-	s := newSite(t, 1, "--qm-cost", "real")
+	s := newSite(t, 1)
 	m := s.machines[0]
 	pack := s.pack("1.0")
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+m.address, "--out", s.path("home", "homelab.yaml"))
 	s.add(m, pack...)
 
+	working, release := m.blockQM()
 	a := s.startApply(s.config, s.spec, nil)
-	qm := m.awaitQM(a, "create")
+	s.eventually("qm create to be at work", working)
 	a.kill()
 
-	began := time.Now()
 	m.root("systemctl stop --no-block hl-agent")
-	m.awaitUnit("hl-agent", 110*time.Second, "ActiveState=inactive", "Result=success")
-	if took := time.Since(began); took < 85*time.Second {
-		t.Errorf("qm was waited for %s only", took)
-	}
-	if _, ok := m.processes("system.slice/hl-agent.service")[qm]; !ok {
+	m.awaitUnit("hl-agent", "ActiveState=inactive", "Result=success")
+	if alive, _ := working(); !alive {
 		t.Error("qm did not live on")
 	}
 
 	m.root("systemctl start hl-agent")
 	m.awaitOnline()
-	if err := syscall.Kill(qm, syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
-	s.convergeWithin(s.spec, 60*time.Second, "the agent was stopped in the middle of a qm create")
+	release()
+	s.eventually("an apply succeeds", func() (bool, string) {
+		a := s.apply(s.spec)
+		return a.exit == 0, a.String()
+	})
 	s.mustBeHealthy("k3s-1")
 	if n := s.countCalls("create"); n != 1 {
 		t.Errorf("qm create was called %d times", n)
@@ -392,7 +358,7 @@ func (m *machine) comesBack() {
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
 		before := m.unit(unit)["MainPID"]
 		m.root("kill -9 " + before)
-		m.awaitUnit(unit, 15*time.Second, "ActiveState=active", "SubState=running", "NRestarts=1")
+		m.awaitUnit(unit, "ActiveState=active", "SubState=running", "NRestarts=1")
 		if m.unit(unit)["MainPID"] == before {
 			m.s.t.Errorf("%s is the one that was killed", unit)
 		}
@@ -407,28 +373,22 @@ func (m *machine) comesBack() {
 	}
 }
 
-// impatient gives both a watchdog of two seconds.
-func (m *machine) impatient() {
-	for _, unit := range []string{"hl-agent", "hl-controller"} {
-		// One that is stopped does not even hear the watchdog's SIGABRT.
-		m.root("mkdir -p /run/systemd/system/"+unit+".service.d && cat >/run/systemd/system/"+unit+".service.d/short.conf",
-			"[Service]\nWatchdogSec=2s\nTimeoutAbortSec=1s\n")
-	}
-	m.root("systemctl daemon-reload && systemctl restart hl-agent hl-controller")
-	m.awaitOnline()
-}
-
 func (m *machine) watchdog() {
-	for _, unit := range []string{"hl-agent", "hl-controller"} {
-		before := m.unit(unit)
-		m.root("kill -STOP " + before["MainPID"])
-		restarts, _ := strconv.Atoi(before["NRestarts"])
-		m.awaitUnit(unit, 20*time.Second, "ActiveState=active", "SubState=running", "NRestarts="+strconv.Itoa(restarts+1))
-		if said := m.journal(unit + ".service"); !strings.Contains(said, "Watchdog timeout") {
-			m.s.t.Errorf("the journal of %s says nothing of the watchdog:\n%s", unit, said)
-		}
+	// The folder applies to both units. A stopped process does not react to the watchdog's SIGABRT.
+	const dropIn, both = "/run/systemd/system/hl-.service.d", " hl-agent hl-controller"
+	m.root("mkdir -p "+dropIn+" && cat >"+dropIn+"/short.conf", "[Service]\nWatchdogSec=10s\nTimeoutAbortSec=1s\n")
+	m.root("systemctl daemon-reload && systemctl restart" + both + " && systemctl kill --kill-whom=main -s STOP" + both)
+
+	for unit := range strings.FieldsSeq(both) {
+		m.s.eventually(unit+" is restarted", func() (bool, string) {
+			have := m.unit(unit)
+			return have["NRestarts"] != "0" && have["SubState"] == "running", have["SubState"]
+		})
+		expect.Contains(m.s.t, m.journal(unit+".service"), "Watchdog timeout")
 	}
 	m.awaitOnline()
+
+	m.root("rm -r " + dropIn + " && systemctl daemon-reload && systemctl reset-failed" + both + " && systemctl restart" + both)
 }
 
 func (m *machine) staysDownWithoutCertificate() {

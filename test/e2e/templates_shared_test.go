@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"testing"
 
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
@@ -43,9 +42,8 @@ func (l *lab) trouble(host string, change func(*node.Faults)) {
 	}
 }
 
-func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 3})
+func hostsShareATemplate(l *lab) {
+	t := l.t
 	l.shareStorage()
 
 	guests := doc{}
@@ -125,6 +123,7 @@ func TestHostsShareATemplateOnSharedStorage(t *testing.T) {
 
 	// A guest does not wait for the host of a template.
 	l.fault("host-off", "pve2")
+	l.awaitState("pve2", "silent")
 	l.apply(with("f", "pve3", "2GiB"))
 	wantTemplates("pve1 4G, pve2 2G, pve3 2G")
 	l.confOf("f")

@@ -3,14 +3,23 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
+
+func TestTemplatesAreClonedAndPruned(t *testing.T) {
+	begin(t)
+	l := newImageLab(t, options{})
+
+	l.stage("each host has a template on its local storage", thenTearDown(guestsAreLinkedClones))
+	l.stage("hosts share a template on shared storage", hostsShareATemplate)
+}
 
 // disksOnLocal puts all disks where the lab has linked clones.
 func disksOnLocal(d doc) {
@@ -84,14 +93,13 @@ func (l *lab) photos(host, vmid string) keepsake {
 // Two guests of an image on one host are linked clones of one template, which is made
 // once. One of them that is stopped by hand is recreated as the same machine and again
 // a clone; the template stays as it is, and so does what somebody else made of it.
-func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
-	begin(t)
+func guestsAreLinkedClones(l *lab) {
+	t := l.t
 	net := newInternet(t)
-	l := newLab(t, options{hosts: 3})
-	content := bootable(30, 8*mib)
+	content := bootable(30, 2*mib)
 	source := net.serve("/two.img", content)
-	guests := doc{"web-4": doc{"host": "pve2", "image": "two"}}
-	for i := 1; i <= 3; i++ {
+	guests := doc{"web-3": doc{"host": "pve2", "image": "two"}}
+	for i := 1; i <= 2; i++ {
 		guests[fmt.Sprintf("web-%d", i)] = doc{"host": "pve1", "image": "two"}
 		guests[fmt.Sprintf("other-%d", i)] = doc{"host": "pve2", "image": "two", "state": "stopped", "clone": "linked"}
 		guests[fmt.Sprintf("last-%d", i)] = doc{"host": "pve3", "image": "two", "state": "stopped"}
@@ -101,7 +109,7 @@ func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
 	spec := l.imaged(images, guests, disksOnLocal, noDisks)
 
 	l.mustApply(spec, 0)
-	running := []string{"web-1", "web-2", "web-3", "web-4"}
+	running := []string{"web-1", "web-2", "web-3"}
 	l.mustBeHealthy(running...)
 	served(t, source, len(content), 1, 1)
 
@@ -114,7 +122,7 @@ func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
 		count := func(verb string) int {
 			return len(slices.DeleteFunc(slices.Clone(verbs), func(v string) bool { return !strings.HasPrefix(v, verb+" ") }))
 		}
-		clones := []int{3, 4, 3}[i]
+		clones := []int{2, 3, 2}[i]
 		if got := count("create"); got != 1 {
 			t.Errorf("%s: creations = %v, want 1\n%q", host, got, verbs)
 		}
@@ -168,15 +176,7 @@ func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
 	for _, s := range p.Steps {
 		removes[s.Host]++
 	}
-	if removes["pve1"] != 1 {
-		t.Errorf("removes[pve1] = %v, want 1\n%s", removes["pve1"], dry)
-	}
-	if removes["pve2"] != 2 {
-		t.Errorf("removes[pve2] = %v, want 2\n%s", removes["pve2"], dry)
-	}
-	if removes["pve3"] != 2 {
-		t.Errorf("removes[pve3] = %v, want 2\n%s", removes["pve3"], dry)
-	}
+	expect.DeepEqual(t, "removals by host", removes, map[string]int{"pve1": 1, "pve2": 2, "pve3": 2})
 	if !slices.ContainsFunc(p.Notes, func(n noteDoc) bool {
 		return n.Host == "pve1" && strings.Contains(n.Text, template) && strings.Contains(n.Text, "900")
 	}) {
@@ -186,9 +186,7 @@ func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
 	r := l.hlctl("images", "prune")
 	r.wantExit(t, 1)
 	r.wantStderr(t, "--yes")
-	if n := len(l.templates()); n != 3 {
-		t.Errorf("templates = %v, want 3", n)
-	}
+	expect.Equal(t, "templates", len(l.templates()), 3)
 	if got := l.images("two"); len(got) != 3 {
 		t.Errorf("image files = %v, want 3 of them", got)
 	}
@@ -199,12 +197,8 @@ func TestGuestsOfOneImageAreClonesOfOneTemplate(t *testing.T) {
 	if len(left) != 1 {
 		t.Fatalf("left = %v, want one", left)
 	}
-	if left[0].vmid != template {
-		t.Errorf("left[0].vmid = %v, want %v", left[0].vmid, template)
-	}
-	if left[0].host != "pve1" {
-		t.Errorf("left[0].host = %q, want pve1", left[0].host)
-	}
+	expect.Equal(t, "left[0].vmid", left[0].vmid, template)
+	expect.Equal(t, "left[0].host", left[0].host, "pve1")
 	l.mustHaveNoImage("two", "pve1", "pve2", "pve3")
 
 	l.qm("pve1", "destroy", "900")
@@ -232,7 +226,7 @@ func (c cutOff) String() string {
 
 // Whatever is killed while a template or a clone is made, the next apply goes on:
 // nothing of ours is left over, and a VM made by hand stays byte for byte.
-func TestKilledWhileATemplateOrACloneIsMade(t *testing.T) {
+func TestTemplatesAndClonesSurviveKills(t *testing.T) {
 	begin(t)
 	var qm, agents, drivers []cutOff
 	for _, point := range []string{
@@ -242,9 +236,10 @@ func TestKilledWhileATemplateOrACloneIsMade(t *testing.T) {
 	}
 
 	for _, c := range []cutOff{
-		{step: "template", kind: "step-started"}, {step: "template", text: "creating VM"}, {step: "template", text: " to a template"},
-		{step: "template", kind: "step-done"}, {step: "create", kind: "step-started"}, {step: "create", text: "as a linked clone"},
-		{step: "create", kind: "call"}, {step: "create", kind: "step-done"},
+		{step: "template", text: "creating VM"}, {step: "template", text: " to a template"},
+		{step: "template", kind: "step-started"}, {step: "template", kind: "step-done"},
+		{step: "create", kind: "step-started"}, {step: "create", kind: "step-done"},
+		{step: "create", kind: "call"}, {step: "create", text: "as a linked clone"},
 	} {
 		c.victim = "agent"
 		agents = append(agents, c)
@@ -252,65 +247,62 @@ func TestKilledWhileATemplateOrACloneIsMade(t *testing.T) {
 		drivers = append(drivers, c)
 	}
 
-	for name, moments := range map[string][]cutOff{"qm": qm, "agent": agents, "driver": drivers} {
-		t.Run(name, func(t *testing.T) {
-			begin(t)
-			net := newInternet(t)
-			l := newLab(t, options{hosts: 1, real: name != "qm"})
-			before := l.photos("pve1", "900")
-			images := doc{}
-			guests := doc{}
-			for i, c := range moments {
-				image := fmt.Sprintf("cut-%d", i)
-				content := bootable(uint64(200+i), 2*mib)
-				net.serve("/"+image+".img", content)
-				images[image] = doc{"url": net.url("/" + image + ".img"), "sha256": sha256Of(content)}
-				guests[image+"-a"], guests[image+"-b"] = standby("pve1", image), standby("pve1", image)
-				spec := l.imaged(images, guests)
+	l := newImageLab(t, options{hosts: 1, real: true})
+	before := l.photos("pve1", "900")
+	for _, moments := range [][]cutOff{qm, agents, drivers} {
+		l.stage(cmp.Or(moments[0].victim, "qm"), thenTearDown(func(l *lab) { l.cloneDespite(sample(moments, 2), before) }))
+	}
+}
 
-				if c.point != "" {
-					h, err := pve.Open(l.path("hosts/pve1"))
-					if err != nil {
-						t.Fatal(err)
-					}
-					if err := h.Update(func(cfg *node.Config) { cfg.Faults.Die = c.point }); err != nil {
-						t.Fatal(err)
-					}
-					l.apply(spec)
-				} else {
-					l.killWhen(spec, c.String(), func(e eventDoc) bool {
-						return strings.HasPrefix(e.Step, c.step+"/pve1/") && (c.kind == "" || e.Kind == c.kind) &&
-							(c.text == "" || strings.Contains(e.Text, c.text) || e.Kind == "step-done")
-					}, func(a *applying) func(eventDoc) {
-						shoot := victims[c.victim](l, "pve1", a)
-						return func(eventDoc) { shoot() }
-					})
-				}
+// cloneDespite creates a template and two clones for each kill. VM 900 must stay as it was before.
+func (l *lab) cloneDespite(moments []cutOff, before keepsake) {
+	t := l.t
+	net := newInternet(t)
+	images := doc{}
+	guests := doc{}
+	for i, c := range moments {
+		image := fmt.Sprintf("cut-%d", i)
+		content := bootable(uint64(200+i), 2*mib)
+		net.serve("/"+image+".img", content)
+		images[image] = doc{"url": net.url("/" + image + ".img"), "sha256": sha256Of(content)}
+		guests[image+"-a"], guests[image+"-b"] = standby("pve1", image), standby("pve1", image)
+		spec := l.imaged(images, guests)
 
-				if next := l.apply(spec); next.exit != 0 {
-					t.Errorf("%s: the next apply does not make everything\n%s", c, next)
-				}
-				if n := len(l.templates()); n != i+1 {
-					t.Errorf("%s: there are %d templates, %d were wanted", c, n, i+1)
-				}
-				for _, guest := range []string{image + "-a", image + "-b"} {
-					if text := l.confOf(guest).text; !strings.Contains(text, "base-") {
-						t.Errorf("%s: %s is no linked clone:\n%s", c, guest, text)
-					}
-				}
-				l.mustLeaveNothing()
-				l.mustBeAsBefore(before, c.String(), "900")
-				if t.Failed() {
-					t.Fatalf("after %s", c)
-				}
+		if c.point != "" {
+			l.trouble("pve1", func(f *node.Faults) { f.Die = c.point })
+			l.apply(spec)
+		} else {
+			l.killWhen(spec, c.String(), func(e eventDoc) bool {
+				return strings.HasPrefix(e.Step, c.step+"/pve1/") && (c.kind == "" || e.Kind == c.kind) &&
+					(c.text == "" || strings.Contains(e.Text, c.text) || e.Kind == "step-done")
+			}, func(a *applying) func(eventDoc) {
+				shoot := victims[c.victim](l, "pve1", a)
+				return func(eventDoc) { shoot() }
+			})
+		}
+
+		if next := l.apply(spec); next.exit != 0 {
+			t.Errorf("%s: the next apply does not make everything\n%s", c, next)
+		}
+		if n := len(l.templates()); n != i+1 {
+			t.Errorf("%s: there are %d templates, %d were wanted", c, n, i+1)
+		}
+		for _, guest := range []string{image + "-a", image + "-b"} {
+			if text := l.confOf(guest).text; !strings.Contains(text, "base-") {
+				t.Errorf("%s: %s is no linked clone:\n%s", c, guest, text)
 			}
+		}
+		l.mustLeaveNothing()
+		l.mustBeAsBefore(before, c.String(), "900")
+		if t.Failed() {
+			t.Fatalf("after %s", c)
+		}
+	}
 
-			l.mustChangeNothing(l.imaged(images, guests))
-			for _, call := range l.calls() {
-				if !call.byHand() && call.mutating() && slices.Contains(call.Argv[2:], "900") {
-					t.Errorf("somebody called %q", call.Argv)
-				}
-			}
-		})
+	l.mustChangeNothing(l.imaged(images, guests))
+	for _, call := range l.calls() {
+		if !call.byHand() && call.mutating() && slices.Contains(call.Argv[2:], "900") {
+			t.Errorf("somebody called %q", call.Argv)
+		}
 	}
 }

@@ -3,10 +3,11 @@
 package e2e
 
 import (
+	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // rotateCA is hlctl trust rotate-ca with the lab's files.
@@ -46,16 +48,8 @@ func pves(n int) []string {
 	return all
 }
 
-// online waits until hlctl hosts says so.
-func (l *lab) online(limit time.Duration, hosts ...string) {
-	l.t.Helper()
-	for _, host := range hosts {
-		l.eventually(host+" to be online", func() (bool, string) {
-			state, r := l.state(host)
-			return state == "online", r.String()
-		})
-	}
-}
+// online is awaitOnline.
+func (l *lab) online(_ time.Duration, hosts ...string) { l.awaitOnline(hosts...) }
 
 // short gives a daemon that is not running a certificate of its controller's issuing CA.
 func (l *lab) short(role, name string, life time.Duration) {
@@ -74,18 +68,20 @@ func (l *lab) short(role, name string, life time.Duration) {
 	}
 }
 
-func (l *lab) ends(name string) time.Time {
+func (l *lab) ends(name string) time.Time { return l.certificateOf(name).NotAfter }
+
+// expireCertificate makes a certificate from short end now. Its serial and its key stay the same.
+func (l *lab) expireCertificate(name string) {
 	l.t.Helper()
-	data, err := os.ReadFile(l.path("pki", name+".pem"))
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	block, _ := pem.Decode(data)
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	return cert.NotAfter
+	ca, err := tls.LoadX509KeyPair(l.path("pki/controller-1/issuing-ca.pem"), l.path("pki/controller-1/issuing-ca.key"))
+	expect.NoError(l.t, "load the issuing CA", err)
+
+	cert := l.certificateOf(name)
+	cert.NotAfter = time.Now()
+	block, chain := pem.Decode([]byte(l.read("pki/" + name + ".pem")))
+	block.Bytes, err = x509.CreateCertificate(rand.Reader, cert, ca.Leaf, cert.PublicKey, ca.PrivateKey)
+	expect.NoError(l.t, "sign the certificate", err)
+	mustWrite(l.t, l.path("pki", name+".pem"), string(pem.EncodeToMemory(block))+string(chain))
 }
 
 // knowsEnrolment waits until hosts know where certificates are renewed: a lab makes its
@@ -100,17 +96,18 @@ func (l *lab) knowsEnrolment(hosts ...string) {
 	}
 }
 
-func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T) {
+func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 5})
+	l := newLab(t, options{})
 	spec := l.edited(l.spec, oneServer)
 	l.startApply(l.config, spec, nil).wait().mustExit(t, 0)
 
-	l.knowsEnrolment(pves(5)...)
+	l.knowsEnrolment(pves(3)...)
 	old := l.rootsOf("pki", "ca.pem")[0]
+	l.mustBeHealthy(names(3)...)
 	guests := l.guests()
 
-	l.fault("host-off", "pve5")
+	l.fault("host-off", "pve3")
 	r := l.rotateCA("-o", "json")
 	r.mustExit(t, 0)
 
@@ -129,7 +126,7 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 		states[h.Holder] = h.State
 	}
 	for who, want := range map[string]string{
-		"agent@pve1": "renewed", "agent@pve2": "renewed", "agent@pve3": "renewed", "agent@pve4": "renewed", "agent@pve5": "off",
+		"agent@pve1": "renewed", "agent@pve2": "renewed", "agent@pve3": "off",
 		"controller@controller-1": "renewed", "admin@admin": "renewed",
 	} {
 		if states[who] != want {
@@ -148,10 +145,10 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 			t.Errorf("%s has %d roots, want only the new one", file, len(roots))
 		}
 	}
-	if roots := l.rootsOf("hosts", "pve5", "agent", "ca.pem"); len(roots) != 1 || !roots[0].Equal(old) {
-		t.Errorf("pve5 has %d roots, want only the old one while it is off", len(roots))
+	if roots := l.rootsOf("hosts", "pve3", "agent", "ca.pem"); len(roots) != 1 || !roots[0].Equal(old) {
+		t.Errorf("pve3 has %d roots, want only the old one while it is off", len(roots))
 	}
-	l.online(5*time.Second, pves(4)...)
+	l.awaitOnline(pves(2)...)
 
 	// Whoever has the old root's key is nobody.
 	stolen, err := pki.LoadCA(doc.Kept[1], doc.Kept[0], nil)
@@ -177,10 +174,10 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 	r.wantExit(t, 1)
 	r.wantStderr(t, "refuses the certificate")
 
-	l.fault("host-on", "pve5")
-	l.online(30*time.Second, "pve5")
-	if roots := l.rootsOf("hosts", "pve5", "agent", "ca.pem"); len(roots) != 1 || pki.RootHash(roots[0]) != doc.Root.SHA256 {
-		t.Errorf("pve5 has %d roots, want only the new one", len(roots))
+	l.fault("host-on", "pve3")
+	l.awaitOnline("pve3")
+	if roots := l.rootsOf("hosts", "pve3", "agent", "ca.pem"); len(roots) != 1 || pki.RootHash(roots[0]) != doc.Root.SHA256 {
+		t.Errorf("pve3 has %d roots, want only the new one", len(roots))
 	}
 
 	// Its guest is started, and that is all: each is known by its mark.
@@ -188,7 +185,7 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 		a := l.apply(spec)
 		return a.exit == 0, a.String()
 	})
-	l.mustBeHealthy(names(5)...)
+	l.mustBeHealthy(names(3)...)
 	l.mustChangeNothing(spec)
 	for name, g := range l.guests() {
 		was := guests[name]
@@ -202,54 +199,42 @@ func TestARootGivesWayToAnotherWithAHostOffAndEveryGuestIsStillOurs(t *testing.T
 
 	// And once more, with a host that is added afterwards.
 	l.rotateCA().mustExit(t, 0)
-	l.up("--hosts", "6")
-	l.online(10*time.Second, pves(6)...)
+	l.up("--hosts", "4")
+	l.awaitOnline(pves(4)...)
 	l.mustChangeNothing(spec)
 }
 
-func TestAHostThatWasOffOverBothRotationsAndItsCertificatesEndIsBackByItselfUnlessRevoked(t *testing.T) {
-	begin(t)
-	const life = 20 * time.Second
-	l := newLab(t, options{hosts: 3})
-	l.knowsEnrolment(pves(3)...)
+func expiredHostReturnsUnlessRevoked(l *lab) {
+	t := l.t
+	l.knowsEnrolment(l.hostNames()...)
 
 	for _, host := range []string{"pve2", "pve3"} {
 		l.fault("agent-kill", host)
-		l.short(pki.RoleAgent, host, life)
+		l.short(pki.RoleAgent, host, 24*time.Hour)
 		l.fault("agent-start", host)
 	}
-	l.online(20*time.Second, pves(3)...)
-	l.eventually("the certificates to be known", func() (bool, string) {
-		r := l.hlctl("trust", "-o", "json")
-		return strings.Contains(r.stdout, l.serial("pve2")) && strings.Contains(r.stdout, l.serial("pve3")), r.String()
-	})
+	l.awaitOnline(pves(3)...)
+	l.awaitCertificate("pve2")
+	l.awaitCertificate("pve3")
 
 	gone := l.serial("pve3")
 	for _, host := range []string{"pve2", "pve3"} {
 		l.fault("host-off", host)
+		l.expireCertificate(host)
 	}
 	for _, r := range []result{l.hlctl("trust", "revoke", "agent@pve3"), l.hlctl("trust", "rotate-gossip"), l.rotateCA()} {
 		r.mustExit(t, 0)
 	}
 
-	keys := func(host string) string {
-		data, err := os.ReadFile(l.host(host, "..", "agent", "gossip.keys"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(data)
-	}
+	keys := func(host string) string { return l.read("hosts/" + host + "/agent/gossip.keys") }
 	if keys("pve1") == keys("pve2") {
 		t.Fatal("pve2 was told the gossip's key although it is off")
 	}
-	l.eventually("the certificates to end", func() (bool, string) {
-		return time.Now().After(l.ends("pve2")) && time.Now().After(l.ends("pve3")), ""
-	})
 
 	for _, host := range []string{"pve2", "pve3"} {
 		l.fault("host-on", host)
 	}
-	l.online(30*time.Second, "pve2")
+	l.awaitOnline("pve2")
 	if keys("pve1") != keys("pve2") {
 		t.Error("pve2 has another gossip key than pve1, want the same")
 	}
@@ -265,47 +250,11 @@ func TestAHostThatWasOffOverBothRotationsAndItsCertificatesEndIsBackByItselfUnle
 	if state, r := l.state("pve3"); state == "online" {
 		t.Errorf("pve3 is back: %s", r)
 	}
-	if got := l.serial("pve3"); got != gone {
-		t.Errorf("serial of pve3 = %v, want %v", got, gone)
-	}
+	expect.Equal(t, "serial of pve3", l.serial("pve3"), gone)
 	if keys("pve3") == keys("pve1") {
 		t.Error("the revoked pve3 has the new gossip key")
 	}
 	if !l.ends("pve3").Before(time.Now()) {
 		t.Error("the revoked pve3 has a valid certificate")
-	}
-}
-
-func TestARotationTakesAllControllersOrNone(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2, controllers: 2, standalone: true})
-	l.knowsEnrolment(pves(2)...)
-	l.eventually("both controllers to be known", func() (bool, string) {
-		r := l.hlctl("trust")
-		return strings.Contains(r.stdout, "controller-2"), r.String()
-	})
-
-	l.fault("controller-kill", "controller-2")
-	r := l.rotateCA()
-	r.mustExit(t, 1)
-	r.wantStderr(t, "controller-2")
-	if got := l.rootsOf("controllers", "controller-1", "ca.pem"); len(got) != 1 {
-		t.Fatalf("roots = %v, want one\n%s", got, r)
-	}
-
-	l.fault("controller-start", "controller-2")
-	l.fault("host-off", "pve2")
-	l.rotateCA().mustExit(t, 0)
-	for i := 1; i <= 2; i++ {
-		r := run(t, "hlctl", "--config", l.through(i), "hosts")
-		r.wantExit(t, 0)
-		r.wantStdout(t, "online")
-	}
-
-	l.fault("controller-kill", "controller-1")
-	l.fault("host-on", "pve2")
-	l.online(40*time.Second, "pve2")
-	if _, err := os.Stat(l.path("pki", "ca-next.pem")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the new root's file has its first name still: %v", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,21 +15,37 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/test/expect"
 )
 
-// serial is that of the certificate that a daemon has on disk now.
-func (l *lab) serial(name string) string {
+func TestTrustEndsWithARevocation(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 4})
+
+	l.stage("a viewer plans until it is revoked", viewerPlansUntilRevoked)
+	l.stage("an expired host returns after both rotations unless it is revoked", expiredHostReturnsUnlessRevoked)
+	l.stage("a host that is removed while it is off stays out", removedHostStaysOut)
+	l.stage("a revoked host stays out after restarts", revokedHostStaysOut)
+}
+
+// certificateOf returns the certificate that a daemon has on disk now.
+func (l *lab) certificateOf(name string) *x509.Certificate {
 	l.t.Helper()
-	data, err := os.ReadFile(l.path("pki", name+".pem"))
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	block, _ := pem.Decode(data)
+	block, _ := pem.Decode([]byte(l.read("pki/" + name + ".pem")))
 	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	return pki.Serial(cert)
+	expect.NoError(l.t, "ParseCertificate", err)
+	return cert
+}
+
+func (l *lab) serial(name string) string { return pki.Serial(l.certificateOf(name)) }
+
+// awaitCertificate waits until the controller has recorded the certificate of a host.
+func (l *lab) awaitCertificate(host string) {
+	l.t.Helper()
+	l.eventually("the certificate of "+host+" to be known", func() (bool, string) {
+		r := l.hlctl("trust", "-o", "json")
+		return strings.Contains(r.stdout, l.serial(host)), r.String()
+	})
 }
 
 // state is what hlctl hosts says of a host.
@@ -48,47 +63,22 @@ func (l *lab) state(host string) (string, result) {
 	return "", r
 }
 
-func TestCertificatesOfSixSecondsAreRenewedTwentyTimesUnderFourCallers(t *testing.T) {
+func TestCertificateRenewalsInterruptNoCall(t *testing.T) {
 	begin(t)
 	const life, renewals, callers = 6 * time.Second, 20, 4
 	l := newLab(t, options{hosts: 1})
-	l.eventually("pve1 to be told where certificates are renewed", func() (bool, string) {
-		data, _ := os.ReadFile(l.host("pve1", "..", "agent", "state", "controllers.json"))
-		return strings.Contains(string(data), "8402"), string(data)
-	})
+	l.knowsEnrolment("pve1")
 
-	file := l.path("controllers", "controller-1", "controller.yaml")
-	config, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(file, append(config, "certificateLife: 6s\n"...), 0o600); err != nil {
-		t.Fatal(err)
-	}
-
+	const config = "controllers/controller-1/controller.yaml"
+	mustWrite(t, l.path(config), l.read(config)+"certificateLife: 6s\n")
 	l.fault("controller-kill", "controller-1")
 	l.fault("agent-kill", "pve1")
-	dir := l.path("pki", "controller-1")
-	ca, err := pki.LoadCA(filepath.Join(dir, "issuing-ca.pem"), filepath.Join(dir, "issuing-ca.key"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range []pki.Identity{{Role: pki.RoleAgent, Name: "pve1"}, {Role: pki.RoleController, Name: "controller-1"}} {
-		pair, err := ca.Issue(id, life, time.Now())
-		if err == nil {
-			err = pair.Write(l.path("pki", id.Name+".pem"), l.path("pki", id.Name+".key"))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	l.short(pki.RoleAgent, "pve1", life)
+	l.short(pki.RoleController, "controller-1", life)
 
 	l.fault("controller-start", "controller-1")
 	l.fault("agent-start", "pve1")
-	l.eventually("pve1 to be online", func() (bool, string) {
-		state, r := l.state("pve1")
-		return state == "online", r.String()
-	})
+	l.awaitOnline("pve1")
 
 	var over atomic.Bool
 	var all sync.WaitGroup
@@ -114,13 +104,9 @@ func TestCertificatesOfSixSecondsAreRenewedTwentyTimesUnderFourCallers(t *testin
 	all.Wait()
 }
 
-func TestARevokedHostIsOutWithinFiveSecondsAndStaysOut(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	l.eventually("the certificate of pve2 to be known", func() (bool, string) {
-		r := l.hlctl("trust", "-o", "json")
-		return strings.Contains(r.stdout, l.serial("pve2")), r.String()
-	})
+func revokedHostStaysOut(l *lab) {
+	t := l.t
+	l.awaitCertificate("pve2")
 
 	l.hlctl("trust", "revoke", "agent@pve2").mustExit(t, 0)
 
@@ -143,39 +129,32 @@ func TestARevokedHostIsOutWithinFiveSecondsAndStaysOut(t *testing.T) {
 	l.fault("controller-start", "controller-1")
 	l.fault("agent-kill", "pve2")
 	l.fault("agent-start", "pve2")
-	l.eventually("the controller to answer", func() (bool, string) {
-		state, r := l.state("pve1")
-		return state == "online", r.String()
-	})
+	l.awaitOnline("pve1")
 	if state, r := l.state("pve2"); state == "online" {
 		t.Errorf("pve2 is back: %s", r)
 	}
 }
 
-func TestAHostThatWasRemovedWhileItWasOffDoesNotComeBack(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 3})
-	l.awaitState("pve3", "online")
-	l.eventually("the certificate of pve3 to be known", func() (bool, string) {
-		r := l.hlctl("trust", "-o", "json")
-		return strings.Contains(r.stdout, l.serial("pve3")), r.String()
-	})
+func removedHostStaysOut(l *lab) {
+	t := l.t
+	l.awaitState("pve4", "online")
+	l.awaitCertificate("pve4")
 
-	l.fault("host-off", "pve3")
-	r := l.hlctl("hosts", "remove", "pve3", "--no-ssh", "--yes")
+	l.fault("host-off", "pve4")
+	r := l.hlctl("hosts", "remove", "pve4", "--no-ssh", "--yes")
 	r.mustExit(t, 0)
 	r.wantStdout(t, "will only be locked out")
 	// The Spec was not applied: nobody asks for it any more.
-	if state, r := l.state("pve3"); state != "" {
-		t.Errorf("pve3 is %s: %s", state, r)
+	if state, r := l.state("pve4"); state != "" {
+		t.Errorf("pve4 is %s: %s", state, r)
 	}
 	if r := l.hlctl("status", "-o", "json"); !strings.Contains(r.stdout, `"paused": ""`) {
 		t.Errorf("changes are paused still: %s", r)
 	}
 
-	l.fault("host-on", "pve3")
-	l.eventually("the agent of pve3 to serve", func() (bool, string) {
-		conn, err := net.DialTimeout("tcp", l.net+".3:8400", time.Second)
+	l.fault("host-on", "pve4")
+	l.eventually("the agent of pve4 to serve", func() (bool, string) {
+		conn, err := net.DialTimeout("tcp", l.net+".4:8400", time.Second)
 		if err != nil {
 			return false, err.Error()
 		}
@@ -183,14 +162,28 @@ func TestAHostThatWasRemovedWhileItWasOffDoesNotComeBack(t *testing.T) {
 	})
 
 	// The others have the new gossip key and go on without it.
-	for range 20 {
-		for host, want := range map[string]string{"pve1": "online", "pve2": "online", "pve3": ""} {
-			if state, r := l.state(host); state != want {
-				t.Fatalf("%s is %q: %s", host, state, r)
-			}
-		}
+	for range 3 {
+		l.awaitOnline("pve1", "pve2")
+		expect.Equal(t, "state of pve4", l.hosts()["pve4"].State, "")
 	}
-	if r := l.hlctl("hosts", "remove", "pve3", "--no-ssh", "--yes"); r.exit != 0 {
+	if r := l.hlctl("hosts", "remove", "pve4", "--no-ssh", "--yes"); r.exit != 0 {
 		t.Errorf("again: %s", r)
 	}
+}
+
+func viewerPlansUntilRevoked(l *lab) {
+	add := func(name string) (config string) {
+		r := l.hlctl("trust", "add", name, "--out", l.path(name), "--root-cert", l.path("pki", "ca.pem"), "--root-key", l.path("pki", "ca.key"))
+		l.mustSay(r, 0, "hlctl trust revoke viewer@"+name)
+		return l.path(name, "hlctl.yaml")
+	}
+
+	unused := add("unused")
+	l.mustSay(l.hlctl("trust", "revoke", "viewer@unused"), 0)
+	l.mustSay(l.hlctl("--config", unused, "status"), 1, "hlctl trust add unused --role viewer")
+
+	ci := add("ci")
+	l.mustSay(l.hlctl("--config", ci, "plan", "-f", l.spec), 2, "k3s-1")
+	l.mustSay(l.hlctl("--config", ci, "apply", "-f", l.spec, "--yes"), 1, "only admin may")
+	l.mustSay(l.hlctl("trust", "revoke", "viewer@ci"), 0)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var (
@@ -32,7 +33,7 @@ const sharedAddress = siteNet + ".254"
 // A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its member. There a
 // real kubelet ends the application, then the storage, and systemd then stops k3s. The member got the product's
 // hook while it ran.
-func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
+func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	begin(t)
 	kubelet := filepath.Join(bin, "deps", "kubernetes-server", "bin", "kubelet")
 	if _, err := os.Stat(kubelet); err != nil {
@@ -70,12 +71,10 @@ func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
 
 	member.must(": >/shared/log")
 	first.must(fmt.Sprintf(ups, 40, "OB"))
-	began := time.Now()
 	for _, c := range []*container{first, second, member} {
 		select {
 		case <-c.off:
-			t.Logf("%s was off after %.0f s", c.name, time.Since(began).Seconds())
-		case <-time.After(80 * time.Second):
+		case <-time.After(hangLimit):
 			t.Fatalf("%s still runs\n%s", c.name, c.must("journalctl -n 40 -o cat"))
 		}
 	}
@@ -121,9 +120,7 @@ func (c *container) getsTheHook() {
 	if out := c.must(k3s.GracefulStopScript); !k3s.KubeletEndsPods([]byte(out)) {
 		t.Errorf("the agent's stop does not see the kubelet's inhibitor: %q", out)
 	}
-	if got := c.must("systemctl is-active k3s"); got != "active" {
-		t.Errorf("state of k3s = %q, want active", got)
-	}
+	expect.Equal(t, "state of k3s", c.must("systemctl is-active k3s"), "active")
 }
 
 // setUpNUT writes the files of the manual, with a simulated UPS, and runs its commands.
