@@ -241,7 +241,8 @@ func (s *store) acquireLease(ctx context.Context, key, name string, lasts time.D
 		Name  string    `json:"holderIdentity"`
 		Renew time.Time `json:"renewTime"`
 	}
-	r, err := s.c.Get(ctx, key)
+	// A local read costs the other members nothing. If it is stale, the write below fails.
+	r, err := s.c.Get(ctx, key, clientv3.WithSerializable())
 	if err != nil {
 		return false, err
 	}
