@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -495,4 +496,24 @@ func TestACommandForAGuestWhoseHostDoesNotAnswerSaysWhichHost(t *testing.T) {
 func verbOf(s *homelabv1.Step) string {
 	verb, _, _ := strings.Cut(s.GetId(), "/")
 	return verb
+}
+
+func TestApplyFailsOnlyTheGuestOfAHostThatGoesOff(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(4)...)
+	c := f.up()
+	switchOff := sync.OnceFunc(func() { f.locked(f.agents["pve4"].switchOff) })
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when == "before" && s.GetId() == "boot/pve4/k3s-4" {
+			switchOff()
+		}
+	}
+
+	o := c.apply(t.Context(), fleettest.Spec(4), "", true)
+	expect.Contains(t, o.failures(), "boot k3s-4 on pve4")
+	f.locked(func() { expect.Equal(t, "Nodes", len(f.nodes), 3) })
+
+	f.locked(f.agents["pve4"].switchOn)
+	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	f.well(4, 3)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -157,4 +158,80 @@ func TestAClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
 	if got := f.repairs(); got != "start" {
 		t.Errorf("repairs = %q, want start", got)
 	}
+}
+
+func TestRepairPrintsEachEscalation(t *testing.T) {
+	t.Parallel()
+	f := &sweptFleet{fakeFleet: newFleet(t, hostNames(3)...)}
+	f.c = whole(t, f.fakeFleet)
+	f.writeHlctlConfig()
+	f.Write("homelab.yaml", repairing())
+	f.hangsUntil("destroy")
+
+	code, out := f.hlctl(t.Context(), "apply", "-f", "homelab.yaml", "--yes")
+	expect.Equal(t, "exit code", code, 0)
+	expect.Contains(t, strings.Join(strings.Fields(out), " "), "reset, and then recreated", "no other repair", "next repair", "did not help", "k3s-2 recreated")
+}
+
+func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleet(t, 3)
+	f.Write("homelab.yaml", bytes.Replace(repairing(), []byte("boot: 1ms"), []byte("boot: 1ms, join: 1ms"), 1))
+	f.locked(func() { f.halted[f.agents["pve2"].vms[202]] = true })
+	f.settle()
+
+	var repairs []string
+	around := func(s *homelabv1.Step, do func() error) error {
+		verb, _, _ := strings.Cut(s.GetId(), "/")
+		var cured bool
+		f.locked(func() {
+			if slices.Contains([]string{"restart", "reset", "destroy"}, verb) {
+				repairs = append(repairs, verb)
+			}
+			cured = slices.Contains(repairs, "destroy")
+		})
+
+		switch {
+		case verb == "restart":
+			return nil
+		case verb == "join" && !cured:
+			f.clock.advance(time.Second)
+			return errLate{}
+		}
+		return do()
+	}
+	f.around.Store(&around)
+
+	f.mustRun("apply -f homelab.yaml --yes")
+	f.locked(func() {
+		expect.DeepEqual(t, "repairs", repairs, []string{"restart", "reset", "destroy"})
+		expect.Equal(t, "quorum lost", f.lostQuorum, false)
+	})
+}
+
+func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.stopped()
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetId() == "boot/pve2/k3s-2" {
+			return errLate{}
+		}
+		return nil
+	}
+
+	for range 3 {
+		expect.Contains(t, c.operate(t, opRecreate, "k3s-2").failures(), "boot k3s-2")
+	}
+	f.locked(func() { f.agents["pve2"].vms[202].mute = true })
+	f.clock.advance(time.Hour)
+	o := c.apply(t.Context(), bytes.Replace(repairing(), []byte(": repair"), []byte(": recreate"), 1), "", true)
+	o.mustPlanNothing(t)
+	expect.Contains(t, o.notes(), "hlctl resume k3s-2")
+
+	f.locked(func() { f.fail = nil })
+	c.resumeNow(t, "k3s-2")
+	c.operate(t, opRecreate, "k3s-2").did(t)
+	f.well(3, 3)
 }

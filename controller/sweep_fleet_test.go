@@ -69,13 +69,17 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 		c.planner.MakePlan = f.planAndWait
 	}
 	f.c = f.up()
-	f.Write("hlctl.yaml", fmt.Appendf(nil, "current: lab\ncontexts:\n  lab: {controllers: [%q], ca: %q, cert: %q, key: %q}\n",
-		f.c.address, f.Path("ca.pem"), f.Path("admin-1.pem"), f.Path("admin-1.key")))
+	f.writeHlctlConfig()
 
 	const second = "    vmid: 202\n"
 	f.Write("homelab.yaml", bytes.Replace(fleettest.Spec(hosts), []byte(second), []byte(second+"    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n"), 1))
 	f.mustRun("apply -f homelab.yaml --yes")
 	return f
+}
+
+func (f *sweptFleet) writeHlctlConfig() {
+	f.Write("hlctl.yaml", fmt.Appendf(nil, "current: lab\ncontexts:\n  lab: {controllers: [%q], ca: %q, cert: %q, key: %q}\n",
+		f.c.address, f.Path("ca.pem"), f.Path("admin-1.pem"), f.Path("admin-1.key")))
 }
 
 // hlctl runs a command until the controller is idle, and returns its exit code and its output. The end of ctx is Ctrl-C.

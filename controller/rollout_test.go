@@ -1,0 +1,113 @@
+package controller
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// bootsSince returns a function that counts the boots of each guest from now on.
+func (f *sweptFleet) bootsSince() func() []int {
+	var before []int
+	f.eachVM(func(vm *fakeVM) { before = append(before, vm.system.boots) })
+	return func() (boots []int) {
+		f.eachVM(func(vm *fakeVM) { boots = append(boots, vm.system.boots-before[len(boots)]) })
+		return boots
+	}
+}
+
+// refuseStep makes the step with that id fail. The empty id ends that.
+func (f *sweptFleet) refuseStep(id string) {
+	around := func(s *homelabv1.Step, do func() error) error {
+		if s.GetId() == id {
+			return errdefs.Errorf(errdefs.ErrRefused, "exit 1")
+		}
+		return do()
+	}
+	f.around.Store(&around)
+}
+
+func (f *sweptFleet) mustFailInPart(line string) {
+	f.T.Helper()
+	if code, out := f.hlctl(f.T.Context(), strings.Fields(line)...); code != 3 {
+		f.T.Fatalf("exit code = %d, want 3\n%s", code, out)
+	}
+}
+
+func TestUpdateStopsAtTheFirstFailedInstallation(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleet(t, 3)
+	f.offerKernel("k3s-1", "k3s-2", "k3s-3")
+	boots := f.bootsSince()
+
+	f.refuseStep("install/pve2/k3s-2")
+	f.mustFailInPart("update --yes")
+	expect.DeepEqual(t, "boots", boots(), []int{1, 0, 0})
+	f.locked(func() { expect.Absent(t, fmt.Sprint(f.steps), "install/pve3/k3s-3") })
+
+	f.refuseStep("")
+	f.mustRun("update --yes")
+	expect.DeepEqual(t, "boots", boots(), []int{1, 1, 1})
+}
+
+func TestUpdateChangesNoHostIfTheLastOneIsRefused(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleet(t, 3)
+	f.offerKernel("pve1", "pve2", "pve3", "k3s-1")
+	f.locked(func() {
+		f.agents["pve3"].system.removals = []string{"proxmox-ve"}
+		f.steps = nil
+	})
+
+	code, out := f.hlctl(t.Context(), "update", "--hosts", "--yes")
+	expect.Equal(t, "refused", code != 0, true)
+	expect.Contains(t, out, "proxmox-ve")
+	f.locked(func() { expect.None(t, "steps", f.steps) })
+}
+
+func TestVerifyFailureProtectsTheOtherGuests(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleet(t, 3)
+	f.editSpecFile("  user: ubuntu\n", "  user: ubuntu\n  verify: [test -e /dev/dri]\n")
+	f.mustRun("apply -f homelab.yaml --yes")
+	boots := f.bootsSince()
+
+	f.refuseStep("verify/pve1/k3s-1")
+	f.mustFailInPart("guests restart k3s-1 k3s-2 k3s-3 --yes")
+	expect.Contains(t, fmt.Sprint(f.c.problems(t)), "verify-failed:k3s-1")
+	f.mustFailInPart("apply -f homelab.yaml --yes")
+	f.mustFailInPart("guests restart k3s-2 k3s-3 --yes")
+	expect.DeepEqual(t, "boots", boots(), []int{1, 0, 0})
+
+	f.refuseStep("")
+	f.mustRun("guests restart k3s-2 k3s-3 --yes")
+	expect.DeepEqual(t, "boots", boots(), []int{1, 1, 1})
+	expect.Absent(t, fmt.Sprint(f.c.problems(t)), "verify-failed")
+}
+
+func (f *sweptFleet) editSpecFile(from, to string) {
+	f.Write("homelab.yaml", bytes.Replace(must(os.ReadFile(f.Path("homelab.yaml"))), []byte(from), []byte(to), 1))
+}
+
+func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
+	t.Parallel()
+	const next = "v1.35.1+k3s1"
+	f := newSweptFleet(t, 3)
+	f.locked(func() {
+		f.nodes["k3s-1"].Version = next
+		f.nodes["k3s-2"].Version = next
+	})
+	_, out := f.hlctl(t.Context(), "apply", "-f", "homelab.yaml", "--yes")
+	expect.Contains(t, out, "--back")
+
+	f.editSpecFile("v1.35.0+k3s1", next)
+	f.mustRun("apply -f homelab.yaml --yes --no-restart")
+	f.mustRun("guests recreate k3s-3 --yes")
+	f.locked(func() { expect.Equal(t, "version", f.nodes["k3s-3"].GetVersion(), next) })
+}
