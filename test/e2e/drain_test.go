@@ -3,100 +3,143 @@
 package e2e
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// A host is drained, switched off and on. Its guest stays off whatever is applied meanwhile, and the
-// first apply after the boot brings it back. All programs are killed at every step
-// boundary, and the same command goes on. The cluster takes writes all the while.
-func TestAHostIsDrainedSwitchedOffAndBack(t *testing.T) {
+func TestDrainKeepsApplicationsUp(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{})
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
-	members := l.openEtcd("k3s-1")
-	stop := watchQuorum(members.through(1), members.through(2), members.through(3))
+	l := newSteadyLab(t, options{hosts: 2})
+	l.mustApply(l.spec, 0)
 
-	l.mustResume("drain stop", "hosts", "drain", "pve1")
-	l.mustBeOff("pve1")
-	l.mustResume("start uncordon", "hosts", "undrain", "pve1")
-	l.mustBeHealthy(names(3)...)
-	l.mustChangeNothing(spec)
-
-	l.mustDo(0, "hosts", "drain", "pve2")
-	l.mustTell(l.mustChangeNothing(spec), "host pve2 is drained", "hlctl hosts undrain pve2")
-	l.mustTell(l.mustDo(3, "guests", "start", "k3s-2"), "host pve2 is drained")
-
-	// Two of three servers would be off.
-	a := l.mustDo(3, "hosts", "drain", "pve1")
-	if got := a.steps(); len(got) != 0 {
-		t.Errorf("steps = %v, want none", got)
-	}
-	expect.Contains(t, a.told(), "--without-quorum")
-	l.mustBeOff("pve2")
-
-	l.fault("host-off", "pve2")
-	l.awaitState("pve2", "silent")
-	l.mustChangeNothing(spec)
-	l.fault("host-on", "pve2", "0s", "1h")
-	l.eventually("the host is seen to have booted", func() (bool, string) {
-		r := l.hlctl("hosts")
-		return strings.Contains(r.stdout, "pve2 has booted after it was drained"), r.stdout
-	})
-
-	a = l.mustApply(spec, 0)
-	if got, want := strings.Join(a.steps(), " "), "start/pve2/k3s-2 boot/pve2/k3s-2 join/pve2/k3s-2 uncordon/pve"; !strings.HasPrefix(got, want) {
-		t.Errorf("steps = %s, want them to begin with %s\n%s", got, want, a)
-	}
-	l.mustBeHealthy(names(3)...)
-	l.mustHaveKept(stop())
-	l.mustChangeNothing(spec)
+	l.stage("two replicas beside the only server", drainKeepsAReplica)
+	l.stage("heal finishes the move of one replica", drainMovesTheOnlyReplica)
 }
 
-// mustBeOff wants the guest k3s-N of the host pveN to be stopped.
-func (l *lab) mustBeOff(host string) {
-	l.t.Helper()
-	if out := l.qm(host, "status", "20"+strings.TrimPrefix(host, "pve")); strings.TrimSpace(out) != "status: stopped" {
-		l.t.Errorf("the guest of %s, which is drained: %s", host, out)
+// labShop has two replicas that need longer to start than the soak lasts.
+const labShop = `{kind: Deployment, metadata: {name: shop}, spec: {replicas: 2, template: {metadata: {labels: {app: shop}},
+  spec: {containers: [{name: web, readinessProbe: {initialDelaySeconds: 5}, lifecycle: {preStop: {sleep: {seconds: 1}}}}]}}}}`
+
+// The second drain of each change finds both replicas on its Node.
+func drainKeepsAReplica(l *lab) {
+	l.inGuest("k3s-1", "echo '"+labShop+"' | k3s kubectl create -f -")
+	l.eventually("both replicas are Ready", func() (bool, string) { return l.fewestReady() == "2", l.fewestReady() })
+
+	mustHaveStayedUp := func(through string) {
+		l.t.Helper()
+		if fewest := l.fewestReady(); fewest != "1" {
+			l.t.Fatalf("%s left %q replicas Ready", through, fewest)
+		}
 	}
+
+	l.mustTell(l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2"), "before the old pod stops: kube-system/coredns")
+	mustHaveStayedUp("the restarts")
+	l.mustDo(0, "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
+	l.mustDo(0, "hosts", "drain", "pve1", "--without-quorum")
+	l.mustDo(0, "hosts", "undrain", "pve1")
+	l.mustChangeNothing(l.spec)
+	mustHaveStayedUp("the server's absences")
+
+	l.applyChanges(withTimeout("verify", "1s"))
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
+	l.mustTell(l.mustDo(3, "guests", "restart", "k3s-2"), "Deployment default/shop has not recovered", "CrashLoopBackOff", "hlctl resume default/shop")
+	mustHaveStayedUp("a successor that crashes")
+	l.awaitStatus("default/shop has not recovered")
+	l.mustChangeNothing(l.spec)
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
+	l.eventually("the problem ends", func() (bool, string) {
+		status := l.hlctl("status").stdout
+		return !strings.Contains(status, "shop"), status
+	})
+}
+
+func drainMovesTheOnlyReplica(l *lab) {
+	l.inGuest("k3s-1", "k3s kubectl delete deployment shop")
+	l.eventually("the old pods are gone", func() (bool, string) {
+		pods := l.output("k3s-1", "k3s kubectl get pods -o name")
+		return !strings.Contains(pods, "shop"), pods
+	})
+	l.applyChanges(func(d doc) { d["heal"] = "auto" })
+
+	oneReplica := strings.NewReplacer("replicas: 2", "replicas: 1", "Seconds: 5", "Seconds: 2").Replace(labShop)
+	for _, object := range []string{oneReplica, "{kind: Service, metadata: {name: shop}, spec: {selector: {app: shop}}}"} {
+		l.inGuest("k3s-1", "echo '"+object+"' | k3s kubectl create -f -")
+	}
+	l.eventually("the replica is Ready", func() (bool, string) { return l.fewestReady() == "1", l.fewestReady() })
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
+	placed := l.output("k3s-1", "k3s kubectl get pods -o json")
+	guest := regexp.MustCompile(`"nodeName": *"(.*?)"`).FindStringSubmatch(placed)[1]
+	l.mustTell(l.mustDo(3, "guests", "restart", guest), "before the old pod stops: default/shop", "CrashLoopBackOff")
+	l.awaitStatus("is left over from a drain")
+
+	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
+	l.eventually("heal has removed the released pod and the taint", func() (bool, string) {
+		r := l.hlctl("exec", "k3s-1", "--", "sh", "-c", "k3s kubectl get pods -o json && k3s kubectl get nodes -o json")
+		return r.exit == 0 && !strings.Contains(r.stdout, `"homelab/r`), r.String()
+	})
+	if fewest := l.fewestReady(); fewest != "1" {
+		l.t.Errorf("the shop had %q Ready pods; want 1 at all times", fewest)
+	}
+}
+
+// fewestReady returns the lowest number of Ready pods that labShop has had since it was complete.
+func (l *lab) fewestReady() string {
+	const lowest = `jsonpath={.metadata.annotations.lab\.homelab/lowest-ready}`
+	return strings.TrimSpace(l.hlctl("exec", "k3s-1", "--", "k3s", "kubectl", "get", "deployment", "shop", "-o", lowest).stdout)
+}
+
+func TestDrainRespectsBudgets(t *testing.T) {
+	begin(t)
+	l := newSteadyLab(t, options{hosts: 2})
+	l.applyChanges(withTimeout("drain", "1s"))
+
+	l.stage("a running node", drainIsRefusedByABudget)
+	l.stage("a node without a VM needs no drain", func(l *lab) {
+		l.mustApply(l.spec, 0)
+		l.destroyByHand("k3s-2")
+		l.applyChanges(func(d doc) { delete(at(d, "guests"), "k3s-2") })
+		l.eventually("status names the Node", func() (bool, string) {
+			status := inOneLine(l.hlctl("status").stdout)
+			return strings.Contains(status, "kubectl delete node k3s-2"), status
+		})
+
+		l.mustDo(0, "k3s", "remove", "k3s-2")
+		l.mustBeClean("k3s-1")
+		expect.Absent(l.t, l.output("k3s-1", "k3s kubectl get nodes"), "k3s-2")
+	})
 }
 
 // A budget that keeps a pod on a live Node stops all that would take the guest's disk, and leaves nothing behind.
 // A restart goes on, and lifts no cordon of somebody else.
-func TestARefusedDrainIsARefusal(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	spec := l.hasty(l.spec, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
-	l.mustApply(spec, 0)
+func drainIsRefusedByABudget(l *lab) {
 
-	kubectl := func(line string) string {
-		t.Helper()
-		r := l.hlctl("exec", "k3s-1", "--", "sudo", "sh", "-c", line)
-		r.mustExit(t, 0)
-		return r.stdout
+	cordoned := func() bool {
+		return strings.Contains(l.output("k3s-1", "k3s kubectl get node k3s-2"), "SchedulingDisabled")
 	}
-	cordoned := func() bool { return strings.Contains(kubectl("k3s kubectl get node k3s-2"), "SchedulingDisabled") }
 
-	kubectl("echo '{kind: PodDisruptionBudget, metadata: {name: instance-manager, namespace: longhorn-system}}' | k3s kubectl create -f -")
+	l.output("k3s-1", "echo '{kind: PodDisruptionBudget, metadata: {name: instance-manager, namespace: longhorn-system}}' | k3s kubectl create -f -")
 	for _, command := range []string{"guests recreate k3s-2", "guests delete k3s-2 --destroy k3s-2", "k3s remove k3s-2"} {
 		a := l.mustDo(3, strings.Fields(command)...)
 		if steps := a.steps(); !strings.HasPrefix(steps[len(steps)-1], "drain/") {
-			t.Fatalf("%s: last step = %q, want it to begin with %q\n%s", command, steps[len(steps)-1], "drain/", a)
+			l.t.Fatalf("%s: last step = %q, want it to begin with %q\n%s", command, steps[len(steps)-1], "drain/", a)
 		}
 		if cordoned() {
-			t.Fatalf("%s: k3s-2 is cordoned, want it schedulable\n%s", command, a)
+			l.t.Fatalf("%s: k3s-2 is cordoned, want it schedulable\n%s", command, a)
 		}
 		l.mustTell(a, "PodDisruptionBudget longhorn-system/instance-manager", "--ignore-budgets k3s-2")
 	}
-	l.mustChangeNothing(spec)
+	l.mustChangeNothing(l.spec)
 
-	kubectl("k3s kubectl cordon k3s-2")
-	l.mustTell(l.mustApply(l.edited(spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
+	l.output("k3s-1", "k3s kubectl cordon k3s-2")
+	l.mustTell(l.mustApply(l.edited(l.spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
 	if !cordoned() {
-		t.Error("a restart has lifted the cordon of a person")
+		l.t.Error("a restart has lifted the cordon of a person")
 	}
 	l.mustDo(0, "guests", "delete", "k3s-2", "--destroy", "k3s-2", "--ignore-budgets", "k3s-2")
 }

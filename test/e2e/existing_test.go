@@ -14,10 +14,10 @@ import (
 
 // A cluster that was made elsewhere gets the guests of a Spec. Until its server lets the agent in, the plan
 // says which key it needs, and while it uses SQLite, how to convert that. Its own server goes on, and is called no leftover.
-func TestGuestsJoinAnExistingCluster(t *testing.T) {
+func TestExistingClusterGetsNewNodes(t *testing.T) {
 	begin(t)
-	old := newLab(t, options{hosts: 1})
-	l := newLab(t, options{hosts: 1})
+	old := newSteadyLab(t, options{hosts: 1})
+	l := newSteadyLab(t, options{hosts: 1})
 	for _, one := range []*lab{old, l} { // their guests reach each other
 		file := filepath.Join(one.dir, "lab.json")
 		text, err := os.ReadFile(file)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const freezeTime = 10 * time.Second
@@ -66,33 +68,36 @@ func (f freezer) freeze(machine string) {
 	_ = syscall.Kill(pid, syscall.SIGCONT)
 }
 
-func TestAFreezeOfTenSecondsChangesNoOutcome(t *testing.T) {
+func TestFreezeOfTenSecondsChangesNoOutcome(t *testing.T) {
 	begin(t)
 	random := rand.New(rand.NewPCG(1, 2))
+	labs := map[string]func(*testing.T, *rand.Rand){"servers": freezeDuringMaintenance, "takeover": freezeDuringATakeover}
+	for _, name := range sample([]string{"servers", "takeover"}, 1) {
+		t.Run(name, func(t *testing.T) { labs[name](t, random) })
+	}
+}
 
-	t.Run("three servers", func(t *testing.T) {
-		l := newLab(t, options{hosts: 3})
-		l.patience = 8 * time.Minute
-		l.mustApply(l.edited(l.spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"soak": "1s"} }), 0)
-		f := freezer{l, random, []string{"k3s-1", "k3s-3"}, []string{"pve1", "pve2", "pve3"}}
+// The lab's short grace period makes a frozen Node NotReady.
+func freezeDuringMaintenance(t *testing.T, random *rand.Rand) {
+	l := newLab(t, options{hosts: 3})
+	l.patience = 8 * time.Minute
+	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"soak": "1s"} }), 0)
+	f := freezer{l, random, []string{"k3s-1", "k3s-3"}, []string{"pve1", "pve2", "pve3"}}
 
-		f.mustSurvive(4, "k3s", "rejoin", "k3s-2")
-		f.mustSurvive(6, "guests", "recreate", "k3s-2", "--destroy", "k3s-2")
-		l.publishUpdates("plain,kernel", "k3s-2")
-		f.mustSurvive(4, "update")
-		f.mustSurvive(2, "hosts", "reboot", "pve2")
+	f.mustSurvive(4, "k3s", "rejoin", "k3s-2")
+	f.mustSurvive(6, "guests", "recreate", "k3s-2", "--destroy", "k3s-2")
+	l.publishUpdates("plain,kernel", "k3s-2")
+	f.mustSurvive(4, "update")
+	f.mustSurvive(2, "hosts", "reboot", "pve2")
 
-		const next = "v1.35.1+k3s1"
-		if err := os.Rename(l.release(next), l.path("files/k3s")); err != nil {
-			t.Fatal(err)
-		}
-		f.mustSurvive(4, "k3s", "upgrade", next)
-	})
+	const next = "v1.35.1+k3s1"
+	expect.NoError(t, "os.Rename", os.Rename(l.release(next), l.path("files/k3s")))
+	f.mustSurvive(4, "k3s", "upgrade", next)
+}
 
-	t.Run("takeover", func(t *testing.T) {
-		l := newLab(t, options{hosts: 1})
-		l.patience = 8 * time.Minute
-		f := freezer{l, random, []string{"control", "worker"}, []string{"pve1"}}
-		f.mustSurvive(2, "apply", "-f", l.adoptCluster(), "--take-over", "homelab")
-	})
+func freezeDuringATakeover(t *testing.T, random *rand.Rand) {
+	l := newLab(t, options{hosts: 1})
+	l.patience = 8 * time.Minute
+	f := freezer{l, random, []string{"control", "worker"}, []string{"pve1"}}
+	f.mustSurvive(2, "apply", "-f", l.adoptCluster(), "--take-over", "homelab")
 }

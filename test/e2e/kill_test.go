@@ -3,82 +3,13 @@
 package e2e
 
 import (
-	"fmt"
-	"math/rand/v2"
+	"flag"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
-	"testing"
 	"time"
 )
-
-// moment is a point in the making of one guest: the first event that is it.
-type moment struct {
-	name string
-	// step is the step's verb; with text, what its progress says then. A step
-	// may be too fast to say it, and its end counts as well.
-	step, kind, text string
-}
-
-func (m moment) is(e eventDoc, guest, host string) bool {
-	id := m.step + "/" + host + "/" + guest
-	switch {
-	case m.step == "fetch":
-		id = "fetch/" + host + "/lab"
-	case m.step == "join" && guest == "k3s-1":
-		id = "init/" + host + "/" + guest // the first one joins nobody
-	}
-	if e.Step != id {
-		return false
-	}
-	if m.text != "" {
-		return strings.Contains(e.Text, m.text) || e.Kind == "step-done"
-	}
-	return e.Kind == m.kind
-}
-
-// story is a part of a guest's making, as moments in their order.
-type story struct {
-	name    string
-	options options
-	// servers makes every guest a server.
-	servers bool
-	moments []moment
-}
-
-var stories = []story{
-	{
-		name: "while guests are made", options: options{hosts: 4, real: true}, servers: false,
-		moments: []moment{
-			{name: "fetch begins", step: "fetch", kind: "step-started"},
-			{name: "create begins", step: "create", kind: "step-started"},
-			{name: "qm create is at work", step: "create", text: "creating VM"},
-			{name: "create is done", step: "create", kind: "step-done"},
-		},
-	},
-	{
-		name: "while guests boot and join", options: options{hosts: 6}, servers: false,
-		moments: []moment{
-			{name: "start begins", step: "start", kind: "step-started"},
-			{name: "boot begins", step: "boot", kind: "step-started"},
-			{name: "cloud-init runs", step: "boot", text: "cloud-init is running"},
-			{name: "join begins", step: "join", kind: "step-started"},
-			{name: "k3s is installed", step: "join", text: "installing and starting k3s"},
-			{name: "join is done", step: "join", kind: "step-done"},
-		},
-	},
-	{
-		name: "while servers join", options: options{hosts: 5, tick: time.Second}, servers: true,
-		moments: []moment{
-			{name: "cluster-init begins", step: "join", kind: "step-started"},
-			{name: "join begins", step: "join", kind: "step-started"},
-			{name: "the configuration is written", step: "join", text: "writing the k3s configuration"},
-			{name: "the learner waits", step: "join", text: "waiting for promotion"},
-			{name: "the API is waited for", step: "join", text: "waiting for the k3s API"},
-		},
-	},
-}
 
 // victims are whom kill -9 hits; each gives the function that does it at once,
 // looked up before the apply begins.
@@ -95,72 +26,6 @@ func (l *lab) killer(pid int, ok bool) func() {
 		l.t.Fatal("it does not run, so it cannot be killed")
 	}
 	return func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // one that ended by itself is as dead
-}
-
-// Killed at each moment in the making of a guest, everything is made all the
-// same by the same command: one guest of a name, no volume left, one etcd member
-// for each server. A lab goes through all moments of a story, one guest each.
-func TestKilledInTheMiddleOfAnApply(t *testing.T) {
-	begin(t)
-	for victim, aim := range victims {
-		for _, s := range stories {
-			t.Run(victim+" "+s.name, func(t *testing.T) {
-				begin(t)
-				l := newLab(t, s.options)
-				var servers []string
-				for i, m := range s.moments {
-					guest := fmt.Sprintf("k3s-%d", i+1)
-					host := fmt.Sprintf("pve%d", i+1)
-					if s.servers || i == 0 {
-						servers = append(servers, guest)
-					}
-
-					spec := l.firstGuests(i+1, len(servers))
-					began := time.Now()
-					killed := l.killAt(spec, guest, host, m, aim)
-					tries := l.convergeWithin(spec, 40*time.Second, victim+" killed when "+m.name)
-					t.Logf("%s killed when %s of %s: that apply ended with %d after %.1f s; all was done by %d more after %.1f s",
-						victim, m.name, guest, killed.exit, killed.took.Seconds(), tries, time.Since(began).Seconds())
-
-					l.mustBeHealthy(names(i + 1)...)
-					l.mustBeClean(slices.Clone(servers)...)
-					if t.Failed() {
-						t.Fatalf("after %s was killed when %s (%s)", victim, m.name, guest)
-					}
-				}
-				l.mustChangeNothing(l.firstGuests(len(s.moments), len(servers)))
-			})
-		}
-	}
-}
-
-// firstGuests is a Spec of the first n guests, of which the first are servers.
-func (l *lab) firstGuests(n, servers int) string {
-	l.t.Helper()
-	return l.edited(l.spec, func(d doc) {
-		all := at(d, "guests")
-		for i := range len(all) {
-			name := fmt.Sprintf("k3s-%d", i+1)
-			switch {
-			case i >= n:
-				delete(all, name)
-			case i < servers:
-				at(all, name)["k3s"] = doc{"role": "server"}
-			default:
-				at(all, name)["k3s"] = doc{"role": "agent"}
-			}
-		}
-	})
-}
-
-// killAt is killWhen at a moment in the making of a guest.
-func (l *lab) killAt(spec, guest, host string, m moment, aim func(*lab, string, *applying) func()) applied {
-	l.t.Helper()
-	return l.killWhen(spec, fmt.Sprintf("%q of %s", m.name, guest), func(e eventDoc) bool { return m.is(e, guest, host) },
-		func(a *applying) func(eventDoc) {
-			shoot := aim(l, host, a)
-			return func(eventDoc) { shoot() }
-		})
 }
 
 // killWhen applies, kills at the first event that is it, and starts at once what
@@ -217,106 +82,108 @@ func (l *lab) killOnce(is func(eventDoc) bool, aim func(*applying) func(eventDoc
 	}
 }
 
-// convergeWithin applies until everything is done. While the run of a killed
-// hlctl ends, another is refused; beside that three applies must do. It gives
-// how many it took.
-func (l *lab) convergeWithin(spec string, limit time.Duration, after string) int {
+// Without the agent among them, a step goes on while the next command begins.
+var killAtSteps = flag.String("kill", "controller,agent,hlctl", "who is killed at each step boundary; controller or hlctl must be among them")
+
+// killAtEachStep runs a command until it succeeds. Each time that it begins a step with a chosen verb for the first time, the
+// controller, the agent of that step's host and hlctl are killed, and the same command is typed again. It
+// returns the verbs of all steps in their order, each once.
+func (l *lab) killAtEachStep(chosen func(verb string) bool, args ...string) (verbs []string) {
 	l.t.Helper()
-	deadline := time.Now().Add(limit)
-	var story []string
-	for tries := 0; tries < 3; {
-		a := l.apply(spec)
-		if a.exit == 0 {
-			return len(story) + 1
+
+	begun := map[string]bool{}
+	verbOf := func(e eventDoc) string { return strings.Split(e.Step, "/")[0] }
+
+	for last := time.Now(); ; {
+		var at eventDoc
+		isNew := func(e eventDoc) bool { // a check changes no guest
+			return e.Kind == "step-started" && verbOf(e) != "check" && chosen(verbOf(e)) && !begun[verbOf(e)+" "+e.Guest]
 		}
-		story = append(story, a.String())
-		if a.summary != nil {
-			tries++
-		}
-		if time.Now().After(deadline) {
-			break
-		}
-		time.Sleep(300 * time.Millisecond)
-	}
-	l.t.Fatalf("%s: it does not converge\n%s", after, strings.Join(story, "\n"))
-	return 0
-}
-
-// An agent that dies in the middle of an apply and stays away takes only its own
-// guest along; the apply gives it some time to come back.
-func TestAnAgentThatDiesInTheMiddleAndStaysAway(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{})
-	spec := l.edited(l.spec, oneServer)
-
-	pid, ok := l.agentPID("pve3")
-	shoot := l.killer(pid, ok)
-	var once sync.Once
-	a := l.startApply(l.config, spec, func(e eventDoc) {
-		if e.Kind == "step-started" && e.Step == "boot/pve3/k3s-3" {
-			once.Do(shoot)
-		}
-	}).wait()
-	text := a.failures()
-	a.wantExit(t, 3)
-	if !strings.Contains(text, "k3s-3") {
-		t.Errorf("text = %q, want it to contain %q\n%s", text, "k3s-3", a)
-	}
-	if !strings.Contains(text, "pve3") {
-		t.Errorf("text = %q, want it to contain %q\n%s", text, "pve3", a)
-	}
-	l.mustBeHealthy("k3s-1", "k3s-2")
-
-	again := l.mustApply(spec, 3)
-	text = again.notes("skipped", "k3s-3")
-	if want := "host agent not responding since"; !strings.Contains(text, want) {
-		t.Errorf("text = %q, want it to contain %q\n%s", text, want, again)
-	}
-	if again.summary.MutatingCalls != 0 {
-		t.Errorf("again.summary.MutatingCalls = %v, want 0\n%s", again.summary.MutatingCalls, again)
-	}
-
-	l.fault("agent-start", "pve3")
-	l.awaitState("pve3", "online")
-	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(3)...)
-	l.mustBeClean("k3s-1")
-}
-
-// Killed at random moments, from fixed seeds.
-func TestKilledAtRandomMoments(t *testing.T) {
-	begin(t)
-	for seed := range uint64(3) {
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			begin(t)
-			random := rand.New(rand.NewPCG(seed, 2))
-			l := newLab(t, options{real: seed == 0})
-			kinds := []string{"controller", "agent", "driver", "hlctl"}
-			var history []string
-			for range 5 {
-				victim := kinds[random.IntN(len(kinds))]
-				host := fmt.Sprintf("pve%d", 1+random.IntN(3))
-				after := time.Duration(random.IntN(5000)) * time.Millisecond
-
-				a := l.startApply(l.config, l.spec, nil)
-				shoot := victims[victim](l, host, a)
-				select {
-				case <-time.After(after - time.Since(a.began)):
-					shoot()
-					history = append(history, fmt.Sprintf("%s (%s) after %s", victim, host, after))
-				case <-a.done:
+		a, killed := l.killOnce(isNew, func(a *applying) func(eventDoc) {
+			kills := map[string][]func(){}
+			for _, host := range l.hostNames() {
+				for victim := range strings.SplitSeq(*killAtSteps, ",") {
+					kills[host] = append(kills[host], victims[victim](l, host, a))
 				}
-				l.up()
-				a.wait()
 			}
+			return func(e eventDoc) {
+				at = e
+				for _, kill := range kills[e.Host] {
+					kill()
+				}
+			}
+		}, args...)
 
-			l.convergeWithin(l.spec, 40*time.Second, "killed "+strings.Join(history, ", "))
-			l.mustBeHealthy(names(3)...)
-			l.mustBeClean(names(3)...)
-			l.mustChangeNothing(l.spec)
-			if t.Failed() {
-				t.Logf("killed %s", strings.Join(history, ", "))
+		for _, e := range a.events {
+			if e.Kind == "step-started" && !slices.Contains(verbs, verbOf(e)) {
+				verbs = append(verbs, verbOf(e))
 			}
-		})
+		}
+
+		switch {
+		case killed:
+			l.t.Logf("killed at %s after %.0f s", at.Step, time.Since(last).Seconds())
+			begun[verbOf(at)+" "+at.Guest] = true
+			last = time.Now()
+		case a.exit == 0:
+			return verbs
+		case time.Since(last) > hangLimit:
+			l.t.Fatalf("hlctl %s does not go on\n%s", strings.Join(args, " "), a)
+		default:
+			if failed := a.failures(); failed != "" {
+				l.t.Log(failed)
+			}
+			time.Sleep(time.Second)
+		}
 	}
+}
+
+// mustResume is killAtEachStep, and wants steps with these verbs in this order. CI kills at one of these verbs only.
+func (l *lab) mustResume(verbs string, args ...string) {
+	l.t.Helper()
+	want := strings.Fields(verbs)
+	chosen := func(verb string) bool { return sweepsAll() || slices.Contains(sample(want, 1), verb) }
+	all := l.killAtEachStep(chosen, args...)
+	got := slices.DeleteFunc(slices.Clone(all), func(verb string) bool { return !slices.Contains(want, verb) })
+	if !slices.Equal(got, want) {
+		l.t.Errorf("hlctl %s had the steps %s, want %s among them", strings.Join(args, " "), all, want)
+	}
+}
+
+// startOfStep matches the start of a step whose id has the prefix.
+func startOfStep(prefix string) func(eventDoc) bool {
+	return func(e eventDoc) bool { return e.Kind == "step-started" && strings.HasPrefix(e.Step, prefix) }
+}
+
+// aimAt returns the aim of killIn for some victims. An agent or a driver is the one of host.
+func (l *lab) aimAt(host string, who ...string) func(*applying) func(eventDoc) {
+	return func(a *applying) func(eventDoc) {
+		var kills []func()
+		for _, victim := range who {
+			kills = append(kills, victims[victim](l, host, a))
+		}
+		return func(eventDoc) {
+			for _, kill := range kills {
+				kill()
+			}
+		}
+	}
+}
+
+// finishThroughAKill kills the controller when a step starts, and waits until the next one has finished with no command.
+func (l *lab) finishThroughAKill(step string, guests []string, args ...string) {
+	l.t.Helper()
+	l.killIn(step, startOfStep(step), l.aimAt("", "controller"), args...)
+	l.awaitEndOfGoal()
+	l.mustBeHealthy(guests...)
+}
+
+func (l *lab) awaitEndOfGoal() {
+	l.t.Helper()
+	l.eventually("the command ends by itself", func() (bool, string) {
+		l.hlctl("runs", "follow") // waits for a run without observing the fleet
+		status := inOneLine(l.hlctl("status").stdout)
+		goesOn := strings.Contains(status, "is in progress") || strings.Contains(status, "will resume automatically")
+		return !goesOn && l.hlctl("doctor").exit == 0, status
+	})
 }

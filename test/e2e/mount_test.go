@@ -6,13 +6,14 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A data disk is formatted once, and keeps its files through all that happens to its guest. k3s never runs without it.
-func TestADataDiskIsMountedBeforeK3s(t *testing.T) {
+func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 2})
+	l := newSteadyLab(t, options{hosts: 2})
 	const guest = "k3s-2"
 	with := func(disks ...doc) string {
 		return l.hasty(l.spec, func(d doc) { at(d, "guests", guest)["dataDisks"] = disks })
@@ -39,9 +40,7 @@ func TestADataDiskIsMountedBeforeK3s(t *testing.T) {
 	signature := l.dataFile(guest) + ".fs/type"
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(signature, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		expect.NoError(t, "os.WriteFile", os.WriteFile(signature, []byte(text), 0o644))
 	}
 
 	write("crypto_LUKS")
@@ -52,7 +51,7 @@ func TestADataDiskIsMountedBeforeK3s(t *testing.T) {
 
 	write("ext4")
 	l.mustApply(spec, 0)
-	l.awaitHealthy(20*time.Second, names(2)...)
+	l.mustBeHealthy(names(2)...)
 
 	// One disk leaves, and the other one gets another folder.
 	photos["mount"] = "/srv/family"

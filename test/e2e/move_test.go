@@ -9,38 +9,26 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
-// sameStorage gives all hosts one type of storage for disks, so that Proxmox can migrate between them.
-func sameStorage(d doc) {
-	for name := range at(d, "hosts") {
-		at(d, "hosts", name, "storage")["disks"] = "local"
-	}
-}
+func TestMoveKeepsAGuestsDisks(t *testing.T) {
+	begin(t)
+	l := newSteadyLab(t, options{})
+	l.fault("other-cpu", "pve2")
+	l.changeSpec(withoutCluster)
 
-// secretsOf returns the hosts that have a snippet or a private host key of a guest.
-func (l *lab) secretsOf(guest string) (hosts []string) {
-	for _, pattern := range []string{"root/var/lib/vz/snippets/hl-homelab-" + guest + "-*", "agent/state/hostkeys/homelab_" + guest + "_*"} {
-		found, _ := filepath.Glob(l.path("hosts", "*", pattern))
-		for _, file := range found {
-			host, _, _ := strings.Cut(strings.TrimPrefix(file, l.path("hosts")+"/"), "/")
-			hosts = append(hosts, host)
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
+	l.stage("linked clones, and a teardown", moveLinkedClones)
+	l.fault("other-cpu", "pve2", "off")
+	l.stage("from a broken pool to ZFS", moveFromABrokenPool)
 }
 
 // Linked clones move with their data. A move that fails holds up no other, and leaves its guest running. Then an
 // administrator moves a VM, and at last nothing is left.
-func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 2})
-	l.fault("other-cpu", "pve2")
+func moveLinkedClones(l *lab) {
 	on := func(host string) string {
 		return l.hasty(l.spec, sameStorage, func(d doc) {
-			delete(d, "k3s")
 			d["guests"] = doc{
 				"db":  doc{"host": host, "vmid": 201, "networks": []string{"lan"}, "dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}},
 				"web": doc{"host": host, "vmid": 202, "networks": []string{"lan"}, "options": doc{"cpu": "x86-64-v2-AES"}},
@@ -55,29 +43,27 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	// A file of that name on the other node makes Proxmox give up.
 	blocker := l.host("pve2", "var/lib/vz/images/201/vm-201-cloudinit.qcow2")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(blocker), 0o750), os.WriteFile(blocker, nil, 0o600)); err != nil {
-		t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	l.mustTell(l.mustApply(on("pve2"), 3), "VM 201 was started again on its original host")
 	db, web := l.confOf("db").host, l.confOf("web").host
 	if db != "pve1" {
-		t.Fatalf("host of db = %q, want pve1", db)
+		l.t.Fatalf("host of db = %q, want pve1", db)
 	}
 	if web != "pve2" {
-		t.Fatalf("host of web = %q, want pve2", web)
+		l.t.Fatalf("host of web = %q, want pve2", web)
 	}
 	l.mustBeHealthy("db", "web")
 
-	if err := os.Remove(blocker); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(l.t, "os.Remove", os.Remove(blocker))
 	l.mustDo(0, "guests", "stop", "db") // it moves first, and is then started
 	l.mustApply(on("pve2"), 0)
 	l.mustChangeNothing(on("pve2"))
 	if r := l.hlctl("exec", "db", "--", "cat", "/root/marker"); r.stdout != "photos\n" {
-		t.Errorf("marker = %q, want %q", r.stdout, "photos\n")
+		l.t.Errorf("marker = %q, want %q", r.stdout, "photos\n")
 	}
 	if got, want := l.secretsOf("db"), []string{"pve2"}; !slices.Equal(got, want) {
-		t.Errorf("hosts with its secrets = %v, want %v", got, want)
+		l.t.Errorf("hosts with its secrets = %v, want %v", got, want)
 	}
 
 	l.qm("pve2", "migrate", "202", "pve1", "--online", "--with-local-disks")
@@ -88,7 +74,7 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	l.qm("pve1", "stop", "202")
 	l.qm("pve1", "start", "202")
 	apart := l.edited(on("pve2"), func(d doc) { at(d, "guests", "web")["host"] = "pve1" })
-	l.convergeWithin(apart, time.Minute, "the Spec follows the VM")
+	l.converge(apart)
 
 	l.mustDo(0, "guests", "recreate", "web", "--destroy", "web")
 	l.mustDo(0, "guests", "undo", "web") // its old disk has a host key from another host
@@ -106,6 +92,42 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	}
 	l.qm("pve2", "snapshot", "201", "before")
 	l.mustTearDown()
+}
+
+// Without lvs the plan knows nothing of the pool, so only the trial stands between the guest and its destruction.
+func moveFromABrokenPool(l *lab) {
+	on := func(host string) string {
+		return l.hasty(l.spec, func(d doc) {
+			d["guests"] = doc{"db": doc{"host": host, "vmid": 201, "networks": []string{"lan"}}}
+		})
+	}
+	l.mustApply(on("pve3"), 0)
+	expect.NoError(l.t, "os.Remove", os.Remove(l.host("pve3", "usr/sbin/lvs")))
+	l.fault("metadata-full", "pve3/local-lvm")
+	l.mustTell(l.mustDo(3, "guests", "recreate", "db", "--destroy", "db"), "cannot create a test volume on storage local-lvm")
+	l.mustBeHealthy("db")
+
+	l.mustApply(on("pve2"), 0)
+	l.mustHave("db", "local-zfs:vm-201-cloudinit")
+	l.mustChangeNothing(on("pve2"))
+
+	// A host without corosync lists the VMs of all hosts. The guest must not count twice.
+	l.fault("corosync-down", "pve3")
+	l.awaitStatus("corosync")
+	l.mustBeHealthy("db")
+}
+
+// secretsOf returns the hosts that have a snippet or a private host key of a guest.
+func (l *lab) secretsOf(guest string) (hosts []string) {
+	for _, pattern := range []string{"root/var/lib/vz/snippets/hl-homelab-" + guest + "-*", "agent/state/hostkeys/homelab_" + guest + "_*"} {
+		found, _ := filepath.Glob(l.path("hosts", "*", pattern))
+		for _, file := range found {
+			host, _, _ := strings.Cut(strings.TrimPrefix(file, l.path("hosts")+"/"), "/")
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 func (l *lab) mustTearDown() {

@@ -3,85 +3,133 @@
 package e2e
 
 import (
-	"context"
+	"fmt"
+	"os"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
-// All servers of a cluster are destroyed, with their disks. It comes back from a snapshot that the hosts kept,
-// with what it was told until then and not more, though all programs are killed at each step.
-// Later a cluster that runs goes back too.
-func TestAClusterComesBackFromASnapshot(t *testing.T) {
+func TestRestoreBringsBackThreeServers(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 4})
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
+	l := newSteadyLab(t, options{})
+	l.applyChanges(withK3sKeys(doc{"config": doc{"etcd-s3": true}}))
 	l.tellEtcd("photos", "3000")
-	l.mustDo(0, "k3s", "snapshot", "--name", "before")
 
-	r := l.hlctl("k3s", "snapshot", "--name", "before", "--yes")
-	r.wantExit(t, 1)
-	r.wantStderr(t, "snapshot before already exists")
-	r = l.hlctl("k3s", "restore", "bef", "-f", spec)
-	r.wantExit(t, 1)
-	r.wantStderr(t, "did you mean before?")
-
+	l.stage("the snapshot has a rotated token", snapshotAfterARotation)
 	l.tellEtcd("photos", "none")
-	for host, vmid := range map[string]string{"pve1": "201", "pve2": "202", "pve3": "203"} {
-		l.qm(host, "stop", vmid)
-		l.qm(host, "destroy", vmid)
-	}
-	l.mustTell(l.apply(spec), "all control plane nodes are gone", "hlctl k3s restore")
+	l.stage("nothing stops before all checks have passed", restoreChecksFirst)
+	l.stage("a running cluster, into a newer version", func(l *lab) {
+		l.changeSpec(l.withNextK3sPatch)
+		l.mustResume("clean restore join", append(restoreBefore, "-f", l.spec)...)
+		l.mustBeRestored(3)
+		expect.Equal(l.t, "versions", l.versions(), nextK3sPatch)
+	})
+}
 
-	args := []string{"k3s", "restore", "before", "-f", spec, "--destroy", "homelab"}
-	l.mustResume("restore join", args...)
-	l.mustBeHealthy(names(4)...)
+// mustBeRestored wants the guests to be one healthy cluster with the data of the snapshot.
+func (l *lab) mustBeRestored(guests int) {
+	l.t.Helper()
+	l.mustBeHealthy(names(guests)...)
 	l.mustHaveBeenTold("photos", "3000")
-	l.mustChangeNothing(spec)
+	l.mustChangeNothing(l.spec)
+}
 
-	l.tellEtcd("photos", "deleted by mistake")
-	lacking := l.edited(spec, func(d doc) { at(d, "k3s")["version"] = "v1.35.1+k3s1" })
-	l.mustTell(l.mustDo(3, "k3s", "restore", "before", "-f", lacking, "--confirm", "homelab"), "is not k3s v1.35.1+k3s1 (k3s.source.binary)")
-	l.mustBeHealthy(names(4)...)
-	l.mustHaveBeenTold("photos", "deleted by mistake")
-
-	l.mustResume("clean restore join", args...)
-	l.mustBeHealthy(names(4)...)
-	l.mustHaveBeenTold("photos", "3000")
-	l.mustChangeNothing(spec)
-
-	l.mustTell(l.mustDo(0, args...), "moved its data to /var/lib/rancher/hl-old-server")
-	if r := l.hlctl("runs"); !strings.Contains(r.stdout, "restore before, part 2") {
-		t.Errorf("want the second part of the restore among the runs\n%s", r)
+// k3s token rotate changes etcd and one server. The snapshot through another server gets the new token,
+// and so do all members with the next apply.
+func snapshotAfterARotation(l *lab) {
+	const token = "the-new-token"
+	l.inGuest("k3s-3", "k3s token rotate --new-token="+token)
+	l.mustDo(0, "k3s", "snapshot", "--name", "before")
+	if kept, err := os.ReadFile(l.host("pve1", "..", "agent", "state", "snapshots", "before.token")); !strings.HasSuffix(string(kept), ":"+token+"\n") {
+		l.t.Errorf("the snapshot is stored with a token that does not open it (%v)", err)
 	}
-	if r := l.hlctl("exec", "k3s-1", "--", "ls", "/var/lib/rancher"); strings.Count(r.stdout, "hl-old-server") != 2 {
-		t.Errorf("two restores of a running cluster keep its data twice: %s", r)
+	l.mustTell(l.byName("guests", "recreate", "k3s-3"), "the cluster token was rotated")
+	if a := l.mustApply(l.spec, 0); strings.Contains(a.String(), token) {
+		l.t.Errorf("the token is shown: %s", a)
+	}
+	for _, guest := range names(3) {
+		if r := l.hlctl("exec", guest, "--", "sudo", "grep", "-q", token, "/etc/rancher/k3s/token"); r.exit != 0 {
+			l.t.Errorf("%s would start with the old token", guest)
+		}
+	}
+	l.mustChangeNothing(l.spec)
+}
+
+// restoreChecksFirst leaves one of the snapshot's two copies damaged, because one good copy is enough.
+func restoreChecksFirst(l *lab) {
+	l.mustTell(l.mustDo(1, "k3s", "snapshot", "--name", "before"), "already exists")
+	l.mustSay(l.hlctl("k3s", "restore", "bef", "-f", l.spec), 1, "before?")
+
+	flip := func(host, ext string, at int) {
+		file := "hosts/" + host + "/agent/state/snapshots/before" + ext
+		data := []byte(l.read(file))
+		data[at] ^= 1
+		mustWrite(l.t, l.path(file), string(data))
+	}
+	const inPassword = 80
+	flip("pve1", ".db", 5000)
+	flip("pve2", ".token", inPassword)
+	l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "SHA-256", "decrypt")
+	flip("pve2", ".token", inPassword)
+
+	withoutBinary := l.edited(l.spec, withK3sKeys(doc{"version": nextK3sPatch}))
+	l.mustTell(l.mustDo(3, append(restoreBefore, "-f", withoutBinary)...), "k3s.source.binary")
+
+	l.mustBeHealthy(names(3)...)
+	l.mustHaveBeenTold("photos", "none")
+}
+
+func TestRestoreSurvivesKills(t *testing.T) {
+	begin(t)
+	for _, hosts := range sample([]int{4, 2}, 1) {
+		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) {
+			begin(t)
+			l := newSteadyLab(t, options{hosts: hosts})
+			l.mustApply(l.spec, 0)
+			l.tellEtcd("photos", "3000")
+			l.mustDo(0, "k3s", "snapshot", "--name", "before")
+			restore := func(name string, run func(*lab)) {
+				l.stage(name, func(l *lab) {
+					l.tellEtcd("photos", "none")
+					run(l)
+					l.mustBeRestored(hosts)
+				})
+			}
+
+			restore("hlctl is killed", restoreWithoutHlctl)
+			for _, verb := range sample([]string{"check", "halt", "clean", "restore", "join"}, 1) {
+				restore("the controller is killed at "+verb, func(l *lab) { restoreWithoutController(l, verb) })
+			}
+			if kept := l.output("k3s-1", "ls /var/lib/rancher"); strings.Count(kept, "hl-old-server") < 2 {
+				t.Errorf("want the server's data from before two restores in:\n%s", kept)
+			}
+			restore("all servers are destroyed", func(l *lab) {
+				l.destroyByHand(names(hosts - 1)...)
+				l.mustTell(l.apply(l.spec), "hlctl k3s restore")
+				l.mustResume("restore join", restoreBefore...)
+			})
+		})
 	}
 }
 
-// tellEtcd writes a value into the cluster's etcd.
-func (l *lab) tellEtcd(key, value string) {
-	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	if _, err := l.openEtcd("k3s-1").through(1).Put(ctx, "/test/"+key, value); err != nil {
-		l.t.Fatal(err)
-	}
+func restoreWithoutHlctl(l *lab) {
+	l.killIn("the start", func(e eventDoc) bool { return e.Kind == "run-started" }, l.aimAt("", "hlctl"), restoreBefore...)
+	l.mustSay(l.hlctl("runs", "follow"), 0, ": done in ")
+	l.mustSay(l.hlctl("runs"), 0, "restore before, part 2")
 }
 
-func (l *lab) mustHaveBeenTold(key, want string) {
-	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	r, err := l.openEtcd("k3s-1").through(1).Get(ctx, "/test/"+key)
-	if err != nil {
-		l.t.Fatalf("Get: %v\n%v", err, key)
-	}
-	if len(r.Kvs) != 1 {
-		l.t.Fatalf("Kvs = %v, want one\n%v", r.Kvs, key)
-	}
-	if string(r.Kvs[0].Value) != want {
-		l.t.Errorf("Kvs[0].Value = %v, want %v\n%v", string(r.Kvs[0].Value), want, key)
-	}
+// restoreWithoutController also crashes a node if the controller dies while the old data is being moved away.
+func restoreWithoutController(l *lab, verb string) {
+	l.killIn(verb, startOfStep(verb+"/"), func(*applying) func(eventDoc) {
+		kill := l.killer(l.controllerPID("controller-1"))
+		return func(eventDoc) {
+			kill()
+			if verb == "clean" {
+				l.fault("guest-crash", "k3s-2")
+			}
+		}
+	}, restoreBefore...)
+	l.awaitEndOfGoal()
 }

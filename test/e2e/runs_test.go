@@ -11,52 +11,76 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// Ctrl-C begins nothing new and lets running steps finish; the same command
-// goes on from there.
-func TestCtrlCBeginsNothingNew(t *testing.T) {
+// A qm that hangs keeps a run inside its step for as long as the test needs.
+func TestRunIsExclusiveAndCanBeInterrupted(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{real: true})
-	spec := l.edited(l.spec, oneServer)
+	l := newSteadyLab(t, options{hosts: 1, controllers: 2})
+	l.applyChanges(withoutCluster)
 
-	hit := make(chan struct{})
-	var once sync.Once
-	a := l.startApply(l.config, spec, func(e eventDoc) {
-		if e.Kind == "step-started" && e.Step == "create/pve1/k3s-1" {
-			once.Do(func() { close(hit) })
+	l.stage("no controller starts a second run", runExcludesOthers)
+	l.stage("Ctrl-C begins no new step", runStopsAtCtrlC)
+}
+
+// startStuckCreation adds a guest, and returns the apply once its qm hangs.
+func (l *lab) startStuckCreation(guest string) *applying {
+	l.t.Helper()
+	l.changeSpec(withGuestKeys(guest, doc{"host": "pve1", "networks": []string{"lan"}, "clone": "full"}))
+	l.fault("qm-hang", "pve1")
+
+	started := make(chan struct{})
+	signal := sync.OnceFunc(func() { close(started) })
+	a := l.startApply(l.config, l.spec, func(e eventDoc) {
+		if startOfStep("template/")(e) || startOfStep("create/")(e) {
+			signal()
 		}
 	})
 	select {
-	case <-hit:
+	case <-started:
 	case <-a.done:
-		t.Fatalf("nothing was created\n%s", a.wait())
+		l.t.Fatalf("nothing was created\n%s", a.wait())
+	}
+	return a
+}
+
+func runExcludesOthers(l *lab) {
+	before := l.keep("201")
+	second := l.through(2)
+	first := l.startStuckCreation("web")
+
+	for _, other := range []*applying{
+		l.startApply(second, l.spec, nil),
+		l.startRun(second, nil, "guests", "delete", "k3s-1", "--destroy", "k3s-1"),
+		l.startRun(l.config, nil, "guests", "delete", "k3s-1", "--destroy", "k3s-1"),
+	} {
+		refused := other.wait()
+		refused.wantExit(l.t, 1)
+		expect.Contains(l.t, refused.stderr, "another run", "admin")
 	}
 
-	if err := a.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	l.fault("qm-hang", "pve1", "off")
+	first.wait().mustExit(l.t, 0)
+	l.mustBeConfiguredAs(before, "pve1/201")
+}
+
+func runStopsAtCtrlC(l *lab) {
+	a := l.startStuckCreation("db")
+	expect.NoError(l.t, "Signal", a.cmd.Process.Signal(syscall.SIGINT))
 	out := a.wait()
-	out.wantExit(t, 1)
-	expect.Contains(t, out.stderr, "interrupted")
-	if out.summary != nil {
-		t.Errorf("out.summary = %v, want nil\n%s", out.summary, out)
-	}
+	out.wantExit(l.t, 1)
+	expect.Contains(l.t, out.stderr, "interrupted")
+	expect.Equal(l.t, "summary", out.summary, nil)
 
+	l.hlctl("runs").mustExit(l.t, 0) // the controller answers this after it has seen the cancellation
+	l.fault("qm-hang", "pve1", "off")
 	l.eventually("the run ends", func() (bool, string) {
 		r := l.hlctl("runs")
 		return strings.Contains(r.stdout, "interrupted"), r.String()
 	})
-	for _, c := range l.calls() {
-		if c.mutating() && c.Argv[1] == "start" {
-			t.Errorf("a step was begun after the interrupt: %q", c.Argv)
-		}
-	}
-	if got := l.confOf("k3s-1"); !strings.Contains(got.text, "scsi0") {
-		t.Errorf("the running create did not finish:\n%s", got.text)
-	}
+	l.mustHave("db", "scsi0")
+	l.mustHavePower("db", "stopped")
 
-	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(3)...)
-	l.mustBeClean("k3s-1")
+	l.settles(l.spec, "k3s-1", "web", "db")
+	l.mustHaveNoIntent("pve1")
 }
 
 // exampleValidates wants the example of the documentation to be right but for the key file that nobody has: a warning

@@ -11,11 +11,10 @@ import (
 
 // A member's kubelet ends the pods when homelab or Proxmox shuts it down. A member from before the hook gets it with
 // its next restart. The hook yields to a setting of the user's, and goes with k3s.
-func TestAShutdownEndsPodsInOrder(t *testing.T) {
+func TestShutdownStopsPodsInOrder(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 2})
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
+	l := newSteadyLab(t, options{hosts: 2})
+	l.mustApply(l.spec, 0)
 
 	const (
 		folder = "/var/lib/rancher/k3s/agent/etc/kubelet.conf.d"
@@ -35,7 +34,7 @@ func TestAShutdownEndsPodsInOrder(t *testing.T) {
 
 	l.inGuest("k3s-2", "rm "+files+" "+hook+"; systemctl restart k3s-agent")
 	l.mustBeHealthy(names(2)...)
-	l.mustChangeNothing(spec)
+	l.mustChangeNothing(l.spec)
 	if !inhibits("k3s-1") {
 		t.Error("the kubelet of the new node does not delay a shutdown")
 	}
@@ -50,7 +49,7 @@ func TestAShutdownEndsPodsInOrder(t *testing.T) {
 	}
 
 	l.qm("pve1", "shutdown", "201")
-	l.mustApply(spec, 0)
+	l.mustApply(l.spec, 0)
 	if n := ordered("k3s-1"); n != 1 {
 		t.Errorf("Proxmox's shutdown ended the pods in order %d times", n)
 	}
@@ -64,7 +63,7 @@ func TestAShutdownEndsPodsInOrder(t *testing.T) {
 
 	l.inGuest("k3s-1", own+"/etc/own.yaml")
 	l.mustBeHealthy(names(2)...)
-	l.mustApply(l.edited(spec, func(d doc) {
+	l.mustApply(l.edited(l.spec, func(d doc) {
 		at(d, "k3s")["servers"] = doc{"config": doc{"kubelet-arg": []string{"config=/etc/own.yaml"}}}
 	}), 0)
 	mustHave("k3s-1", files, 0)

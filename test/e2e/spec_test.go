@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"os"
 	"sync/atomic"
+	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // doc is a part of a Spec.
@@ -29,9 +32,7 @@ func (l *lab) edited(spec string, change func(doc)) string {
 		l.t.Fatal(err)
 	}
 	path := l.path(fmt.Sprintf("spec-%d.yaml", specsWritten.Add(1)))
-	if err := os.WriteFile(path, data, 0o644); err != nil {
-		l.t.Fatal(err)
-	}
+	expect.NoError(l.t, "os.WriteFile", os.WriteFile(path, data, 0o644))
 	return path
 }
 
@@ -66,3 +67,95 @@ func oneServer(d doc) {
 
 // specsWritten gives each edited Spec a file of its own.
 var specsWritten atomic.Int64
+
+// hasty is a Spec in which evidence ripens soon, with further changes.
+func (l *lab) hasty(spec string, changes ...func(doc)) string {
+	l.t.Helper()
+	return l.edited(spec, func(d doc) {
+		at(d, "defaults")["timeouts"] = doc{"boot": "30s", "cloudInit": "30s", "join": "1m", "unwellAfter": "2s", "soak": "1s"}
+		for _, change := range changes {
+			change(d)
+		}
+	})
+}
+
+// impatient is the lab's Spec with evidence that ripens soon; the guests named have a
+// data disk on their host's storage for disks.
+func (l *lab) impatient(withData ...string) string {
+	l.t.Helper()
+	return l.edited(l.spec, func(d doc) {
+		at(d, "defaults", "timeouts")["unwellAfter"] = "3s"
+		at(d, "defaults", "timeouts")["soak"] = "1s"
+		for _, guest := range withData {
+			at(d, "guests", guest)["dataDisks"] = []any{doc{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
+		}
+	})
+}
+
+// sameStorage gives all hosts one type of storage for disks, so that Proxmox can migrate between them.
+func sameStorage(d doc) {
+	for name := range at(d, "hosts") {
+		at(d, "hosts", name, "storage")["disks"] = "local"
+	}
+}
+
+func renaming(old, name string) func(doc) {
+	return func(d doc) {
+		guests := at(d, "guests")
+		guests[name] = guests[old]
+		at(guests, old)["was"] = old
+		delete(guests, old)
+	}
+}
+
+// newSteadyLab starts a lab whose Nodes stay Ready while a busy machine delays their heartbeats.
+func newSteadyLab(t *testing.T, o options) *lab {
+	t.Helper()
+	o.more = append(o.more, "--node-grace", "15s")
+	l := newLab(t, o)
+	l.changeSpec(withTimeout("soak", "1s"))
+	return l
+}
+
+// changeSpec edits the lab's own Spec, so that later stages see the changes.
+func (l *lab) changeSpec(changes ...func(doc)) {
+	l.t.Helper()
+	for _, change := range changes {
+		expect.NoError(l.t, "os.Rename", os.Rename(l.edited(l.spec, change), l.spec))
+	}
+}
+
+// applyChanges is changeSpec and an apply, which must succeed.
+func (l *lab) applyChanges(changes ...func(doc)) applied {
+	l.t.Helper()
+	l.changeSpec(changes...)
+	return l.mustApply(l.spec, 0)
+}
+
+func withTimeout(key, value string) func(doc) {
+	return func(d doc) { at(d, "defaults", "timeouts")[key] = value }
+}
+
+func withGuestKeys(guest string, keys doc) func(doc) {
+	return func(d doc) { merge(at(d, "guests"), doc{guest: keys}) }
+}
+
+func withK3sKeys(keys doc) func(doc) {
+	return func(d doc) { merge(at(d, "k3s"), keys) }
+}
+
+func withDataDisks(guests ...string) func(doc) {
+	return func(d doc) {
+		for _, guest := range guests {
+			at(d, "guests", guest)["dataDisks"] = []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
+		}
+	}
+}
+
+// withoutCluster keeps the lab's guests, and installs k3s in none of them.
+func withoutCluster(d doc) {
+	delete(d, "k3s")
+	for name := range at(d, "guests") {
+		delete(at(d, "guests", name), "k3s")
+	}
+}

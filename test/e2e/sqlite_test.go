@@ -15,9 +15,9 @@ func printedCommands(r result) string {
 	return strings.Join(regexp.MustCompile(`sudo .*`).FindAllString(r.stdout, -1), "\n")
 }
 
-func TestAnSQLiteServerIsMaintainedAndThenConverted(t *testing.T) {
+func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 1})
+	l := newSteadyLab(t, options{hosts: 1})
 	l.k3sByHand("main", 1, "INSTALL_K3S_NAME=main sh -s - server")
 	spec := l.edited(l.spec, func(d doc) {
 		clear(d)
@@ -56,7 +56,7 @@ func TestAnSQLiteServerIsMaintainedAndThenConverted(t *testing.T) {
 	commands := printedCommands(l.hlctl("plan", "-f", two))
 	l.inGuest("main", "mkdir -p /var/lib/rancher/k3s/server/db/etcd/member/wal\n"+commands+"\n"+commands)
 	l.inGuest("main", "k3s kubectl get configmaps -o name | grep precious && ls -d /var/lib/rancher/k3s/server/db-*/state.db-wal")
-	l.mustApply(two, 0)
+	l.converge(two)
 	l.mustDo(0, "k3s", "snapshot")
 	if r := l.hlctl("k3s", "status"); !strings.Contains(r.stdout, "2 members, 2 healthy") {
 		t.Errorf("want two healthy etcd members, got %s", r)

@@ -9,10 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // k3sByHand creates the VM 200+n at the address 30+n without homelab. install gets k3s's install script as its input.
@@ -23,9 +24,7 @@ func (l *lab) k3sByHand(name string, n int, install string) {
 	}
 
 	home := l.host("pve1", "root")
-	if err := os.MkdirAll(home, 0o755); err != nil {
-		l.t.Fatal(err)
-	}
+	expect.NoError(l.t, "os.MkdirAll", os.MkdirAll(home, 0o755))
 	for _, file := range []string{"pki/id_ed25519.pub", "files/lab.img"} {
 		if err := os.Link(l.path(file), filepath.Join(home, filepath.Base(file))); err != nil && !os.IsExist(err) {
 			l.t.Fatal(err)
@@ -73,7 +72,7 @@ func (l *lab) adoptCluster() string {
 		l.t.Errorf("the imported Spec has the token:\n%s", text)
 	}
 
-	spec = l.edited(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "30s", "soak": "1s"} })
+	spec = l.edited(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
 	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
 	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
 	l.mustChangeNothing(spec)
@@ -90,98 +89,87 @@ func (l *lab) mustBeTakenOver() {
 	l.mustBeHealthy("control", "worker")
 }
 
-func TestARunningClusterIsTakenOverAndUpgraded(t *testing.T) {
+// The host agent is killed after one call of each takeover.
+func TestTakeoverKeepsARunningCluster(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 1})
-	spec := l.adoptCluster()
-	members := l.members()
+	for _, call := range sample([]string{"config", "keep", "script", "place", "install", "switch", "finish"}, 1) {
+		t.Run(call, func(t *testing.T) {
+			begin(t)
+			l := newSteadyLab(t, options{hosts: 1})
+			l.spec = l.adoptCluster()
+			members := l.settledMembers()
 
-	l.mustDo(0, "guests", "restart", "worker")
-	l.mustSay(l.hlctl("k3s", "upgrade", "v1.35.1+k3s1", "--yes"), 3, "--take-over homelab")
-	l.inGuest("worker", "systemctl is-active k3s-node && test ! -e /etc/systemd/system/k3s-agent.service")
-
-	l.mustDo(0, "apply", "-f", spec, "--take-over", "worker")
-	l.mustChangeNothing(spec)
-	l.mustDo(0, "k3s", "upgrade", "v1.35.1+k3s1", "--take-over", "homelab")
-	l.mustBeTakenOver()
-	l.inGuest("control", "grep ' server member' /var/lib/hl/joined-as")
-	l.inGuest("worker", "k3s --version | grep v1.35.1")
-	if got := l.members(); !reflect.DeepEqual(got, members) {
-		t.Errorf("the etcd members are %v, want %v", got, members)
+			l.stage("it needs a confirmation", takeoverNeedsAConfirmation)
+			l.stage("a failure is rolled back", takeoverIsRolledBack)
+			l.stage("of the worker", func(l *lab) {
+				l.takeOverThroughAKill(call, "apply", "-f", l.spec, "--take-over", "worker")
+				l.mustChangeNothing(l.spec)
+			})
+			l.stage("of the server, in an upgrade", func(l *lab) {
+				l.takeOverThroughAKill(call, "k3s", "upgrade", nextK3sPatch, "--take-over", "homelab")
+				l.mustBeTakenOver()
+				l.inGuest("control", "grep ' server member' /var/lib/hl/joined-as")
+				l.inGuest("worker", "k3s --version | grep v1.35.1")
+				expect.DeepEqual(l.t, "etcd members", l.settledMembers(), members)
+			})
+		})
 	}
 }
 
-func TestATakeoverIsRolledBackAndARestoreNeedsNone(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	spec := l.adoptCluster()
+func takeoverNeedsAConfirmation(l *lab) {
+	l.mustDo(0, "guests", "restart", "worker")
+	l.mustSay(l.hlctl("k3s", "upgrade", nextK3sPatch, "--yes"), 3, "--take-over homelab")
+	l.inGuest("worker", "systemctl is-active k3s-node && test ! -e /etc/systemd/system/k3s-agent.service")
+}
 
+func takeoverIsRolledBack(l *lab) {
 	const broken = "/etc/systemd/system/k3s-agent.service.d"
 	l.inGuest("worker", "mkdir -p "+broken+` && printf '[Service]\nExecStartPre=/bin/false\n' >`+broken+"/broken.conf")
-	l.mustSay(l.hlctl("apply", "-f", spec, "--yes", "--take-over", "worker"), 3, "rolled back, and the node is healthy")
+	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes", "--take-over", "worker"), 3, "rolled back, and the node is healthy")
 	l.inGuest("worker", "systemctl is-active k3s-node && systemctl is-enabled k3s-node && ! systemctl is-enabled k3s-agent && rm -r "+broken)
-	l.mustApply(spec, 0)
+	l.mustApply(l.spec, 0)
 
-	l.mustDo(0, "k3s", "snapshot", "--name", "before")
-	l.mustDo(0, "k3s", "restore", "before", "--confirm", "homelab")
-	l.mustBeTakenOver()
-	l.mustChangeNothing(spec)
 }
 
-func TestATakeoverSurvivesTheDeathOfItsAgentAtEachStage(t *testing.T) {
-	for _, stage := range []string{"config", "keep", "script", "place", "install", "switch", "finish"} {
-		t.Run(stage, func(t *testing.T) {
-			begin(t)
-			l := newLab(t, options{hosts: 1})
-			spec := l.adoptCluster()
-
-			for _, guest := range []string{"control", "worker"} {
-				command := []string{"apply", "-f", spec, "--take-over", guest}
-				reached := func(e eventDoc) bool {
-					return strings.HasPrefix(e.Step, "takeover/") && e.Call != nil && e.Call.Args[0] == stage
-				}
-				l.killIn(stage, reached, func(*applying) func(eventDoc) {
-					kill := l.killer(l.agentPID("pve1"))
-					return func(eventDoc) { kill() }
-				}, command...)
-				l.awaitOnline("pve1")
-				l.mustDo(0, command...)
-			}
-
-			l.mustBeTakenOver()
-			l.mustChangeNothing(spec)
-		})
+func (l *lab) takeOverThroughAKill(call string, command ...string) {
+	l.t.Helper()
+	reached := func(e eventDoc) bool {
+		return strings.HasPrefix(e.Step, "takeover/") && e.Call != nil && e.Call.Args[0] == call
 	}
+	l.killIn(call, reached, l.aimAt("pve1", "agent"), command...)
+	l.awaitOnline("pve1")
+	l.mustDo(0, command...)
 }
 
-func TestNodesThatAReleaseAdoptedAreNotRestarted(t *testing.T) {
+func TestTakeoverDoesNotFollowAnUpgradeOfHomelab(t *testing.T) {
 	begin(t)
-	forEachRelease(t, func(t *testing.T, r release) {
-		if filepath.Base(r.bin) != "743c08f" { // the last release that could not take k3s over
-			return
-		}
+	const commit = "743c08f" // the last release that could not take k3s over
+	if out, err := exec.CommandContext(t.Context(), "../build-release.sh", commit).CombinedOutput(); err != nil {
+		t.Fatalf("test/build-release.sh %s: %v\n%s", commit, err, out)
+	}
+	dir, err := filepath.Abs("../../bin/releases/" + commit)
+	expect.NoError(t, "filepath.Abs", err)
 
-		l := newReleasedLab(t, r)
-		l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
-		spec := l.path("imported.yaml")
-		l.mustSay(l.old("import", "--all", "--write", "-f", spec), 0)
-		spec = l.edited(spec, func(d doc) {
-			at(d, "guests", "control")["k3s"] = doc{"role": "server"}
-			d["k3s"] = doc{"version": "v1.35.1+k3s1", "config": doc{"debug": true}}
-		})
-
-		l.mustSay(l.old("guests", "adopt", "control", "-f", spec, "--yes"), 0)
-		l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
-		l.inGuest("control", "systemctl show -p MainPID k3s >/root/before")
-
-		for _, program := range [][2]string{{"controller", "controller-1"}, {"agent", "pve1"}} {
-			l.fault(program[0]+"-kill", program[1])
-			l.fault(program[0]+"-start", program[1])
-			l.awaitHosts()
-			l.mustSay(l.hlctl("plan", "-f", spec), 0, "not applied until homelab takes over k3s")
-			l.mustDo(0, "guests", "adopt", "control", "-f", spec)
-			l.mustChangeNothing(spec)
-		}
-		l.inGuest("control", `[ "$(systemctl show -p MainPID k3s)" = "$(cat /root/before)" ]`)
+	l := newReleasedLab(t, release{t, commit, dir})
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
+	spec := l.path("imported.yaml")
+	l.mustSay(l.old("import", "--all", "--write", "-f", spec), 0)
+	spec = l.edited(spec, func(d doc) {
+		at(d, "guests", "control")["k3s"] = doc{"role": "server"}
+		d["k3s"] = doc{"version": "v1.35.1+k3s1", "config": doc{"debug": true}}
 	})
+
+	l.mustSay(l.old("guests", "adopt", "control", "-f", spec, "--yes"), 0)
+	l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
+	l.inGuest("control", "systemctl show -p MainPID k3s >/root/before")
+
+	for _, program := range [][2]string{{"controller", "controller-1"}, {"agent", "pve1"}} {
+		l.fault(program[0]+"-kill", program[1])
+		l.fault(program[0]+"-start", program[1])
+		l.awaitHosts()
+		l.mustSay(l.hlctl("plan", "-f", spec), 0, "not applied until homelab takes over k3s")
+		l.mustDo(0, "guests", "adopt", "control", "-f", spec)
+		l.mustChangeNothing(spec)
+	}
+	l.inGuest("control", `[ "$(systemctl show -p MainPID k3s)" = "$(cat /root/before)" ]`)
 }

@@ -3,80 +3,141 @@
 package e2e
 
 import (
+	"bytes"
+	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
-// A member that was recreated or deleted by mistake gets its old system disk back, with the files on it and the
-// volumes of its pods, and is a healthy member again: a server as a new member of etcd, an agent with
-// the k3s that it had.
-func TestAMemberGetsItsOldSystemDiskBack(t *testing.T) {
+// A node gets an old system disk back, with its files and the volumes of its pods. A server becomes a new etcd member.
+func TestUndoBringsBackASystemDisk(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 4})
-	spec := l.hasty(l.spec)
-	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(4)...)
-
-	const photos, volume = "/home/photos", "/var/lib/rancher/k3s/storage/pvc-1/data"
-	read := func(guest, file string) string { return l.hlctl("exec", guest, "--", "sudo", "cat", file).stdout }
+	l := newSteadyLab(t, options{})
+	l.changeSpec(withGuestKeys("k3s-4", doc{"host": "pve3", "k3s": doc{"role": "agent"}}), withGuestKeys("k3s-4", l.staticAddress(".104")))
+	l.applyChanges(func(d doc) { at(d, "defaults")["clone"] = "full" })
 	for _, guest := range []string{"k3s-2", "k3s-4"} {
-		l.hlctl("exec", guest, "--", "sudo", "sh", "-c", "mkdir -p /var/lib/rancher/k3s/storage/pvc-1 && echo family >"+photos+" && echo rows >"+volume).mustExit(t, 0)
-
-		if guest == "k3s-2" {
-			l.mustTell(l.mustDo(0, "guests", "recreate", guest, "--destroy", guest), "its system disk is retained in")
-		} else {
-			l.mustDo(0, "guests", "delete", guest, "--destroy", guest)
-			l.mustApply(spec, 0)
-		}
-		l.awaitHealthy(20*time.Second, names(4)...)
-		if got := read(guest, photos) + read(guest, volume); got != "" {
-			t.Errorf("the new disk of %s has files of the old one: %q", guest, got)
-		}
-
-		l.mustDo(0, "guests", "undo", guest)
-		l.awaitHealthy(20*time.Second, names(4)...)
-		if got := read(guest, photos) + read(guest, volume); got != "family\nrows\n" {
-			t.Errorf("%s has its old disk, and on it %q", guest, got)
-		}
-		l.mustChangeNothing(spec)
+		l.inGuest(guest, "for f in "+undoneFiles+"; do mkdir -p ${f%/*} && echo mine >$f; done")
 	}
 
-	l.mustBeClean(names(3)...)
-	if out := l.hlctl("exec", "k3s-2", "--", "sudo", "journalctl", "-u", "k3s", "--no-pager").stdout; strings.Contains(out, "removed from the cluster") {
-		t.Errorf("etcd was started with old data on k3s-2:\n%s", out)
-	}
-	l.mustDo(0, "guests", "restart", "k3s-2") // k3s starts by itself again
-	l.awaitHealthy(20*time.Second, names(4)...)
+	l.stage("of a recreated server", undoARecreation)
+	l.stage("of a deleted worker", func(l *lab) {
+		l.mustDo(0, "guests", "delete", "k3s-4", "--destroy", "k3s-4")
+		l.mustApply(l.spec, 0)
+		l.mustUndo("k3s-4")
+	})
 }
 
-// The volumes of pods outlive a member's k3s, also on a disk of their own: the uninstall script of k3s
-// would remove them.
-func TestVolumesOfPodsOutliveARejoin(t *testing.T) {
+const undoneFiles = "/home/photos " + k3s.StorageDir + "/pvc-1/data"
+
+func (l *lab) mustUndo(guest string) {
+	l.t.Helper()
+	l.mustAnswer(guest, "cat "+undoneFiles, "")
+	l.mustDo(0, "guests", "undo", guest)
+
+	l.mustBeHealthy(names(4)...)
+	l.mustAnswer(guest, "cat "+undoneFiles, "mine\nmine")
+	l.mustChangeNothing(l.spec)
+}
+
+func undoARecreation(l *lab) {
+	stopWatch := l.watchProcesses()
+	a := l.byName("guests", "recreate", "k3s-2", "--destroy", "k3s-2")
+	processes := stopWatch()
+	a.mustExit(l.t, 0)
+	l.mustTell(a, "retained")
+	l.mustDo(0, "k3s", "snapshot")
+	secretIsKept(l, processes, a)
+
+	l.mustUndo("k3s-2")
+	l.mustBeClean(names(3)...)
+	expect.Absent(l.t, l.output("k3s-2", "journalctl -u k3s --no-pager"), "removed from the cluster")
+	l.mustDo(0, "guests", "restart", "k3s-2") // k3s starts by itself again
+}
+
+// The last guest is a server in a lab of three hosts, and a worker in a lab of two.
+func TestUndoFromAProxmoxBackupNeedsAnAdoption(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 3})
-	const storage, device = "/var/lib/rancher/k3s/storage", "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi1"
-	spec := l.hasty(l.spec, func(d doc) {
-		g := at(d, "guests", "k3s-3")
-		g["dataDisks"] = []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
-		g["cloudInit"] = doc{
-			"fs_setup": []doc{{"device": device, "filesystem": "ext4", "partition": "auto", "overwrite": false}},
-			"mounts":   [][]string{{device, storage}},
+	for _, hosts := range sample([]int{3, 2}, 1) {
+		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) { adoptAnOlderCopy(newSteadyLab(t, options{hosts: hosts}), names(hosts)) })
+	}
+}
+
+func adoptAnOlderCopy(l *lab, guests []string) {
+	guest := guests[len(guests)-1]
+	l.mustApply(l.spec, 0)
+	l.inGuest(guest, "echo family >/root/photos")
+	l.fault("vzdump", guest)
+	l.mustDo(0, "guests", "recreate", guest, "--destroy", guest)
+	l.fault("qmrestore", guest)
+	l.mustTell(l.mustApply(l.spec, 3), "hlctl guests adopt "+guest)
+
+	l.mustDo(0, "guests", "adopt", guest)
+	l.settles(l.spec, guests...)
+	l.mustAnswer(guest, "cat /root/photos", "family")
+
+	host := l.confOf(guest).host
+	l.mustDo(0, "guests", "delete", guest, "--confirm", guest)
+	expect.None(l.t, "snippets with a private host key", l.snippetsNamed(host, guest+"-1*"))
+}
+
+// secretIsKept looks for the secret part of the token in everything that the lab
+// wrote and ran: it may stand in k3s's own folders, in files of guests that root
+// alone reads, and beside the snapshots, which are of no use without it.
+func secretIsKept(l *lab, processes []string, a applied) {
+	l.t.Helper()
+	secret := secretUntold(l, processes, a)
+	for _, command := range [][]string{{"why", "k3s-2"}, {"runs", "show"}, {"k3s", "snapshot", "ls", "-o", "json"}, {"status", "-o", "json"}} {
+		if r := l.hlctl(command...); strings.Contains(r.stdout+r.stderr, secret) {
+			l.t.Errorf("hlctl %q printed the token", command)
+		}
+	}
+
+	beside := 0
+	guests := 0
+	l.walk(func(path string, info fs.FileInfo) {
+		data, err := written(path)
+		if err != nil || !bytes.Contains(data, []byte(secret)) {
+			return
+		}
+		_, inside, isGuest := strings.Cut(path, ".fs/")
+		switch {
+		case isGuest && strings.HasPrefix(inside, "var/lib/rancher/k3s/server/"):
+			guests++ // k3s's own data, in a folder of root's
+		case info.Mode().Perm() != 0o600:
+			l.t.Errorf("the token lies in %s with mode %v", path, info.Mode())
+		case isGuest:
+			guests++
+		case strings.Contains(path, "/agent/state/snapshots/") && strings.HasSuffix(path, ".token"):
+			beside++
+		case strings.Contains(path, "/agent/state/snapshots/"): // etcd itself holds it
+		default:
+			l.t.Errorf("the token lies in %s", path)
 		}
 	})
 
-	l.mustApply(spec, 0)
-	for _, guest := range []string{"k3s-2", "k3s-3"} {
-		l.hlctl("exec", guest, "--", "sudo", "sh", "-c", "mkdir -p "+storage+"/pvc-1 && echo rows >"+storage+"/pvc-1/data").mustExit(t, 0)
-		l.mustDo(0, "k3s", "rejoin", guest)
-		if r := l.hlctl("exec", guest, "--", "sudo", "cat", storage+"/pvc-1/data"); r.stdout != "rows\n" {
-			t.Errorf("%s after it has joined again: %s", guest, r)
-		}
+	if beside < 2 {
+		l.t.Errorf("snapshots with the token = %v, want at least 2", beside)
+	}
+	if guests < 3 {
+		l.t.Errorf("guest files with the token = %v, want at least 3", guests)
 	}
 
-	if r := l.hlctl("exec", "k3s-3", "--", "mountpoint", "-q", storage); r.exit != 0 {
-		t.Errorf("the disk of k3s-3 is not mounted any more: %s", r)
+	snapshots := decode[struct {
+		Snapshots []struct {
+			Host, Path, SHA256 string
+			Bytes              *int64
+		} `json:"snapshots"`
+	}](l, 0, l.hlctl("k3s", "snapshot", "ls", "-o", "json")).Snapshots
+	if len(snapshots) != beside {
+		l.t.Errorf("%d snapshots are shown, beside %d lies the token", len(snapshots), beside)
 	}
-	l.awaitHealthy(20*time.Second, names(3)...)
-	l.mustChangeNothing(spec)
+	for _, s := range snapshots {
+		if s.Host == "" || s.Path == "" || len(s.SHA256) != 64 || s.Bytes == nil {
+			l.t.Errorf("snapshot = %+v, want a host, a path, a checksum and a size", s)
+		}
+	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Each Spec here has a window that is open now, and that closes later than the one before. So each is a new window.
-func TestAWindowUpdatesGuestsAndTellsOnce(t *testing.T) {
+func TestUpdateWindowUpdatesGuestsAndNotifiesOnce(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
 	results := l.receiveNotifications("Updates of homelab")

@@ -9,19 +9,44 @@ import (
 	"testing"
 )
 
-// Two servers and an agent miss a restore, and form the old cluster again. One apply brings them into the restored one.
-// Then a server goes back to older data of its etcd member.
-func TestServersWithOldDataJoinAgain(t *testing.T) {
+// All nodes but k3s-1 miss a restore, and form the old cluster again. Each way out leaves one cluster.
+func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 4, standalone: true})
-	spec := l.hasty(l.spec)
-	l.missRestore(spec, names(4)[1:]...)
-	l.hlctl("plan", "-f", spec).wantStdout(t, "/var/lib/rancher/hl-old-server", "the old cluster")
-	l.mustTell(l.mustApply(spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
-	l.mustBeOneCluster(spec, 4)
+	type wayOut struct {
+		name  string
+		hosts int
+		join  func(*lab)
+	}
+	for _, way := range sample([]wayOut{
+		{"the user keeps the restored cluster", 3, func(l *lab) {
+			discardClusterOf(l, "k3s-2")
+			l.mustHaveBeenTold("cluster", "restored")
+		}},
+		{"the records name the restored cluster", 4, joinByTheRecords},
+		{"the user keeps the old cluster", 3, func(l *lab) { discardClusterOf(l, "k3s-1") }},
+	}, 1) {
+		t.Run(way.name, func(t *testing.T) {
+			begin(t)
+			l := newSteadyLab(t, options{hosts: way.hosts, standalone: true})
+			l.changeSpec(withTimeout("unwellAfter", "3s"))
+			l.missRestore(l.spec, names(way.hosts)[1:]...)
+
+			way.join(l)
+			l.mustBeHealthy(names(way.hosts)...)
+			l.mustBeClean(names(3)...)
+			l.mustChangeNothing(l.spec)
+		})
+	}
+}
+
+// After the nodes have joined, a server goes back to older data of its etcd member.
+func joinByTheRecords(l *lab) {
+	l.hlctl("plan", "-f", l.spec).wantStdout(l.t, "/var/lib/rancher/hl-old-server", "the old cluster")
+	l.mustTell(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
+	l.mustHaveBeenTold("cluster", "restored")
 
 	db := filepath.Join(l.etcdFiles("k3s-3"), "../../db/etcd")
-	backup := filepath.Join(t.TempDir(), "etcd")
+	backup := filepath.Join(l.t.TempDir(), "etcd")
 	l.whileK3sStops("k3s-3", func() error { return os.CopyFS(backup, os.DirFS(db)) })
 	l.tellEtcd("later", "yes")
 	l.mustBeHealthy(names(4)...)
@@ -33,46 +58,24 @@ func TestServersWithOldDataJoinAgain(t *testing.T) {
 		return os.CopyFS(db, os.DirFS(backup))
 	})
 	l.awaitStatus("k3s-3 has outdated cluster data")
-	l.mustTell(l.mustApply(spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
-	l.mustBeOneCluster(spec, 4)
+	l.mustTell(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
+	l.mustHaveBeenTold("cluster", "restored")
 }
 
-// Without records, nothing says which of two clusters counts. A person chooses.
-func TestAPersonChoosesOneOfTwoClusters(t *testing.T) {
-	begin(t)
-	l, spec := newSplitLab(t)
-	l.mustDo(0, "k3s", "rejoin", "k3s-2")
-	l.mustBeOneCluster(spec, 3)
-}
-
-// The restored server answers at the address of its member in the old cluster.
-func TestAPersonChoosesTheOldOfTwoClusters(t *testing.T) {
-	begin(t)
-	l, spec := newSplitLab(t)
-	l.mustDo(0, "k3s", "rejoin", "k3s-1")
-	l.mustBeHealthy(names(3)...)
-	l.awaitStatus("3 servers (1 can fail)")
-	l.mustChangeNothing(spec)
-}
-
-// newSplitLab returns a lab without records, in which k3s-1 has a restored cluster, and the others have the old one.
-func newSplitLab(t *testing.T) (l *lab, spec string) {
-	t.Helper()
-	l = newLab(t, options{standalone: true})
-	spec = l.hasty(l.spec)
-	l.missRestore(spec, "k3s-2", "k3s-3")
+// Without records, only the user can say which of the two clusters to keep.
+func discardClusterOf(l *lab, server string) {
 	l.eventually("the old cluster answers", func() (bool, string) {
 		r := l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "nodes")
 		return r.exit == 0, r.stderr
 	})
 	l.loseStore()
 	l.eventually("apply refuses", func() (bool, string) {
-		a := l.apply(spec)
+		a := l.apply(l.spec)
 		l.mustTouchNothing(a)
 		return strings.Contains(a.told(), "to keep the cluster of k3s-1: hlctl k3s rejoin k3s-2"), a.told()
 	})
 	l.awaitStatus("The cluster is split", "hlctl k3s rejoin k3s-1")
-	return l, spec
+	l.mustDo(0, "k3s", "rejoin", server)
 }
 
 // missRestore creates the cluster, and restores it while the hosts of some guests are off. Then those hosts boot.
@@ -100,16 +103,6 @@ func (l *lab) missRestore(spec string, guests ...string) {
 	}
 }
 
-func (l *lab) awaitStatus(words ...string) {
-	l.t.Helper()
-	for _, w := range words {
-		l.eventually("status says "+w, func() (bool, string) {
-			r := l.hlctl("status")
-			return strings.Contains(r.stdout, w), r.stdout
-		})
-	}
-}
-
 func (l *lab) whileK3sStops(guest string, do func() error) {
 	l.t.Helper()
 	l.hlctl("exec", guest, "--", "systemctl", "stop", "k3s").mustExit(l.t, 0)
@@ -117,12 +110,4 @@ func (l *lab) whileK3sStops(guest string, do func() error) {
 		l.t.Fatal(err)
 	}
 	l.hlctl("exec", guest, "--", "timeout", "5", "systemctl", "start", "k3s") // it fails with old data
-}
-
-func (l *lab) mustBeOneCluster(spec string, guests int) {
-	l.t.Helper()
-	l.mustBeHealthy(names(guests)...)
-	l.mustHaveBeenTold("cluster", "restored")
-	l.awaitStatus("3 servers (1 can fail)")
-	l.mustChangeNothing(spec)
 }

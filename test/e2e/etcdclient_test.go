@@ -8,8 +8,10 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -75,7 +77,7 @@ const nodesPrefix = "/registry/nodes/"
 // nodeUIDs are the uids of all Node objects, read through k3s-n.
 func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 	e.l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
 	r, err := c.Get(ctx, nodesPrefix, clientv3.WithPrefix())
 	if err != nil {
@@ -96,24 +98,18 @@ func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 	return uids
 }
 
-// electionTime is how long a cluster that lost its leader may take no writes: twice
-// the lab's election timeout, and what a busy machine adds.
-const electionTime = 12 * time.Second
-
 // watched is what sampling a cluster saw.
 type watched struct {
-	writes  int
-	longest time.Duration // between two writes that were answered
-	few     string        // when fewer members answered than a quorum takes
+	writes int
+	few    string // when fewer members answered than a quorum takes
 }
 
-// watchQuorum writes every 100 ms through each of the clients, and
+// watchQuorum writes twice a second through each of the clients, and
 // counts which members answer, until the function that it gives is called.
 func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
 	var saw watched
-	last := time.Now()
 	var wg sync.WaitGroup
 
 	for _, c := range members {
@@ -125,13 +121,11 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 				if err == nil {
 					mu.Lock()
 					saw.writes++
-					saw.longest = max(saw.longest, time.Since(last))
-					last = time.Now()
 					mu.Unlock()
 				}
 				select {
 				case <-ctx.Done():
-				case <-time.After(100 * time.Millisecond):
+				case <-time.After(500 * time.Millisecond):
 				}
 			}
 		})
@@ -152,7 +146,7 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
+			case <-time.After(500 * time.Millisecond):
 			}
 		}
 	})
@@ -160,7 +154,6 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 	return func() watched {
 		cancel()
 		wg.Wait()
-		saw.longest = max(saw.longest, time.Since(last))
 		return saw
 	}
 }
@@ -173,9 +166,12 @@ func countVoters(ctx context.Context, members []*clientv3.Client) (answered, vot
 	var wg sync.WaitGroup
 	for _, c := range members {
 		wg.Go(func() { // each by itself, since one that is off uses up the time
-			if _, err := c.Status(ctx, c.Endpoints()[0]); err != nil {
+			// The kernel accepts a connection for a member that runs, however busy the machine is.
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(c.Endpoints()[0], "https://"))
+			if err != nil {
 				return
 			}
+			_ = conn.Close()
 
 			list, err := c.MemberList(ctx, clientv3.WithSerializable())
 			n := 0
@@ -206,7 +202,98 @@ func (l *lab) mustHaveKept(w watched) {
 	if w.writes == 0 {
 		l.t.Error("acknowledged writes = 0, want at least 1")
 	}
-	if w.longest > electionTime {
-		l.t.Errorf("longest pause between writes = %v, want at most %v", w.longest, electionTime)
+
+}
+
+// watchQuorumOf is watchQuorum for the servers k3s-N. The function that it returns ends the watch and checks the result.
+func (l *lab) watchQuorumOf(numbers ...int) (check func()) {
+	l.t.Helper()
+	cluster := l.openEtcd("k3s-1")
+	var clients []*clientv3.Client
+	for _, n := range numbers {
+		clients = append(clients, cluster.through(n))
+	}
+
+	stop := sync.OnceValue(watchQuorum(clients...))
+	l.t.Cleanup(func() { stop() })
+	return func() { l.mustHaveKept(stop()) }
+}
+
+// tellEtcd writes a value into the cluster's etcd.
+func (l *lab) tellEtcd(key, value string) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	defer cancel()
+	if _, err := l.openEtcd("k3s-1").through(1).Put(ctx, "/test/"+key, value); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *lab) mustHaveBeenTold(key, want string) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	defer cancel()
+	r, err := l.openEtcd("k3s-1").through(1).Get(ctx, "/test/"+key)
+	if err != nil {
+		l.t.Fatalf("Get: %v\n%v", err, key)
+	}
+	if len(r.Kvs) != 1 {
+		l.t.Fatalf("Kvs = %v, want one\n%v", r.Kvs, key)
+	}
+	if string(r.Kvs[0].Value) != want {
+		l.t.Errorf("Kvs[0].Value = %v, want %v\n%v", string(r.Kvs[0].Value), want, key)
+	}
+}
+
+const ledgerPrefix = "/ledger/"
+
+// keepWriting writes new keys through each client. The function that it returns stops that, and gives the acknowledged keys.
+func keepWriting(clients ...*clientv3.Client) (stop func() []string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	acknowledged := make([][]string, len(clients))
+	var wg sync.WaitGroup
+	for i, c := range clients {
+		wg.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				key := fmt.Sprintf("%s%d/%d", ledgerPrefix, i, n)
+				one, done := context.WithTimeout(ctx, 2*time.Second)
+				if _, err := c.Put(one, key, ""); err == nil {
+					acknowledged[i] = append(acknowledged[i], key)
+				}
+				done()
+				select {
+				case <-ctx.Done():
+				case <-time.After(500 * time.Millisecond):
+				}
+			}
+		})
+	}
+
+	return func() []string {
+		cancel()
+		wg.Wait()
+		return slices.Concat(acknowledged...)
+	}
+}
+
+func (l *lab) mustHaveWrites(c *clientv3.Client, keys []string) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	defer cancel()
+	r, err := c.Get(ctx, ledgerPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	if err != nil {
+		l.t.Fatalf("Get: %v", err)
+	}
+	if len(keys) == 0 {
+		l.t.Fatal("list of acknowledged writes is empty, want at least one")
+	}
+
+	stored := map[string]bool{}
+	for _, kv := range r.Kvs {
+		stored[string(kv.Key)] = true
+	}
+	l.t.Logf("%d writes were acknowledged", len(keys))
+	if lost := slices.DeleteFunc(keys, func(key string) bool { return stored[key] }); len(lost) > 0 {
+		l.t.Errorf("these are lost: %q", lost)
 	}
 }

@@ -28,13 +28,14 @@ func randomSpec(r *rand.Rand) string {
 	return fmt.Sprintf(text, name, pool, 1+r.IntN(3), settings, mostly("", "heal: auto\n", "vmids: 300-399\n"))
 }
 
-func TestApplyDoesNotRefuseWhatPlanAccepts(t *testing.T) {
+func TestPlanAcceptsNothingThatApplyRefuses(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 1})
+	l := newSteadyLab(t, options{hosts: 1})
 	random := rand.New(rand.NewPCG(68, 1))
 
 	accepted := 0
-	for range 60 {
+	rounds := len(sample(make([]struct{}, 60), 30))
+	for range rounds {
 		text := randomSpec(random)
 		args := []string{"-f", l.specFile(text)}
 		if random.IntN(2) == 0 {
@@ -58,8 +59,7 @@ func TestApplyDoesNotRefuseWhatPlanAccepts(t *testing.T) {
 		}
 	}
 
-	t.Logf("%d plans were accepted", accepted)
-	if accepted < 20 {
-		t.Error("want at least 20 accepted plans")
+	if accepted < rounds/3 {
+		t.Errorf("%d of %d plans were accepted, want at least a third", accepted, rounds)
 	}
 }

@@ -21,22 +21,25 @@ users:
 - {name: ubuntu, sudo: "ALL=(ALL) NOPASSWD:ALL"}
 `
 
-// A VM that somebody created with qm is put into the Spec as it is, and adopted. From then on it
-// is like one that the product created.
-func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
+func TestAdoptManagesAVMThatWasCreatedByHand(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 1})
+	l := newSteadyLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
 
-	if err := os.WriteFile(l.host("pve1", "var/lib/vz/snippets/media.yaml"), []byte(byHand), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	l.stage("an imported VM", adoptImportedVM)
+	l.stage("a stopped VM at a guest's VMID", adoptStoppedVM)
+}
+
+// A VM that somebody created with qm is put into the Spec as it is, and adopted. From then on it
+// is like one that the product created.
+func adoptImportedVM(l *lab) {
+	expect.NoError(l.t, "os.WriteFile", os.WriteFile(l.host("pve1", "var/lib/vz/snippets/media.yaml"), []byte(byHand), 0o600))
 	images, err := filepath.Glob(l.host("pve1", "var/lib/vz/template/homelab/*.raw"))
 	if err != nil {
-		t.Fatalf("filepath.Glob: %v", err)
+		l.t.Fatalf("filepath.Glob: %v", err)
 	}
 	if len(images) == 0 {
-		t.Fatal("images is empty, want at least one")
+		l.t.Fatal("images is empty, want at least one")
 	}
 
 	address := strings.TrimSuffix(l.guests()["k3s-1"].Addresses[0], "101") + "117"
@@ -47,13 +50,13 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	l.qm("pve1", "disk", "resize", "117", "scsi0", "4G")
 	l.qm("pve1", "start", "117")
 	l.eventually("its guest agent answers", func() (bool, string) {
-		r := run(t, "hl-lab", "qm", "--dir", l.dir, "pve1", "agent", "117", "ping")
+		r := run(l.t, "hl-lab", "qm", "--dir", l.dir, "pve1", "agent", "117", "ping")
 		return r.exit == 0, r.String()
 	})
 
 	r := l.hlctl("import", "117", "-f", l.spec, "--write")
-	r.mustExit(t, 0)
-	r.wantStderr(t, "hlctl guests adopt media -f "+l.spec)
+	r.mustExit(l.t, 0)
+	r.wantStderr(l.t, "hlctl guests adopt media -f "+l.spec)
 
 	before := l.keep("117")
 	l.mustDo(0, "guests", "adopt", "media", "-f", l.spec)
@@ -61,41 +64,44 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	conf := l.confOf("media")
 	for _, line := range strings.Split(before["configuration pve1/117"], "\n") {
 		if !strings.Contains(conf.text, line) {
-			t.Errorf("%q was changed:\n%s", line, conf.text)
+			l.t.Errorf("%q was changed:\n%s", line, conf.text)
 		}
 	}
 
 	text, err := os.ReadFile(l.spec)
 	if err != nil {
-		t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	edited := strings.NewReplacer("cpus: 3", "cpus: 4", "tags: [prod, web]", "tags: [prod]", "balloon: 1024, ", "protection: 1, ").Replace(string(text))
-	if err := os.WriteFile(l.spec, []byte(edited), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	expect.NoError(l.t, "os.WriteFile", os.WriteFile(l.spec, []byte(edited), 0o600))
 
 	l.mustApply(l.spec, 0)
 	conf = l.confOf("media")
-	expect.Contains(t, conf.text, "cores: 4", "tags: prod\n")
-	expect.Absent(t, conf.text, "balloon")
+	expect.Contains(l.t, conf.text, "cores: 4", "tags: prod\n")
+	expect.Absent(l.t, conf.text, "balloon")
 	if !strings.Contains(conf.text, "protection: 1") {
-		t.Errorf("it is not protected:\n%s", conf.text)
+		l.t.Errorf("it is not protected:\n%s", conf.text)
 	}
 
 	l.qm("pve1", "set", "117", "--protection", "0")
 	l.mustDo(0, "guests", "stop", "media")
 	l.mustDo(0, "guests", "start", "media")
 	l.mustDo(0, "guests", "recreate", "media", "--destroy", "media")
-	now := l.guests()["media"]
-	if now.Health != "healthy" {
-		t.Errorf("now.Health = %q, want healthy", now.Health)
-	}
-	if len(now.Addresses) != 1 {
-		t.Fatalf("now.Addresses = %v, want one", now.Addresses)
-	}
-	if now.Addresses[0] != address {
-		t.Errorf("now.Addresses[0] = %v, want %v", now.Addresses[0], address)
-	}
+	expect.DeepEqual(l.t, "addresses", l.awaitHealth("media", "healthy").Addresses, []string{address})
 	l.mustApply(l.spec, 0) // protects the recreated VM
 	l.mustChangeNothing(l.spec)
+}
+
+func adoptStoppedVM(l *lab) {
+	l.qm("pve1", "create", "203", "--name", "old", "--memory", "4096", "--cores", "2", "--scsi0", "local:8", "--net0", "virtio,bridge=vmbr0", "--description", "by hand")
+	_, settings, _ := strings.Cut(l.confOf("old").text, "\n")
+	l.changeSpec(withGuestKeys("files", doc{"host": "pve1", "vmid": 203}), withGuestKeys("files", l.staticAddress(".103")))
+	l.mustRefuse(l.spec, "files", "hlctl guests adopt")
+
+	l.mustTell(l.mustDo(0, "guests", "adopt", "files"), "onUnhealthy")
+	l.mustHave("old", "hl1%3Ahomelab%3Afiles%3A0%3A", settings)
+	l.mustRefuse(l.spec, "files", "onUnhealthy", "hlctl guests start files")
+
+	l.mustDo(0, "guests", "recreate", "files", "--destroy", "files")
+	l.awaitHealth("files", "healthy")
 }

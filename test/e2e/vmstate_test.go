@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"net/url"
@@ -12,6 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // portrait is who a guest is, by its configuration as it lies on its host.
@@ -70,19 +73,6 @@ func (p portrait) mustBeMadeAnew(l *lab, guest string, several bool) {
 	if now.generation <= p.generation || now.generation > p.generation+1 && !several {
 		l.t.Errorf("%s has generation %d, want the one after %d", guest, now.generation, p.generation)
 	}
-}
-
-// impatient is the lab's Spec with evidence that ripens soon; the guests named have a
-// data disk on their host's storage for disks.
-func (l *lab) impatient(withData ...string) string {
-	l.t.Helper()
-	return l.edited(l.spec, func(d doc) {
-		at(d, "defaults", "timeouts")["unwellAfter"] = "3s"
-		at(d, "defaults", "timeouts")["soak"] = "1s"
-		for _, guest := range withData {
-			at(d, "guests", guest)["dataDisks"] = []any{doc{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
-		}
-	})
 }
 
 // volumeFile is where a volume lies.
@@ -241,4 +231,124 @@ func (l *lab) others(guest string) []string {
 func (l *lab) etcdFiles(guest string) string {
 	l.t.Helper()
 	return filepath.Join(l.guestFiles(guest), "var/lib/rancher/k3s/server/tls/etcd")
+}
+
+// keepsake is what lies of some VMs on all hosts: their configurations and what is
+// written of their volumes, by what it is.
+type keepsake map[string]string
+
+// keep looks at the VMs with the given VMIDs.
+func (l *lab) keep(vmids ...string) keepsake {
+	l.t.Helper()
+	k := keepsake{}
+	for _, c := range l.confs() {
+		if slices.Contains(vmids, c.vmid) {
+			k["configuration "+c.host+"/"+c.vmid] = c.text
+		}
+	}
+
+	for _, vmid := range vmids {
+		for _, pattern := range []string{
+			"var/lib/vz/images/" + vmid + "/*", "dev/zvol/rpool/data/*-" + vmid + "-*", "dev/pve/*-" + vmid + "-*",
+		} {
+			files, err := filepath.Glob(l.path("hosts/*/root", pattern))
+			if err != nil {
+				l.t.Fatal(err)
+			}
+			for _, file := range files {
+				info, err := os.Stat(file)
+				if err != nil {
+					l.t.Fatal(err)
+				}
+				if info.IsDir() {
+					continue // a guest's files, which live
+				}
+				data, err := written(file)
+				if err != nil {
+					l.t.Fatal(err)
+				}
+				k["volume "+strings.TrimPrefix(file, l.path("hosts"))] = fmt.Sprintf("%d bytes, %x", info.Size(), sha256.Sum256(data))
+			}
+		}
+	}
+
+	if len(k) == 0 {
+		l.t.Fatalf("there is nothing of VMs %q", vmids)
+	}
+	return k
+}
+
+// mustBeAsBefore wants all that was kept to be there as it was, byte for byte, and
+// nothing more.
+func (l *lab) mustBeAsBefore(before keepsake, after string, vmids ...string) {
+	l.t.Helper()
+	now := l.keep(vmids...)
+	for what, was := range before {
+		if is, ok := now[what]; !ok {
+			l.t.Errorf("%s: %s is gone", after, what)
+		} else if is != was {
+			l.t.Errorf("%s: %s was changed.\nbefore:\n%s\nnow:\n%s", after, what, was, is)
+		}
+	}
+	for what := range now {
+		if _, ok := before[what]; !ok {
+			l.t.Errorf("%s: there is %s now", after, what)
+		}
+	}
+}
+
+// mustBeConfiguredAs wants the configuration of one VM, HOST/VMID, to be as it was;
+// the disks of one that runs change.
+func (l *lab) mustBeConfiguredAs(before keepsake, vm string) {
+	l.t.Helper()
+	_, vmid, _ := strings.Cut(vm, "/")
+	if was, is := before["configuration "+vm], l.keep(vmid)["configuration "+vm]; is != was {
+		l.t.Errorf("VM %s was changed.\nbefore:\n%s\nnow:\n%s", vm, was, is)
+	}
+}
+
+// mustHave wants lines in the configuration of a guest's VM.
+func (l *lab) mustHave(guest string, lines ...string) {
+	l.t.Helper()
+	text := l.confOf(guest).text
+	for _, line := range lines {
+		if !strings.Contains(text, line) {
+			l.t.Errorf("%s lacks %q:\n%s", guest, line, text)
+		}
+	}
+}
+
+// generationOf is the generation in the mark of a guest's VM.
+func (l *lab) generationOf(guest string) string {
+	l.t.Helper()
+	_, rest, _ := strings.Cut(l.confOf(guest).text, "%3A"+guest+"%3A")
+	generation, _, _ := strings.Cut(rest, "%3A")
+	return generation
+}
+
+// mustBeUnchanged wants the guest to have the same VM as before.
+func (p portrait) mustBeUnchanged(l *lab, guest string) {
+	l.t.Helper()
+	expect.DeepEqual(l.t, "VM of "+guest, l.portrait(guest), p)
+}
+
+// mustHavePower wants the VM of a guest to be "running" or "stopped".
+func (l *lab) mustHavePower(guest, want string) {
+	l.t.Helper()
+	c := l.confOf(guest)
+	expect.Equal(l.t, "power of "+guest, strings.TrimSpace(l.qm(c.host, "status", c.vmid)), "status: "+want)
+}
+
+// destroyByHand destroys the VMs of guests with qm.
+func (l *lab) destroyByHand(guests ...string) {
+	l.t.Helper()
+	for _, guest := range guests {
+		c := l.confOf(guest)
+		l.qm(c.host, "stop", c.vmid)
+		l.qm(c.host, "destroy", c.vmid, "--purge")
+	}
+}
+
+func (l *lab) hasVMNamed(name string) bool {
+	return slices.ContainsFunc(l.confs(), func(c conf) bool { return c.name == name })
 }

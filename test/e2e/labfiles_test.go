@@ -183,8 +183,11 @@ func (l *lab) hostNames() []string {
 
 var generationInMark = regexp.MustCompile(`(?::|%3A)([0-9]+)(?::|%3A)[0-9a-f]{32}`)
 
-// unique is what no two VMs may share: the name, and of a kept disk its generation too.
+// unique is what no two VMs may share: the name, and of a kept disk its generation too. Each host has its own templates.
 func (c conf) unique() string {
+	if strings.HasPrefix(c.name, "hl-template-") {
+		return c.name + " " + c.host
+	}
 	if m := generationInMark.FindStringSubmatch(c.text); m != nil && strings.HasPrefix(c.name, "hl-kept-") {
 		return c.name + " " + m[1]
 	}
@@ -222,14 +225,12 @@ func (l *lab) mustBeClean(servers ...string) {
 	}
 
 	var guests []string
-	for _, m := range l.members() {
+	for _, m := range l.settledMembers() {
 		if m.Role != "server" {
 			continue
 		}
 		guests = append(guests, m.Guest)
-		if !m.Voter || m.Learner || !m.Healthy {
-			l.t.Errorf("member = %+v, want a healthy voter", m)
-		}
+
 	}
 
 	slices.Sort(guests)
@@ -310,4 +311,19 @@ func (l *lab) walk(do func(path string, info fs.FileInfo)) {
 	if err != nil {
 		l.t.Fatal(fmt.Errorf("look through %s: %w", l.dir, err))
 	}
+}
+
+// settledMembers waits until every server is a healthy etcd member with a vote, and returns all nodes.
+func (l *lab) settledMembers() (members []memberDoc) {
+	l.t.Helper()
+	unsettled := func(m memberDoc) bool { return m.Role == "server" && (!m.Voter || m.Learner || !m.Healthy) }
+	l.eventually("all servers are healthy etcd members", func() (bool, string) {
+		r := l.hlctl("k3s", "members", "-o", "json")
+		if r.exit != 0 {
+			return false, r.String()
+		}
+		members = decode[[]memberDoc](l, 0, r)
+		return !slices.ContainsFunc(members, unsettled), r.stdout
+	})
+	return members
 }

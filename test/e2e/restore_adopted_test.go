@@ -28,10 +28,10 @@ func (l *lab) restartTwice(servers ...string) {
 }
 
 // adoptWithAgentToken builds a server and a worker by hand, adopts both, and takes a snapshot. It returns the Spec.
-func (l *lab) adoptWithAgentToken(hlctl func(...string) result) string {
+func (l *lab) adoptWithAgentToken(hlctl func(...string) result, serverFlags ...string) string {
 	l.t.Helper()
 	token := rand.Text()
-	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik --agent-token "+token)
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik --agent-token "+token+" "+strings.Join(serverFlags, " "))
 	l.k3sByHand("worker", 2, "INSTALL_K3S_NAME=node sh -s - agent --kubelet-arg max-pods=99 --server https://"+l.net+".31:6443 --token "+token)
 
 	spec := l.path("imported.yaml")
@@ -51,16 +51,17 @@ func (l *lab) mustWorkWithAgentToken(spec string) {
 	l.mustBeHealthy("control", "worker")
 }
 
-func TestRestoreKeepsTheUsersFilesWhereverItsAgentIsKilled(t *testing.T) {
+func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
+	begin(t)
 	const stages = "halt-stop clean-config clean-keep clean-place clean-install clean-retire clean-finish clean-forget clean-clean " +
 		"restore-config restore-token restore-install restore-snapshot restore-restore join-config join-install"
-	for stage := range strings.FieldsSeq(stages) {
+	for _, stage := range sample(strings.Fields(stages), 1) {
 		t.Run(stage, func(t *testing.T) {
 			begin(t)
-			l := newLab(t, options{hosts: 1})
-			spec := l.adoptWithAgentToken(l.hlctl)
+			l := newSteadyLab(t, options{hosts: 1})
+			spec := l.adoptWithAgentToken(l.hlctl, "--secrets-encryption")
 			l.inGuest("control", addOwnFiles+" && systemctl stop k3s")
-			l.inGuest("worker", addOwnFiles)
+			l.inGuest("worker", addOwnFiles+" && rm /usr/local/bin/k3s-*.sh")
 			sums := func() string { return l.shellOutput("control", sumOwnFiles) + l.shellOutput("worker", sumOwnFiles) }
 			before := sums()
 
@@ -68,10 +69,7 @@ func TestRestoreKeepsTheUsersFilesWhereverItsAgentIsKilled(t *testing.T) {
 			reached := func(e eventDoc) bool {
 				return strings.HasPrefix(e.Step, step+"/") && e.Call != nil && e.Call.Args[0] == call
 			}
-			first := l.killIn(stage, reached, func(*applying) func(eventDoc) {
-				kill := l.killer(l.agentPID("pve1"))
-				return func(eventDoc) { kill() }
-			}, restoreBefore...)
+			first := l.killIn(stage, reached, l.aimAt("pve1", "agent"), restoreBefore...)
 			l.awaitOnline("pve1")
 			if first.exit != 0 {
 				l.mustDo(0, restoreBefore...)
@@ -86,13 +84,13 @@ func TestRestoreKeepsTheUsersFilesWhereverItsAgentIsKilled(t *testing.T) {
 	}
 }
 
-func TestRestoreThatAReleaseHasBegunIsFinished(t *testing.T) {
+func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
 	begin(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if r.commit != lastToUninstall {
 			return
 		}
-		for _, step := range []string{"halt", "clean", "restore"} {
+		for _, step := range sample([]string{"halt", "clean", "restore"}, 1) {
 			t.Run(step, func(t *testing.T) {
 				l := newReleasedLab(t, r)
 				spec := l.adoptWithAgentToken(l.old)
@@ -102,9 +100,8 @@ func TestRestoreThatAReleaseHasBegunIsFinished(t *testing.T) {
 					return e.Step == step+"/pve1/control" && isChange
 				}
 				l.killIn(step, reached, func(*applying) func(eventDoc) { // it then starts the current programs
-					kill := l.killer(l.agentPID("pve1"))
 					return func(eventDoc) {
-						kill()
+						l.fault("agent-kill", "pve1")
 						l.fault("controller-kill", "controller-1")
 					}
 				}, restoreBefore...)
@@ -119,7 +116,7 @@ func TestRestoreThatAReleaseHasBegunIsFinished(t *testing.T) {
 	})
 }
 
-func TestRestoreIsRefusedWhileAnOlderAgentWouldLoseALogin(t *testing.T) {
+func TestRestoreRefusesAnAgentThatWouldLoseALogin(t *testing.T) {
 	begin(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if r.commit != lastToUninstall {
