@@ -203,18 +203,26 @@ func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
 		l.mustHaveBeenTold("photos", "3000")
 	})
 
-	for _, verb := range sample([]string{"destroy", "restore"}, 1) {
-		l.stage("the controller is killed at "+verb, func(l *lab) {
-			l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/" + verb, "content": "x"}}}))
-			l.awaitStatus("recreation: k3s-1 and k3s-2")
-			l.tellEtcd("photos", verb)
+	l.stage("by name, with a kill at the destruction", func(l *lab) {
+		l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/first", "content": "x"}}}))
+		l.tellEtcd("photos", "3001")
 
-			l.finishThroughAKill(verb+"/pve1/", names(2), "guests", "recreate", "--outdated", "--destroy", "k3s-1")
-			l.mustHaveBeenTold("photos", verb)
-			for _, guest := range names(2) {
-				l.inGuest(guest, "test -e /etc/"+verb)
-			}
-			l.mustChangeNothing(l.spec)
-		})
-	}
+		l.finishThroughAKill("destroy/", names(2), "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
+		l.mustHaveBeenTold("photos", "3001")
+		l.inGuest("k3s-1", "test -e /etc/first")
+		l.inGuest("k3s-2", "test ! -e /etc/first")
+	})
+
+	l.stage("all outdated guests, with a kill at the restore", func(l *lab) {
+		l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/second", "content": "x"}}}))
+		l.mustSay(l.hlctl("status"), 0, "recreation: k3s-1 and k3s-2")
+		l.tellEtcd("photos", "3002")
+
+		l.finishThroughAKill("restore/", names(2), "guests", "recreate", "--outdated", "--destroy", "k3s-1")
+		l.mustHaveBeenTold("photos", "3002")
+		for _, guest := range names(2) {
+			l.inGuest(guest, "test -e /etc/second")
+		}
+		l.mustChangeNothing(l.spec)
+	})
 }
