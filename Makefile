@@ -82,9 +82,9 @@ check-generated: generate
 check-breaking: $(BUF)
 	proto/breaking.sh
 
-# The programs of the oldest and the newest release, in bin/releases/, and with SWEEP=all those of each one.
+# The programs of each release, in bin/releases/. The tests of the two promises run them.
 releases:
-	for commit in $$(grep '^[0-9a-f]' test/releases.txt | sed -n '$(if $(SWEEP),p,1p;$$p)'); do test/build-release.sh $$commit || exit; done
+	for commit in $$(sed 's/#.*//' test/releases.txt); do test/build-release.sh $$commit || exit; done
 
 # The library of the web pages, as npm has it.
 IDIOMORPH := idiomorph@0.8.0
@@ -98,7 +98,7 @@ web-assets:
 # The pictures of docs/reference/dashboard.md, from a lab. Needs Chromium.
 screenshots: build
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && mkdir -p docs/images && \
-	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestTheDashboardFollows' ./test/e2e && \
+	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestDashboardFollows' ./test/e2e && \
 	for scheme in light dark; do cp "$$dir/problem-1440-$$scheme.png" "docs/images/dashboard-$$scheme.png"; done
 
 # Packages that only tests use. Functions in them need no program that calls them. cli/selftest is none.
@@ -262,7 +262,7 @@ soak-random: build
 
 # 1,000 random events in 20 labs, with new seeds.
 soak-life: build
-	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
+	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestLifeOfRandomEventsLosesNothing$$' ./test/e2e
 
 demo:
 	@echo 'Building the programs...'

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	// These tests wait more than they compute. -parallel overrides this.
-	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0)+1)); err != nil {
+	if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
 	flag.Parse()

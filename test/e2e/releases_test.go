@@ -26,6 +26,9 @@ const (
 // lastToUninstall is the last release whose restore uninstalls k3s.
 const lastToUninstall = "ab94077"
 
+// lastWithoutTakeover is the last release that cannot take k3s over.
+const lastWithoutTakeover = "743c08f"
+
 // release is a commit of test/releases.txt, with its programs.
 type release struct {
 	t      *testing.T
@@ -53,24 +56,30 @@ func forSomeReleases(t *testing.T, n int, test func(*testing.T, release)) {
 
 	for _, commit := range sample(commits, n) {
 		t.Run(commit, func(t *testing.T) {
-			// Before the subtests run beside each other: one compiler at a time.
-			if out, err := exec.CommandContext(t.Context(), "../build-release.sh", commit).CombinedOutput(); err != nil {
-				t.Fatalf("test/build-release.sh %s: %v\n%s", commit, err, out)
-			}
-			dir, err := filepath.Abs(filepath.Join("../../bin/releases", commit))
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
-				if _, err := os.Stat(filepath.Join(dir, program)); err != nil {
-					t.Fatalf("%v. Delete %s, and it is built again", err, dir)
-				}
-			}
-
+			r := buildRelease(t, commit) // before the subtests run beside each other: one compiler at a time
 			t.Parallel()
-			test(t, release{t, commit, dir})
+			test(t, r)
 		})
 	}
+}
+
+// buildRelease builds the programs of a release, unless they are there.
+func buildRelease(t *testing.T, commit string) release {
+	t.Helper()
+	if out, err := inOwnSession(exec.CommandContext(t.Context(), "../build-release.sh", commit)).CombinedOutput(); err != nil {
+		t.Fatalf("test/build-release.sh %s: %v\n%s", commit, err, out)
+	}
+
+	dir, err := filepath.Abs(filepath.Join("../../bin/releases", commit))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
+		if _, err := os.Stat(filepath.Join(dir, program)); err != nil {
+			t.Fatalf("%v. Delete %s, and it is built again", err, dir)
+		}
+	}
+	return release{t, commit, dir}
 }
 
 // has reports whether the release is the given commit, or a later one.

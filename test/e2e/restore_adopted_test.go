@@ -86,56 +86,48 @@ func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
 
 func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
 	begin(t)
-	forEachRelease(t, func(t *testing.T, r release) {
-		if r.commit != lastToUninstall {
-			return
-		}
-		for _, step := range sample([]string{"halt", "clean", "restore"}, 1) {
-			t.Run(step, func(t *testing.T) {
-				l := newReleasedLab(t, r)
-				spec := l.adoptWithAgentToken(l.old)
+	r := buildRelease(t, lastToUninstall)
+	for _, step := range sample([]string{"halt", "clean", "restore"}, 1) {
+		t.Run(step, func(t *testing.T) {
+			l := newReleasedLab(t, r)
+			spec := l.adoptWithAgentToken(l.old)
 
-				reached := func(e eventDoc) bool {
-					isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
-					return e.Step == step+"/pve1/control" && isChange
+			reached := func(e eventDoc) bool {
+				isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
+				return e.Step == step+"/pve1/control" && isChange
+			}
+			l.killIn(step, reached, func(*applying) func(eventDoc) { // it then starts the current programs
+				return func(eventDoc) {
+					l.fault("agent-kill", "pve1")
+					l.fault("controller-kill", "controller-1")
 				}
-				l.killIn(step, reached, func(*applying) func(eventDoc) { // it then starts the current programs
-					return func(eventDoc) {
-						l.fault("agent-kill", "pve1")
-						l.fault("controller-kill", "controller-1")
-					}
-				}, restoreBefore...)
+			}, restoreBefore...)
 
-				l.eventually("the restore ends by itself", func() (bool, string) {
-					status := l.hlctl("status").stdout
-					return l.hlctl("plan", "-f", spec).exit == 0 && !strings.Contains(status, "restore"), status
-				})
-				l.mustWorkWithAgentToken(spec)
+			l.eventually("the restore ends by itself", func() (bool, string) {
+				status := l.hlctl("status").stdout
+				return l.hlctl("plan", "-f", spec).exit == 0 && !strings.Contains(status, "restore"), status
 			})
-		}
-	})
+			l.mustWorkWithAgentToken(spec)
+		})
+	}
 }
 
 func TestRestoreRefusesAnAgentThatWouldLoseALogin(t *testing.T) {
 	begin(t)
-	forEachRelease(t, func(t *testing.T, r release) {
-		if r.commit != lastToUninstall {
-			return
-		}
-		l := newReleasedLab(t, r)
-		spec := l.adoptWithAgentToken(l.old)
-		l.inGuest("control", addOwnFiles)
+	r := buildRelease(t, lastToUninstall)
+	l := newReleasedLab(t, r)
+	spec := l.adoptWithAgentToken(l.old)
+	l.inGuest("control", addOwnFiles)
 
-		l.fault("controller-kill", "controller-1")
-		l.fault("controller-start", "controller-1")
-		l.awaitHosts()
-		l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "hlctl hosts upgrade pve1", "k3s.registries")
+	l.fault("controller-kill", "controller-1")
+	l.fault("controller-start", "controller-1")
+	l.awaitHosts()
+	l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "hlctl hosts upgrade pve1", "k3s.registries")
 
-		l.fault("agent-kill", "pve1")
-		l.fault("agent-start", "pve1")
-		l.awaitHosts()
-		l.mustDo(0, restoreBefore...)
-		l.inGuest("control", sumOwnFiles)
-		l.mustWorkWithAgentToken(spec)
-	})
+	l.fault("agent-kill", "pve1")
+	l.fault("agent-start", "pve1")
+	l.awaitHosts()
+	l.mustDo(0, restoreBefore...)
+	l.inGuest("control", sumOwnFiles)
+	l.mustWorkWithAgentToken(spec)
 }

@@ -143,14 +143,7 @@ func (l *lab) takeOverThroughAKill(call string, command ...string) {
 
 func TestTakeoverDoesNotFollowAnUpgradeOfHomelab(t *testing.T) {
 	begin(t)
-	const commit = "743c08f" // the last release that could not take k3s over
-	if out, err := exec.CommandContext(t.Context(), "../build-release.sh", commit).CombinedOutput(); err != nil {
-		t.Fatalf("test/build-release.sh %s: %v\n%s", commit, err, out)
-	}
-	dir, err := filepath.Abs("../../bin/releases/" + commit)
-	expect.NoError(t, "filepath.Abs", err)
-
-	l := newReleasedLab(t, release{t, commit, dir})
+	l := newReleasedLab(t, buildRelease(t, lastWithoutTakeover))
 	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
 	spec := l.path("imported.yaml")
 	l.mustSay(l.old("import", "--all", "--write", "-f", spec), 0)
