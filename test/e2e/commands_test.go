@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -118,13 +117,6 @@ func (l *lab) converge(spec string) applied {
 		return a.exit == 0, a.String()
 	})
 	return a
-}
-
-// convergeWithin is converge after an event, which it logs.
-func (l *lab) convergeWithin(spec string, _ time.Duration, after string) {
-	l.t.Helper()
-	l.t.Log(after)
-	l.converge(spec)
 }
 
 // settles runs one apply, after which the guests are healthy and nothing is left to do.

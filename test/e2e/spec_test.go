@@ -79,19 +79,6 @@ func (l *lab) hasty(spec string, changes ...func(doc)) string {
 	})
 }
 
-// impatient is the lab's Spec with evidence that ripens soon; the guests named have a
-// data disk on their host's storage for disks.
-func (l *lab) impatient(withData ...string) string {
-	l.t.Helper()
-	return l.edited(l.spec, func(d doc) {
-		at(d, "defaults", "timeouts")["unwellAfter"] = "3s"
-		at(d, "defaults", "timeouts")["soak"] = "1s"
-		for _, guest := range withData {
-			at(d, "guests", guest)["dataDisks"] = []any{doc{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
-		}
-	})
-}
-
 // sameStorage gives all hosts one type of storage for disks, so that Proxmox can migrate between them.
 func sameStorage(d doc) {
 	for name := range at(d, "hosts") {

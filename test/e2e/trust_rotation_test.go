@@ -48,9 +48,6 @@ func pves(n int) []string {
 	return all
 }
 
-// online is awaitOnline.
-func (l *lab) online(_ time.Duration, hosts ...string) { l.awaitOnline(hosts...) }
-
 // short gives a daemon that is not running a certificate of its controller's issuing CA.
 func (l *lab) short(role, name string, life time.Duration) {
 	l.t.Helper()
