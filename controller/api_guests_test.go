@@ -165,6 +165,7 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 	f.mu.Unlock()
 
 	for range 2 {
+		f.clock.advance(2 * time.Second) // the refusal says for how long the guest has been stopped
 		o := c.apply(t.Context(), withDisk(), "", true)
 		o.mustRun(t)
 		if o.summary.GetRefused() != 1 {

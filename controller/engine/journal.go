@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -98,7 +99,7 @@ func (j *journal) appendGuestEvent(guest string, e store.GuestEvent) {
 
 func (j *journal) lastEventIs(guest string, e store.GuestEvent) bool {
 	last, err := j.fleet.Store.GuestEvents.Latest(context.Background(), guest, 1)
-	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && last[0].Text == e.Text
+	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && blocker.WithoutAges(last[0].Text) == blocker.WithoutAges(e.Text)
 }
 
 // guestEvent converts an event into an entry of its guest's event log. Only the end of a step, and a note that the guest was

@@ -2,6 +2,7 @@ package blocker
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,11 @@ func Since(t, now time.Time) string {
 	}
 	return fmt.Sprintf(" since %s (%s)", t.Format(layout), human.Span(age))
 }
+
+var ageInSince = regexp.MustCompile(`( since [-0-9: ]+) \(\d+ \w+\)`)
+
+// WithoutAges removes the ages that Since has put into a text, so that texts from different times can be compared.
+func WithoutAges(text string) string { return ageInSince.ReplaceAllString(text, "$1") }
 
 // Numbers lists VMIDs in order, each once.
 func Numbers(vmids []int32) string {
