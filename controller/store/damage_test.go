@@ -12,7 +12,7 @@ import (
 
 func TestADamagedStoreSaysSo(t *testing.T) {
 	open := func(dir string) (*Store, error) {
-		return Open(t.Context(), Config{Dir: dir, Fleet: "home", Controller: "c1", NoSync: true})
+		return Open(t.Context(), Config{Dir: dir, Fleet: "home", Controller: "c1"})
 	}
 
 	whole := t.TempDir()
