@@ -218,7 +218,7 @@ func (r *VMs) execKVM(vmid string, args []string) (pid int, err error) {
 		kvm = append(inScope(vmid), kvm...)
 	}
 	cmd := exec.Command(kvm[0], kvm[1:]...)
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "GOMAXPROCS=1", "GOGC=400"}
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.Dir = r.Path()
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
