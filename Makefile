@@ -172,22 +172,22 @@ test-deps:
 FUZZTIMES := 1
 fuzz_one = go test ./$(1) -run '^$$' -fuzz '^$(2)$$' -fuzztime $$(($(3) * $(FUZZTIMES)))x -fuzzminimizetime 1x
 fuzz:
-	$(call fuzz_one,agent/image,FuzzChecksumList,12000)
-	$(call fuzz_one,agent/image,FuzzHead,12000)
-	$(call fuzz_one,agent/image,FuzzUnpack,16000)
-	$(call fuzz_one,internal/spec,FuzzParse,12000)
-	$(call fuzz_one,agent/driver/proxmox/args,FuzzCreate,20000)
-	$(call fuzz_one,internal/pve/parse,FuzzVM,24000)
-	$(call fuzz_one,internal/pve/parse,FuzzOutputs,12000)
-	$(call fuzz_one,cli/setup,FuzzDotenv,3000)
-	$(call fuzz_one,cli/setup,FuzzFromHosts,4000)
-	$(call fuzz_one,internal/config,FuzzParse,40000)
-	$(call fuzz_one,internal/link/gossip,FuzzMeta,16000)
-	$(call fuzz_one,internal/k3s,FuzzParseProbe,24000)
-	$(call fuzz_one,internal/k3s,FuzzGuestTexts,16000)
-	$(call fuzz_one,internal/pve/mark,FuzzMark,60000)
-	$(call fuzz_one,internal/link/pki,FuzzParseToken,24000)
-	$(call fuzz_one,internal/link/rpc,FuzzTrust,16000)
+	$(call fuzz_one,agent/image,FuzzChecksumList,3000)
+	$(call fuzz_one,agent/image,FuzzHead,3000)
+	$(call fuzz_one,agent/image,FuzzUnpack,4000)
+	$(call fuzz_one,internal/spec,FuzzParse,3000)
+	$(call fuzz_one,agent/driver/proxmox/args,FuzzCreate,5000)
+	$(call fuzz_one,internal/pve/parse,FuzzVM,6000)
+	$(call fuzz_one,internal/pve/parse,FuzzOutputs,3000)
+	$(call fuzz_one,cli/setup,FuzzDotenv,750)
+	$(call fuzz_one,cli/setup,FuzzFromHosts,1000)
+	$(call fuzz_one,internal/config,FuzzParse,10000)
+	$(call fuzz_one,internal/link/gossip,FuzzMeta,4000)
+	$(call fuzz_one,internal/k3s,FuzzParseProbe,6000)
+	$(call fuzz_one,internal/k3s,FuzzGuestTexts,4000)
+	$(call fuzz_one,internal/pve/mark,FuzzMark,15000)
+	$(call fuzz_one,internal/link/pki,FuzzParseToken,6000)
+	$(call fuzz_one,internal/link/rpc,FuzzTrust,4000)
 
 e2e: test-long e2e-system
 
@@ -238,7 +238,7 @@ random_packages = git grep -l pgregory.net/rapid '*_test.go' | sed 's|^|./|; s|/
 nightly: $(GOTESTSUM)
 	@$(call unit_tests,nightly,$(random_packages),-count $(NIGHTLY_ROUNDS) -timeout 40m -skip '$(long)')
 	@$(call unit_tests,nightly-long,go list ./controller/plan ./controller/resolve,-count $(NIGHTLY_ROUNDS) -timeout 40m -run '$(long)')
-	$(MAKE) --no-print-directory fuzz FUZZTIMES=20
+	$(MAKE) --no-print-directory fuzz FUZZTIMES=80
 	$(MAKE) --no-print-directory vulncheck
 
 vulncheck: $(GOVULNCHECK)
