@@ -21,7 +21,6 @@ func TestOwnershipSurvivesTheLossOfState(t *testing.T) {
 
 	l.stage("the hosts are reinstalled", ownershipAfterAReinstallation)
 	l.stage("the records are old, and then lost", ownershipWithOldRecords)
-	l.stage("the host of a stopped, renamed server is reinstalled", ownershipOfAStoppedServer)
 }
 
 // No host agent can log in any more.
@@ -69,19 +68,30 @@ func ownershipWithOldRecords(l *lab) {
 	l.settles(today, all...)
 	l.mustBeStill(before, all...)
 	l.mustAnswer("files", "cat /root/photos", "family")
-	expect.NoError(l.t, "os.Rename", os.Rename(today, l.spec))
 }
 
-func ownershipOfAStoppedServer(l *lab) {
-	id := l.settledMembers()[0].ID
-	l.applyChanges(renaming("k3s-1", "first"))
-	l.qm("pve1", "shutdown", "201")
-	l.reinstall("pve1")
+// One apply is enough, because the other servers show that there is a cluster.
+func TestOwnershipOfAStoppedServerSurvivesAReinstallation(t *testing.T) {
+	begin(t)
+	l := newSteadyLab(t, options{})
+	memberIDs := func() (ids []string) {
+		for _, member := range l.settledMembers() {
+			ids = append(ids, member.ID)
+		}
+		return ids
+	}
+	l.mustApply(l.spec, 0)
+	before := memberIDs()
+
+	l.applyChanges(renaming("k3s-3", "third"))
+	l.qm("pve3", "shutdown", "203")
+	l.agreeOnALeader("k3s-1", "k3s-2")
+	l.reinstall("pve3")
 	l.loseStore()
 
-	l.settles(l.spec, "first", "files", "k3s-3")
-	l.mustAnswer("first", "hostname; systemctl is-enabled k3s", "k3s-1\nenabled")
-	expect.Equal(l.t, "etcd member", l.settledMembers()[0].ID, id)
+	l.settles(l.spec, "k3s-1", "k3s-2", "third")
+	l.mustAnswer("third", "hostname; systemctl is-enabled k3s", "k3s-3\nenabled")
+	expect.DeepEqual(t, "etcd members", memberIDs(), before)
 }
 
 func (l *lab) remove(paths ...string) {
