@@ -131,8 +131,8 @@ release_check = $(call named,test/release-check.txt)
 
 # Random tests try the same each time, so that only a change can fail them; make nightly tries others.
 test test-race test-long: export RAPID_SEED = 1
-# The compiler, the linker, the linters and the tests are faster when they collect garbage less often.
-build tools releases lint test test-race test-long sweep fuzz dist-check: export GOGC = 400
+# The compiler, the linker and the linters are faster when they collect garbage less often. For tests, see test/thrifty.sh.
+build tools releases lint fuzz dist-check: export GOGC = 400
 
 # unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
 # The timeout only ends a test that hangs: a package that starts first shares the cores with all others.

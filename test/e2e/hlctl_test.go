@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
 // What hlctl -o json prints; the names are its contract.
@@ -342,14 +344,12 @@ func (l *lab) mustChangeNothing(spec string) applied {
 // mustBeHealthy wants exactly the guests named to be healthy and running.
 func (l *lab) mustBeHealthy(names ...string) {
 	l.t.Helper()
-	guests := l.guests()
 	// A Node may have been silent for a moment on a busy machine, or has just come back.
-	for until := time.Now().Add(hangLimit); time.Now().Before(until); guests = l.guests() {
-		if !slices.ContainsFunc(names, func(name string) bool { return guests[name].Health != "healthy" }) {
-			break
-		}
-		time.Sleep(500 * time.Millisecond)
-	}
+	var guests map[string]guestDoc
+	wait.Until(l.t.Context(), 500*time.Millisecond, hangLimit, func() bool {
+		guests = l.guests()
+		return !slices.ContainsFunc(names, func(name string) bool { return guests[name].Health != "healthy" })
+	})
 
 	for _, name := range names {
 		g := guests[name]
