@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestRecreatedGuestKeepsOnlyItsIdentity(t *testing.T) {
@@ -28,7 +30,7 @@ func TestRecreatedGuestKeepsOnlyItsIdentity(t *testing.T) {
 	} {
 		wrong := now
 		change(&wrong)
-		wantError(t, was.compareRecreated(wrong), want)
+		expect.ErrorText(t, "the call", was.compareRecreated(wrong), want)
 	}
 }
 
@@ -67,7 +69,7 @@ func TestDemoFindsALeakedToken(t *testing.T) {
 
 	for _, place := range []string{"calls.jsonl", "log/agent-pve1.log", "disk.fs/tmp/x", "hosts/pve1/agent/state/first.token"} {
 		put(filepath.Join(dir, place))
-		wantError(t, d.secret(token, []string{tree}), place)
+		expect.ErrorText(t, "the call", d.secret(token, []string{tree}), place)
 		if err := os.Remove(filepath.Join(dir, place)); err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +88,7 @@ func TestDemoListsScenariosAndReportsFailures(t *testing.T) {
 
 	t.Setenv("TMPDIR", t.TempDir()) // what a failure keeps goes with the test
 	var out strings.Builder
-	wantError(t, Demo(context.Background(), t.TempDir(), &out, "joins"), "hl-lab demo --help")
+	expect.ErrorText(t, "the call", Demo(context.Background(), t.TempDir(), &out, "joins"), "hl-lab demo --help")
 
 	// Without its programs each fails, says why, and so does the whole.
 	if err := Demo(context.Background(), t.TempDir(), &out, "join"); err == nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // testLab is one host with a running VM named k3s-1, and no agent: its programs and
@@ -182,7 +183,7 @@ func TestGuestFaultsCanBeSwitchedOff(t *testing.T) {
 		if got := strings.TrimSpace(l.mustQM(t, "status", "201")); got != "status: stopped" {
 			t.Errorf("qm says %q, want stopped", got)
 		}
-		wantError(t, l.Fault("guest-hang", "k3s-1"), "does not run")
+		expect.ErrorText(t, "the call", l.Fault("guest-hang", "k3s-1"), "does not run")
 		l.mustQM(t, "start", "201")
 		l.answers(t, system.WireOpen)
 	})
@@ -283,9 +284,9 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 	})
 
 	t.Run("qm-fail", func(t *testing.T) {
-		wantError(t, l.Fault("qm-fail", "pve1", "explode"), "qm has no command")
+		expect.ErrorText(t, "the call", l.Fault("qm-fail", "pve1", "explode"), "qm has no command")
 		l.must(t, "qm-fail", "pve1", "stop")
-		wantError(t, l.Fault("guest-stop", "k3s-1"), "No space left on device")
+		expect.ErrorText(t, "the call", l.Fault("guest-stop", "k3s-1"), "No space left on device")
 		l.must(t, "qm-fail", "pve1", "off")
 		l.mustQM(t, "set", "201", "--onboot", "1")
 	})
@@ -331,7 +332,7 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 		}
 		l.must(t, "storage-off", "pve1/data", "off")
 		l.mustQM(t, "set", "201", "--scsi1", "data:1")
-		wantError(t, l.Fault("storage-off", "pve1/none"), "does not exist")
+		expect.ErrorText(t, "the call", l.Fault("storage-off", "pve1/none"), "does not exist")
 	})
 
 	t.Run("api-close", func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/lab/labtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // TestMain lets the test binary be the process that a test stops, and the programs
@@ -47,14 +48,6 @@ func TestMain(m *testing.M) {
 	}
 
 	labtest.Run(m)
-}
-
-// wantError checks that there is an error, and that it contains the text.
-func wantError(t *testing.T, err error, text string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Errorf("error = %v, want one with %q", err, text)
-	}
 }
 
 func TestAStoppedProcessLooksSwitchedOff(t *testing.T) {
@@ -132,7 +125,7 @@ func TestUpRefusesInvalidOptions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Up(context.Background(), c.o)
-			wantError(t, err, c.want)
+			expect.ErrorText(t, "the call", err, c.want)
 			if _, err := os.Stat("/tmp/hl-never"); err == nil {
 				t.Error("something was made all the same")
 			}
@@ -145,7 +138,7 @@ func TestOpenSaysHowToStartALab(t *testing.T) {
 	if !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Open = %v, want %v", err, os.ErrNotExist)
 	}
-	wantError(t, err, "hl-lab up --dir")
+	expect.ErrorText(t, "the call", err, "hl-lab up --dir")
 }
 
 func TestFaultRefusesInvalidArguments(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/cli/remote/remotetest"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // person is somebody at a machine of their own, and a host.
@@ -117,22 +118,6 @@ func (p *person) refused(err error, kind error, words ...string) {
 	defer p.host.Unlock()
 	if len(p.host.Logins) > 0 {
 		p.Errorf("it was logged in as %v", p.host.Logins)
-	}
-}
-
-// wantError wants an error of a kind, or any error for nil, with each of the parts in its text.
-func wantError(t *testing.T, err, kind error, parts ...string) {
-	t.Helper()
-	if err == nil {
-		t.Fatalf("got no error, want one of the kind %v with %q", kind, parts)
-	}
-	if kind != nil && !errors.Is(err, kind) {
-		t.Errorf("error = %v, want the kind %v", err, kind)
-	}
-	for _, part := range parts {
-		if !strings.Contains(err.Error(), part) {
-			t.Errorf("error = %v, want %q in it", err, part)
-		}
 	}
 }
 
@@ -252,13 +237,13 @@ func TestDialRequiresRoot(t *testing.T) {
 	p.know(p.host.HostKey())
 	p.host.UID = "1000"
 	_, err := p.dial()
-	wantError(t, err, errdefs.ErrDenied, "is not root (uid 1000)")
+	expect.Error(t, err, errdefs.ErrDenied, "is not root (uid 1000)")
 
 	p.host.Lock()
 	p.host.UID = "Welcome to pve1!\n0"
 	p.host.Unlock()
 	_, err = p.dial()
-	wantError(t, err, errdefs.ErrRefused, "Welcome to pve1!")
+	expect.Error(t, err, errdefs.ErrRefused, "Welcome to pve1!")
 }
 
 func TestWhoIsLetIn(t *testing.T) {
@@ -325,7 +310,7 @@ func TestWhoIsLetIn(t *testing.T) {
 		}
 		p.options.Secret = nil
 		_, err := p.dial()
-		wantError(t, err, nil, "ssh-add")
+		expect.ErrorText(t, "the call", err, "ssh-add")
 	})
 
 	p.host.Lock()
@@ -334,7 +319,7 @@ func TestWhoIsLetIn(t *testing.T) {
 	p.options.Identity = good
 	t.Run("nobody, without a terminal", func(t *testing.T) {
 		_, err := p.dial()
-		wantError(t, err, errdefs.ErrDenied, good, "ssh-copy-id root@127.0.0.1", "systemctl restart pve-cluster")
+		expect.Error(t, err, errdefs.ErrDenied, good, "ssh-copy-id root@127.0.0.1", "systemctl restart pve-cluster")
 	})
 
 	t.Run("a password, when no key is good", func(t *testing.T) {
@@ -350,7 +335,7 @@ func TestWhoIsLetIn(t *testing.T) {
 
 		answer("1", "2", "3", "4", "5", "6")
 		_, err := p.dial()
-		wantError(t, err, errdefs.ErrDenied)
+		expect.Error(t, err, errdefs.ErrDenied)
 		if got := len(secrets); got != attempts {
 			t.Errorf("questions = %v, want %v", got, attempts)
 		}
@@ -445,7 +430,7 @@ func TestAProgramGetsItsArgumentsAsTheyAre(t *testing.T) {
 	if !errors.As(err, &exit) || exit.Code != 3 {
 		t.Fatalf("Run = %v, want an ExitError with code 3", err)
 	}
-	wantError(t, err, nil, "false a: exit 3: ")
+	expect.ErrorText(t, "the call", err, "false a: exit 3: ")
 	if !strings.HasSuffix(err.Error(), "it is broken") {
 		t.Errorf("error = %v, want it to end with the last line of stderr", err)
 	}
@@ -466,8 +451,8 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { <-begun; cancel() }()
 	_, err := h.Run(ctx, nil, "sleep", "1000")
-	wantError(t, err, errdefs.ErrUnavailable)
-	wantError(t, err, context.Canceled)
+	expect.Error(t, err, errdefs.ErrUnavailable)
+	expect.Error(t, err, context.Canceled)
 }
 
 // really plays programs by running them here.
@@ -516,7 +501,7 @@ func TestAFileIsPutWholeOrNotAtAll(t *testing.T) {
 	}
 	whole("first")
 
-	wantError(t, put("shorter than it was", 100), nil, "only 19 of 100 bytes")
+	expect.ErrorText(t, "the call", put("shorter than it was", 100), "only 19 of 100 bytes")
 	whole("first")
 
 	// The network breaks in the middle.
@@ -554,11 +539,11 @@ func TestDialDoesNotHangOnAnUnresponsiveHost(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go cancel()
 	_, err := Dial(ctx, p.target(), p.options)
-	wantError(t, err, context.Canceled)
+	expect.Error(t, err, context.Canceled)
 
 	p.host.Stop()
 	_, err = p.dial()
-	wantError(t, err, errdefs.ErrUnavailable, "connection refused")
+	expect.Error(t, err, errdefs.ErrUnavailable, "connection refused")
 }
 
 func TestErrorsContainNoControlCharacters(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func needsSSH(t *testing.T) {
@@ -144,11 +145,11 @@ func TestAnSSHConfigurationThatSSHRefuses(t *testing.T) {
 	p.options.Config = filepath.Join(p.home, "config")
 	p.write(p.options.Config, "Host *\n  Port many\n")
 	_, err := p.dial()
-	wantError(t, err, errdefs.ErrInvalid, "line 2", "--ssh-config none")
+	expect.Error(t, err, errdefs.ErrInvalid, "line 2", "--ssh-config none")
 
 	p.write(p.options.Config, "Host *\n  ProxyCommand helper\n  ProxyUseFdpass yes\n")
 	_, err = p.dial()
-	wantError(t, err, errdefs.ErrUnsupported, "ProxyUseFdpass")
+	expect.Error(t, err, errdefs.ErrUnsupported, "ProxyUseFdpass")
 }
 
 func TestTheConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
@@ -173,7 +174,7 @@ func TestTheConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
 
 		p.write(own, "Match exec true\n  Port 1\n")
 		_, err = resolve(t.Context(), Target{Address: "pve"}, Options{Config: file})
-		wantError(t, err, errdefs.ErrUnsupported, "ssh is not installed here")
+		expect.Error(t, err, errdefs.ErrUnsupported, "ssh is not installed here")
 	}
 }
 
@@ -227,7 +228,7 @@ func TestAHostIsReachedThroughAProxyCommand(t *testing.T) {
 
 	p.write(config, "Host pve1\n  ProxyCommand false\n")
 	_, err = Dial(t.Context(), Target{Address: "pve1"}, p.options)
-	wantError(t, err, errdefs.ErrUnavailable, "did not connect\n  to test the connection: ssh root@pve1")
+	expect.Error(t, err, errdefs.ErrUnavailable, "did not connect\n  to test the connection: ssh root@pve1")
 }
 
 func TestAPortThatIsNotSSHs(t *testing.T) {
