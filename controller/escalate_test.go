@@ -229,6 +229,9 @@ func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
 	o := c.apply(t.Context(), bytes.Replace(repairing(), []byte(": repair"), []byte(": recreate"), 1), "", true)
 	o.mustPlanNothing(t)
 	expect.Contains(t, o.notes(), "hlctl resume k3s-2")
+	status, err := c.viewer.Status(t.Context(), &statusRequest{Fresh: true, Looks: true})
+	expect.NoError(t, "Status", err)
+	expect.Contains(t, status.GetGuests()[1].GetParked(), "hlctl resume k3s-2")
 
 	f.locked(func() { f.fail = nil })
 	c.resumeNow(t, "k3s-2")
