@@ -36,7 +36,7 @@ CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
-	release-check e2e-faults e2e-releases e2e-slow dist-check-all \
+	release-check e2e-releases e2e-slow dist-check-all \
 	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
@@ -212,15 +212,15 @@ ci:
 	.ci/run
 
 # What CI leaves out. Each part is a target, so that a run can be continued.
-release_parts := sweep e2e-faults e2e-releases e2e-slow e2e-kubernetes dist-check-all
+release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow e2e-kubernetes dist-check-all
 release-check: export NO_SKIPS = 1
 release-check: test-deps
 	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts) RUN=
 
-# CI's system tests with every fault and every release, where CI takes a sample.
-e2e-faults e2e-releases e2e-slow: export SWEEP = all
-e2e-faults: build releases $(NFPM) $(GOTESTSUM)
-	@$(call system_tests,$@,-skip '$(release_check)|^TestRelease')
+# CI's system tests with every fault and every release, where CI takes a sample. % is the first letter of their names.
+e2e-releases e2e-slow: export SWEEP = all
+e2e-faults-%: build releases $(NFPM) $(GOTESTSUM)
+	@SWEEP=all $(call system_tests,$@,-run '^Test[$*]' -skip '$(release_check)|^TestRelease')
 
 e2e-releases: build releases $(GOTESTSUM)
 	@$(call system_tests,$@,-run '^TestRelease' -skip '$(release_check)')
@@ -246,8 +246,8 @@ vulncheck: $(GOVULNCHECK)
 
 # One line per figure. A figure that misses its bound fails. RUN=PATTERN selects tests.
 bench: build
-	go test -tags grpcnotrace,bench -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
-		./test ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip
+	go test -tags grpcnotrace,bench,e2e -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
+		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip
 
 soak: soak-random soak-life
 

@@ -100,8 +100,9 @@ func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 
 // watched is what sampling a cluster saw.
 type watched struct {
-	writes int
-	few    string // when fewer members answered than a quorum takes
+	writes       int
+	longestPause time.Duration // between two acknowledged writes
+	few          string        // when fewer members answered than a quorum takes
 }
 
 // watchQuorum writes twice a second through each of the clients, and
@@ -110,6 +111,7 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
 	var saw watched
+	lastWrite := time.Now()
 	var wg sync.WaitGroup
 
 	for _, c := range members {
@@ -121,6 +123,8 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 				if err == nil {
 					mu.Lock()
 					saw.writes++
+					saw.longestPause = max(saw.longestPause, time.Since(lastWrite))
+					lastWrite = time.Now()
 					mu.Unlock()
 				}
 				select {
@@ -202,7 +206,6 @@ func (l *lab) mustHaveKept(w watched) {
 	if w.writes == 0 {
 		l.t.Error("acknowledged writes = 0, want at least 1")
 	}
-
 }
 
 // watchQuorumOf is watchQuorum for the servers k3s-N. The function that it returns ends the watch and checks the result.

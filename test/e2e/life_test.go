@@ -17,8 +17,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 const (
@@ -31,8 +29,6 @@ const (
 	settleLimit  = 3 * time.Minute
 	// readingTime passes between a command and the next look.
 	readingTime = 2 * time.Second
-	// longestElection is how long etcd may give no answer on a busy machine without having lost its quorum.
-	longestElection = 15 * time.Second
 )
 
 // firstNames are those of the two guests with a data disk, when that was written.
@@ -186,11 +182,11 @@ func (l *life) happen(number int, e lifeEvent) {
 	l.faulty = false
 	l.controllerKilled = false
 	l.mayChange = map[string]bool{homeSpec: true}
-	outage := l.watchQuorum()
+	endWatch := watchQuorum(l.servers...)
 	e.happen(l)
 	typed := l.settle()
-	if longest := outage(); longest > longestElection && !l.quorumMayEnd {
-		l.t.Errorf("etcd gave no answer for %.0f s", longest.Seconds())
+	if saw := endWatch(); saw.few != "" && !l.quorumMayEnd {
+		l.t.Errorf("%s, want a quorum throughout", saw.few)
 	}
 	l.checkMarkers()
 	l.checkPool()
@@ -284,34 +280,4 @@ func (l *life) checkOneCluster(value string) {
 		}
 		return true, ""
 	})
-}
-
-// watchQuorum reads from etcd until the returned function is called. That returns the longest time without an answer.
-func (l *life) watchQuorum() (end func() time.Duration) {
-	ctx, cancel := context.WithCancel(l.t.Context())
-	var mu sync.Mutex
-	var longest time.Duration
-	answered := time.Now()
-	var watching sync.WaitGroup
-
-	for _, server := range l.servers {
-		watching.Go(func() {
-			for sleep.For(ctx, 500*time.Millisecond) {
-				one, done := context.WithTimeout(ctx, 2*time.Second)
-				if _, err := server.Get(one, "/test/marker"); err == nil {
-					mu.Lock()
-					longest = max(longest, time.Since(answered))
-					answered = time.Now()
-					mu.Unlock()
-				}
-				done()
-			}
-		})
-	}
-
-	return func() time.Duration {
-		cancel()
-		watching.Wait()
-		return max(longest, time.Since(answered))
-	}
 }
