@@ -13,11 +13,14 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 )
 
-// baselinePrograms returns the folder with the programs of the baseline, which it builds if they are missing.
+// baselinePrograms returns the folder with the programs of the baseline, which it builds if they are missing. The
+// simulator is the current one, so that both sides run on the same hosts, with the same image.
 func baselinePrograms(t *testing.T) string {
 	t.Helper()
-	plantest.Output(t, "./build-release.sh", plantest.Baseline, "lab")
-	return "../bin/releases/" + plantest.Baseline + "-lab"
+	dir := t.TempDir()
+	plantest.Output(t, "./build-release.sh", plantest.Baseline)
+	plantest.Output(t, "cp", "-r", "../bin/releases/"+plantest.Baseline+"/.", filepath.Join(currentPrograms(), "hl-lab"), dir)
+	return dir
 }
 
 // inNewLab returns a measurement that runs in a new lab of five hosts each time.
