@@ -21,25 +21,37 @@ func WithVolumeFolders(script string, folders []string) string {
 }
 
 // VolumeFolders sorts the folders of volumes by what they have.
-type VolumeFolders struct{ WithFiles, Empty, Missing []string }
+type VolumeFolders struct {
+	WithFiles, Empty, Missing []string
+	// Disks has those folders of WithFiles and Empty whose disk is proven.
+	Disks map[string]FolderDisk
+}
 
 // readVolumeFolders returns nil unless the list is complete.
 func readVolumeFolders(sections map[string]Section) *VolumeFolders {
-	text, reason := read(sections, "volume-folders", 0)
-	if reason != "" {
+	_, reason := read(sections, "volume-folders", 0)
+	text, evidence, listed := strings.Cut(sections["volume-folders"].Text, blockSeparator)
+	if reason != "" && !listed {
 		return nil
 	}
 
 	found := &VolumeFolders{}
+	var existing []string
 	for line := range strings.SplitSeq(text, "\n") {
 		switch state, folder, _ := strings.Cut(strings.Map(printableOrMark, line), " "); state {
 		case "files":
 			found.WithFiles = append(found.WithFiles, folder)
+			existing = append(existing, folder)
 		case "empty":
 			found.Empty = append(found.Empty, folder)
+			existing = append(existing, folder)
 		case "missing":
 			found.Missing = append(found.Missing, folder)
 		}
+	}
+
+	if reason == "" {
+		found.Disks = readFolderDisks(existing, evidence)
 	}
 	return found
 }

@@ -6,8 +6,11 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestARealShellDescribesTheFoldersOfVolumes(t *testing.T) {
@@ -34,11 +37,35 @@ func TestARealShellDescribesTheFoldersOfVolumes(t *testing.T) {
 		Empty:     []string{"/k3s/storage/empty", "/disk"},
 		Missing:   []string{"/gone"},
 	}
-	if diff := cmp.Diff(want, readVolumeFolders(ParseSections([]byte(text)))); diff != "" {
+	got := readVolumeFolders(ParseSections([]byte(text)))
+	want.Disks = got.Disks // they depend on the machine
+	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("folders (-want +got):\n%s", diff)
 	}
 
-	if half := readVolumeFolders(ParseSections([]byte(text[:len(text)/2]))); half != nil {
+	if half := readVolumeFolders(ParseSections([]byte(text[:strings.Index(text, "missing")]))); half != nil {
 		t.Errorf("half a list counts: %v", half)
+	}
+}
+
+func TestAFolderHasADiskOnlyIfThatIsProven(t *testing.T) {
+	const evidence = "files /link\n//\n/srv/my data/v\n//\n7\n//\n_drive-scsi0-part1\n_drive-scsi1\n//\n/dev/sdb1\n/dev/sda\n//\n/dev/sdb1 / ext4\n"
+	born := time.Unix(7, 0)
+	for mounts, want := range map[string]FolderDisk{
+		"/dev/sda /srv/my ext4":                     {"scsi0", true, born},
+		"/dev/mapper/root / xfs":                    {"", true, born},
+		`/dev/sda /srv/my\x20data/v xfs`:            {"scsi1", false, born},
+		"systemd-1 /srv autofs\n/dev/sda /srv ext4": {"scsi1", false, born},
+		"/dev/sda /srv ext4\nnas:/ /srv nfs4":       {},
+		"tmpfs /srv tmpfs\n/dev/sdb1 / ext4":        {},
+		`/dev/sda /srv/my\x20data/v/below ext4`:     {},
+		"/dev/sda /srv btrfs":                       {},
+		"/dev/loop0 /srv ext4":                      {},
+		"findmnt: warning":                          {},
+		"@@hl end volume-folders 124":               {},
+	} {
+		got := readVolumeFolders(ParseSections([]byte("@@hl begin volume-folders\n" + evidence + mounts + "\n@@hl end volume-folders 0")))
+		expect.Equal(t, mounts, got.Disks["/link"], want)
+		expect.DeepEqual(t, mounts, got.WithFiles, []string{"/link"})
 	}
 }

@@ -49,7 +49,8 @@ func (o *OS) changeDisks(change func()) {
 	defer o.mu.Unlock()
 	change()
 	v := o.FS()
-	err := errors.Join(v.RemoveAll("/dev/disk"), v.MkdirAll(path.Dir(byID), 0o755), v.Put("/dev/sda", nil, 0o660), v.Symlink("/dev/sda", byID+"scsi0"))
+	err := errors.Join(v.RemoveAll("/dev/disk"), v.MkdirAll(path.Dir(byID), 0o755), v.Put("/dev/sda", nil, 0o660), v.Symlink("/dev/sda", byID+"scsi0"),
+		v.Put("/dev/sda1", nil, 0o660), v.Symlink("/dev/sda1", byID+"scsi0-part1"))
 	for n, d := range o.disks {
 		if d.ID != "" {
 			err = errors.Join(err, v.Put(deviceName(n), nil, 0o660), v.Symlink(deviceName(n), byID+d.ID))
