@@ -43,6 +43,8 @@ func TestTheAPIListsVolumesWithTheNodes(t *testing.T) {
 	if volume.Path == "" {
 		t.Errorf("volume = %+v, want a path", volume)
 	}
+
+	s1.must("sudo k3s kubectl delete pv pvc-1")
 }
 
 func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {

@@ -503,7 +503,7 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
-	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "persistentvolumeclaims"}, res)
+	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "persistentvolumeclaims", "persistentvolumes"}, res)
 	if !deletable || len(names) == 0 {
 		return errUnsupported
 	}

@@ -55,7 +55,30 @@ func (s *store) localVolumes(ctx context.Context) ([]localVolume, error) {
 func (s *server) volumes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/persistentvolumes", s.authorized(s.listVolumes))
 	mux.HandleFunc("POST /api/v1/persistentvolumes", s.authorized(s.createVolume))
+	mux.HandleFunc("GET /api/v1/persistentvolumes/{name}", s.authorized(s.getOrDeleteVolume))
+	mux.HandleFunc("DELETE /api/v1/persistentvolumes/{name}", s.authorized(s.getOrDeleteVolume))
 	mux.HandleFunc("DELETE "+deployedPath("persistentvolumeclaims", "{ns}", "{name}"), s.authorized(s.deleteClaim))
+}
+
+// getOrDeleteVolume deletes at once, whereas Kubernetes waits until the volume's claim is gone.
+func (s *server) getOrDeleteVolume(w http.ResponseWriter, r *http.Request) {
+	if !permitted(w, r, "") {
+		return
+	}
+
+	name := r.PathValue("name")
+	got, err := s.client.Get(r.Context(), volumesKey+name)
+	if err == nil && got.Count == 0 {
+		err = errMissing
+	}
+	if err == nil && r.Method == http.MethodDelete {
+		_, err = s.client.Delete(r.Context(), volumesKey+name)
+	}
+	if err != nil {
+		failed(w, "persistentvolumes", name, err)
+		return
+	}
+	reply(w, json.RawMessage(got.Kvs[0].Value))
 }
 
 func (s *server) deleteClaim(w http.ResponseWriter, r *http.Request) {
