@@ -315,7 +315,8 @@ func (d *demo) calls() ([]programCall, error) {
 
 // looks are the calls that change nothing.
 var looks = []string{
-	"qm list", "qm status", "qm config", "qm pending", "qm showcmd", "qm listsnapshot", "pvesm status", "pvesm list", "pvesm path", "pvesh get", "pveversion",
+	"qm list", "qm status", "qm config", "qm pending", "qm showcmd", "qm listsnapshot", "pvesm status", "pvesm list", "pvesm path",
+	"pvesm extractconfig", "pvesh get", "pveversion",
 }
 
 func (c programCall) changes() bool {

@@ -246,11 +246,11 @@ func (l *Lab) findGuest(name string) (host string, vmid int, err error) {
 // QM is an administrator's hand on a host: it runs qm there and returns its
 // exit code. When ctx ends, qm is asked to end.
 func (l *Lab) QM(ctx context.Context, host string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
-	return l.qmAs(ctx, "admin", host, args, stdin, stdout, stderr)
+	return l.runAs(ctx, "admin", host, "qm", args, stdin, stdout, stderr)
 }
 
-// qmAs is QM for another caller, whom calls.jsonl names.
-func (l *Lab) qmAs(ctx context.Context, hand, host string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
+// runAs is QM for any program in /usr/sbin, and for any caller, whom calls.jsonl names.
+func (l *Lab) runAs(ctx context.Context, hand, host, program string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
 	if _, err := l.hostIndex(host); err != nil {
 		fmt.Fprintln(stderr, "hl-lab:", err)
 		return 1
@@ -260,7 +260,7 @@ func (l *Lab) qmAs(ctx context.Context, hand, host string, args []string, stdin 
 		return 255
 	}
 
-	cmd := exec.CommandContext(ctx, filepath.Join(l.hostRoot(host), "usr/sbin/qm"), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(l.hostRoot(host), "usr/sbin", program), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "LANG=C.UTF-8", "HL_LAB_HAND=" + hand}
 	cmd.Stdout, cmd.Stderr = stdout, stderr
@@ -277,6 +277,6 @@ func (l *Lab) qmAs(ctx context.Context, hand, host string, args []string, stdin 
 	case errors.As(err, &exit):
 		return exit.ExitCode()
 	}
-	fmt.Fprintln(stderr, "hl-lab: run qm:", err)
+	fmt.Fprintf(stderr, "hl-lab: run %s: %v\n", program, err)
 	return 1
 }

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"syscall"
 
 	"github.com/homeiac/homelab/lab/pve"
 )
@@ -27,13 +26,6 @@ func (l *Lab) faultVzdump(target string, values []string) error {
 	h, err := pve.Open(l.hostDir(host))
 	if err != nil {
 		return err
-	}
-
-	if m, err := l.runningGuest(target); err == nil && m.os != 0 && !stopped(m.os) { // a backup shows one moment
-		if err := signalAll(syscall.SIGSTOP, m.os); err != nil {
-			return err
-		}
-		defer signalAll(syscall.SIGCONT, m.os) //nolint:errcheck // the same process has just taken a signal
 	}
 
 	if err := os.RemoveAll(l.backupsOf(target)); err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/homeiac/homelab/lab/guest/sshd"
 	"github.com/homeiac/homelab/lab/pve"
+	"github.com/homeiac/homelab/lab/pve/node"
 )
 
 // hostsSSHConfig lets ssh and hlctl log in to the hosts, and keeps them away from the user's own files.
@@ -121,8 +122,10 @@ func (m *Machine) runAsRoot(ctx context.Context, _, command string, stdin io.Rea
 		var text []byte
 		text, err = os.ReadFile(h.Path(argv[1]))
 		_, _ = stdout.Write(text)
-	case len(argv) > 0 && argv[0] == "qm":
-		return m.lab.QM(ctx, m.name, argv[1:], nil, stdout, stderr)
+	case len(argv) == 3 && argv[0] == "mv" && strings.HasPrefix(path.Clean(argv[1]), "/etc/pve/nodes/"):
+		err = moveConfiguration(h, argv[1], argv[2])
+	case len(argv) > 0 && slices.Contains([]string{"qm", "vzdump", "qmrestore"}, argv[0]):
+		return m.lab.runAs(ctx, "admin", m.name, argv[0], argv[1:], nil, stdout, stderr)
 	case len(argv) > 0 && slices.Contains([]string{"pvesh", "pvesm", "pveversion"}, argv[0]):
 		return h.Run(ctx, argv, stdin, stdout, stderr)
 	default:
@@ -135,4 +138,17 @@ func (m *Machine) runAsRoot(ctx context.Context, _, command string, stdin io.Rea
 		return 1
 	}
 	return 0
+}
+
+// moveConfiguration is mv for a file in /etc/pve.
+func moveConfiguration(h *pve.Host, from, to string) error {
+	if err := errors.Join(h.CheckQuorum(), os.MkdirAll(h.Path("root"), 0o700)); err != nil {
+		return err
+	}
+
+	to = h.Path(path.Join("/", to))
+	if info, err := os.Stat(to); err == nil && info.IsDir() {
+		to = path.Join(to, path.Base(from))
+	}
+	return errors.Join(os.Rename(h.Path(path.Clean(from)), to), node.Refresh(h.Pmxcfs()))
 }

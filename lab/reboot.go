@@ -88,7 +88,7 @@ func (l *Lab) reboot(ctx context.Context, name string) error {
 			if slices.ContainsFunc(processes, func(p process) bool { return guest.IsOS(p.argv, vmid) }) {
 				args = []string{"shutdown", vmid, "--timeout", "180"}
 			}
-			shutdowns.Go(func() { l.qmAs(ctx, "pve-guests", name, args, nil, io.Discard, os.Stderr) })
+			shutdowns.Go(func() { l.runAs(ctx, "pve-guests", name, "qm", args, nil, io.Discard, os.Stderr) })
 		}
 	}
 	shutdowns.Wait()

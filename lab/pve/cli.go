@@ -46,8 +46,12 @@ func (r *program) command(name, usage string, commands map[string]func(schema.Pa
 	if name == "qm" {
 		r.Verb = verb
 	}
-	section := "command " + name + " " + verb
-	p, err := r.parseCommand(schema.Of(section), schema.PositionalOf(section), rest)
+	return r.parseAndRun(name+" "+verb, work, rest)
+}
+
+func (r *program) parseAndRun(command string, work func(schema.Params) error, args []string) error {
+	section := "command " + command
+	p, err := r.parseCommand(schema.Of(section), schema.PositionalOf(section), args)
 	if err != nil {
 		return r.withUsage(err)
 	}

@@ -102,4 +102,6 @@ func (h *Host) Storages() *storage.Storages { return storage.New(h.DaemonCall())
 func (h *Host) Dump(vmid, dir string) error { return qm.New(h.DaemonCall()).Dump(vmid, dir) }
 
 // Restore replaces or creates a VM from the backup in a folder, as qmrestore does.
-func (h *Host) Restore(vmid, dir string) error { return qm.New(h.DaemonCall()).Restore(vmid, dir) }
+func (h *Host) Restore(vmid, dir string) error {
+	return qm.New(h.DaemonCall()).Restore(vmid, dir, map[string]string{"force": "1"})
+}

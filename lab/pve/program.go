@@ -38,7 +38,7 @@ func (r *program) pveversion(args []string) error {
 // IsProgram says whether Main simulates a program of that name.
 func IsProgram(name string) bool {
 	switch name {
-	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "lvchange", "zfs", "qemu-img":
+	case "qm", "pvesm", "pvesh", "pveversion", "vzdump", "qmrestore", "lvs", "lvchange", "zfs", "qemu-img":
 		return true
 	}
 	return false
@@ -137,6 +137,10 @@ func (r *program) dispatch(name string, args []string) error {
 		return r.command("pvesm", pvesmUsage, r.PvesmCommands(), args)
 	case "pvesh":
 		return r.pvesh(args)
+	case "vzdump":
+		return r.parseAndRun(name, r.DumpToStorage, args)
+	case "qmrestore":
+		return r.parseAndRun(name, r.RestoreArchive, args)
 	}
 	return fail.NotSimulated("the program %s", name)
 }

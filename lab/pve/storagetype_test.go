@@ -170,3 +170,19 @@ func TestVolumeListOfAVMIncludesItsBackups(t *testing.T) {
 	w.wantContains(images, "vm-201-disk-0.raw")
 	w.wantLacks(images, "backup")
 }
+
+func TestRestoreBringsBackOnlyTheSavedDisks(t *testing.T) {
+	const content = "/nodes/pve1/storage/local/content/"
+	w := newWorld(t)
+	w.must("qm", "create", "201", "--scsi0", "local:1", "--scsi1", "local:1,backup=0")
+	w.must("vzdump", "201", "--storage", "local")
+	archive := strings.Fields(w.must("pvesm", "list", "local", "--content", "backup"))[5]
+
+	w.must("pvesh", "set", content+archive, "--protected", "1")
+	w.wantContains(w.must("pvesh", "get", content, "--output-format", "json"), `"protected":1`, `"subtype":"qemu"`)
+	w.wantContains(w.must("pvesm", "extractconfig", archive), "#qmdump#map:scsi0:drive-scsi0:local:raw:")
+
+	w.wantFailure("already exists", "qmrestore", archive, "201")
+	w.must("qmrestore", archive, "201", "--force", "1")
+	w.wantContains(w.conf("201"), "scsi0: local:201/vm-201-disk-0", "unused0: local:201/vm-201-disk-1")
+}

@@ -106,7 +106,10 @@ func link(target, path string) error {
 }
 
 func (h *Node) linkPrograms() error {
-	links := []string{"usr/bin/kvm", "usr/bin/pveversion", "usr/sbin/lab-arp", "usr/bin/qemu-img", "usr/sbin/lvs", "usr/sbin/lvchange", "usr/sbin/zfs"}
+	links := []string{
+		"usr/bin/kvm", "usr/bin/pveversion", "usr/sbin/lab-arp", "usr/bin/qemu-img", "usr/sbin/lvs", "usr/sbin/lvchange", "usr/sbin/zfs",
+		"usr/sbin/vzdump", "usr/sbin/qmrestore",
+	}
 	if !h.cfg.Perl {
 		links = append(links, programs...)
 	}

@@ -3,12 +3,14 @@ package qm
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve/fail"
@@ -25,7 +27,50 @@ func (d drive) inBackup() bool {
 	return id != "" && !d.cdrom() && d.opts["backup"] != "0"
 }
 
-// Dump is vzdump. It replaces the backup in dir, which is a path outside the host.
+// DumpToStorage is vzdump. The archive is the saved configuration, and the backup's folder is beside it.
+func (r *VMs) DumpToStorage(p schema.Params) error {
+	s, err := r.UsableStorage(cmp.Or(p["storage"], "local"))
+	if err != nil {
+		return err
+	}
+	if !s.Holds("backup") {
+		return fail.With(255, "can't use storage '%s' for backups - wrong content type", s.ID)
+	}
+
+	start := r.Now().Truncate(time.Second).Add(time.Second) // strictly after all that happened before
+	v, err := s.Parse("backup/vzdump-qemu-" + p["vmid"] + start.Format("-2006_01_02-15_04_05") + ".vma")
+	if err := cmp.Or(err, r.Sleep(start.Sub(r.Now()))); err != nil {
+		return err
+	}
+
+	archive := r.Path(v.Path())
+	return r.task("vzdump", p["vmid"], func(t *VMs) error {
+		t.Printf("INFO: creating vzdump archive '%s'\n", v.Path())
+		if err := t.Dump(p["vmid"], disk.Tree(archive)); err != nil {
+			return err
+		}
+		saved := filepath.Join(disk.Tree(archive), backupConf)
+		return errors.Join(os.Chtimes(saved, start, start), os.Link(saved, archive))
+	})
+}
+
+// findRunningOS returns the process of a VM's operating system, or 0 if there is none or it is frozen.
+func (r *VMs) findRunningOS(vmid string) int {
+	kvm := r.Running(vmid)
+	files, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // the process may have ended
+		var pid, parent int
+		var name, state string
+		_, _ = fmt.Sscan(string(text), &pid, &name, &state, &parent)
+		if kvm != 0 && parent == kvm && state != "T" {
+			return pid
+		}
+	}
+	return 0
+}
+
+// Dump replaces the backup in dir, which is a path of the lab's machine.
 func (r *VMs) Dump(vmid, dir string) error {
 	return r.WithLock(vmid, func() error {
 		c, err := r.load(vmid)
@@ -36,9 +81,14 @@ func (r *VMs) Dump(vmid, dir string) error {
 			return err
 		}
 
+		if pid := r.findRunningOS(vmid); pid != 0 && syscall.Kill(pid, syscall.SIGSTOP) == nil { // a backup shows one moment
+			defer syscall.Kill(pid, syscall.SIGCONT) //nolint:errcheck // the same process has just taken a signal
+		}
+
 		saved := newConf()
 		saved.main = c.main
 		maps.DeleteFunc(saved.main, func(key, _ string) bool { return key == "parent" || schema.UnusedKey.MatchString(key) })
+		text := []byte(saved.format())
 
 		for _, d := range saved.main.drives() {
 			if !d.inBackup() {
@@ -49,6 +99,7 @@ func (r *VMs) Dump(vmid, dir string) error {
 				return err
 			}
 
+			text = fmt.Appendf(text, "#qmdump#map:%s:drive-%[1]s:%s:%s:\n", d.key, v.Store.ID, v.Format)
 			from := r.Path(v.Path())
 			to := filepath.Join(dir, d.key)
 			if err := disk.Create(to, "raw", r.VolumeSize(v), ""); err != nil {
@@ -58,93 +109,145 @@ func (r *VMs) Dump(vmid, dir string) error {
 				return err
 			}
 		}
-		return os.WriteFile(filepath.Join(dir, backupConf), []byte(saved.format()), 0o600)
+		return os.WriteFile(filepath.Join(dir, backupConf), text, 0o600)
 	})
 }
 
-// Restore is qmrestore --force (restore_vma_archive in PVE/QemuServer.pm). The VM keeps its uuid, its MACs and its
-// description. It gets new volumes, none of them a linked clone, and a new vmgenid.
-func (r *VMs) Restore(vmid, dir string) error {
+// RestoreArchive is qmrestore.
+func (r *VMs) RestoreArchive(p schema.Params) error {
+	v, err := r.ExistingVolume(p["archive"])
+	if err != nil {
+		return err
+	}
+	return r.Restore(p["vmid"], disk.Tree(r.Path(v.Path())), p)
+}
+
+// Restore follows restore_vma_archive in PVE/QemuServer.pm, with the options of qmrestore. The VM gets new volumes, none
+// of them a linked clone, and a new vmgenid.
+func (r *VMs) Restore(vmid, dir string, p schema.Params) error {
 	text, err := os.ReadFile(filepath.Join(dir, backupConf))
 	if err != nil {
 		return err
 	}
-	c := parseConf(vmid, text)
 
-	return r.WithLock(vmid, func() error {
-		left, err := r.clearForRestore(vmid, c.main)
+	if err := r.checkRestore(vmid, p.On("force")); err != nil {
+		return err
+	}
+
+	settings, _, _ := strings.Cut(string(text), "#qmdump#map:")
+	c := parseConf(vmid, []byte(settings))
+	if id := c.main["vmgenid"]; id != "" && id != "0" {
+		c.main["vmgenid"] = randomUUID()
+	}
+	if p.On("unique") {
+		c.main.renewIdentity()
+	}
+
+	return r.task("qmrestore", vmid, func(t *VMs) error {
+		err := t.WithLock(vmid, func() error {
+			if err := t.clearForRestore(vmid, c.main); err != nil {
+				return err
+			}
+			return t.restoreDrives(vmid, dir, p["storage"], c)
+		})
 		if err != nil {
 			return err
 		}
 
-		for _, d := range c.main.drives() {
-			switch {
-			case d.cloudInit():
-				err = r.makeCloudInit(vmid, section{}, &d, new(made))
-			case d.inBackup():
-				err = r.restoreDisk(vmid, &d, filepath.Join(dir, d.key))
-			case d.opts["backup"] == "0": // its line becomes a comment, and so a part of the description
-				c.main["description"] = strings.TrimRight(c.main["description"], "\n") + "\n" + d.key + ": " + d.String()
-				delete(c.main, d.key)
-				continue
-			}
-			if err != nil {
-				return err
-			}
-			c.main[d.key] = d.String()
+		if err := t.rescan(schema.Params{"vmid": vmid}); err != nil {
+			t.Warnf("%v\n", err)
 		}
-
-		for _, volid := range left {
-			c.main.addUnused(volid)
-		}
-		if id := c.main["vmgenid"]; id != "" && id != "0" {
-			c.main["vmgenid"] = randomUUID()
-		}
-		return r.store(vmid, c)
+		return nil
 	})
 }
 
-// clearForRestore frees the volumes of the existing VM that the backup replaces. It returns the VM's other volumes.
-func (r *VMs) clearForRestore(vmid string, saved section) (left []string, err error) {
-	if _, exists := r.WhereIs(vmid); !exists {
-		return nil, nil
+// restoreDrives puts the drives on the target storage, or else on their old ones. The VM's configuration is a stub until
+// all are there.
+func (r *VMs) restoreDrives(vmid, dir, target string, c *conf) error {
+	err := r.store(vmid, parseConf(vmid, []byte("memory: 128")))
+	if err != nil {
+		return err
+	}
+
+	for _, d := range c.main.drives() {
+		old, _ := schema.SplitVolume(d.file)
+		storeID := cmp.Or(target, old)
+		switch {
+		case d.cloudInit():
+			d.file = storeID + ":cloudinit"
+			err = r.makeCloudInit(vmid, section{}, &d, new(made))
+		case d.inBackup():
+			err = r.restoreDisk(vmid, storeID, &d, filepath.Join(dir, d.key))
+		case d.opts["backup"] == "0": // its line becomes a comment, and so a part of the description
+			c.main["description"] = strings.TrimRight(c.main["description"], "\n") + "\n" + d.key + ": " + d.String()
+			delete(c.main, d.key)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		c.main[d.key] = d.String()
+	}
+	return r.store(vmid, c)
+}
+
+// checkRestore refuses a restore before its task begins.
+func (r *VMs) checkRestore(vmid string, force bool) error {
+	g, exists := r.WhereIs(vmid)
+	if err := r.CheckQuorum(); err != nil || !exists {
+		return err
 	}
 	old, err := r.load(vmid)
 	switch {
-	case err != nil:
-		return nil, err
+	case err != nil || !force:
+		return fail.With(255, "unable to restore VM %s - VM %[1]s already exists on node '%s'", vmid, g.Node)
 	case old.main["protection"] == "1":
-		return nil, fail.With(255, "unable to restore VM %s - protection mode enabled", vmid)
+		return fail.With(255, "unable to restore VM %s - protection mode enabled", vmid)
 	case r.Running(vmid) != 0:
-		return nil, fail.With(255, "unable to restore VM %s - vm is running", vmid)
+		return fail.With(255, "unable to restore VM %s - vm is running", vmid)
+	}
+	return old.checkLock()
+}
+
+// clearForRestore frees the volumes of the existing VM that the backup replaces.
+func (r *VMs) clearForRestore(vmid string, saved section) error {
+	if _, exists := r.WhereIs(vmid); !exists {
+		return nil
+	}
+	old, err := r.load(vmid)
+	if err != nil {
+		return err
 	}
 
-	for _, d := range slices.Concat(old.main.drives(), old.main.unused()) {
+	for _, d := range old.main.drives() {
 		v, err := r.ParseVolume(d.file)
 		switch {
 		case err != nil || v.VMID != vmid: // a CD, a device, or another VM's disk
 		case d.cloudInit(), saved[d.key] != "" && parseDrive(d.key, saved[d.key]).inBackup():
 			if err := r.FreeVolume(d.file); err != nil {
-				return nil, err
+				return err
 			}
-		default:
-			left = append(left, d.file)
 		}
 	}
-	return left, nil
+	return nil
 }
 
-// restoreDisk makes a new volume from a backup's file, on the storage that the disk had.
-func (r *VMs) restoreDisk(vmid string, d *drive, file string) error {
-	old, err := r.ParseVolume(d.file)
+// restoreDisk makes a new volume from a backup's file.
+func (r *VMs) restoreDisk(vmid, storeID string, d *drive, file string) error {
+	s, err := r.FindStorage(storeID)
 	if err != nil {
 		return err
 	}
+	format := "raw"
+	if s.Files() && strings.HasSuffix(d.file, ".qcow2") {
+		format = "qcow2"
+	}
+
 	_, size, err := disk.Info(file)
 	if err != nil {
 		return err
 	}
-	v, err := r.AllocVolume(old.Store.ID, vmid, old.Format, "", size)
+	v, err := r.AllocVolume(storeID, vmid, format, "", size)
 	if err != nil {
 		return err
 	}

@@ -251,23 +251,13 @@ func (r *VMs) cloneSettings(s, main section, p schema.Params) {
 		case schema.IsDrive(k), schema.UnusedKey.MatchString(k):
 		case k == "lock", k == "template", k == "parent", k == "snaptime", k == "vmstate", k == "protection":
 		case strings.HasPrefix(k, "running"):
-		case schema.BusOf(k) == "net":
-			nic := parseNIC(v)
-			nic["macaddr"] = randomMAC()
-			main[k] = formatNet(nic)
 		default:
 			main[k] = v
 		}
 	}
 
 	main["vmgenid"] = randomUUID()
-	uuid := "uuid=" + randomUUID()
-	for part := range strings.SplitSeq(s["smbios1"], ",") {
-		if part != "" && !strings.HasPrefix(part, "uuid=") {
-			uuid += "," + part
-		}
-	}
-	main["smbios1"] = uuid
+	main.renewIdentity()
 
 	switch {
 	case p["name"] != "":
@@ -445,4 +435,23 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 		}
 	}
 	return nil
+}
+
+// renewIdentity replaces the MACs and the uuid.
+func (s section) renewIdentity() {
+	for k, v := range s {
+		if schema.BusOf(k) == "net" {
+			nic := parseNIC(v)
+			nic["macaddr"] = randomMAC()
+			s[k] = formatNet(nic)
+		}
+	}
+
+	uuid := "uuid=" + randomUUID()
+	for part := range strings.SplitSeq(s["smbios1"], ",") {
+		if part != "" && !strings.HasPrefix(part, "uuid=") {
+			uuid += "," + part
+		}
+	}
+	s["smbios1"] = uuid
 }

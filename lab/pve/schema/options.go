@@ -121,7 +121,7 @@ func ParseOptions(s Schema, args []string, shortValues bool) (p Params, pos []st
 }
 
 // Endpoint is one path of the API. In its pattern a word in braces matches one
-// element.
+// element, but a final {volume} matches all the rest.
 type Endpoint struct {
 	Method  string // get, create, set, delete
 	Pattern string
@@ -132,6 +132,9 @@ type Endpoint struct {
 // Match compares the pattern with the elements of a path, and gives the values of its words in braces.
 func (e Endpoint) Match(path []string) (Params, bool) {
 	pattern := strings.Split(e.Pattern, "/")
+	if last := len(pattern) - 1; pattern[last] == "{volume}" && len(path) > last {
+		path = append(path[:last:last], strings.Join(path[last:], "/"))
+	}
 	if len(pattern) != len(path) {
 		return nil, false
 	}

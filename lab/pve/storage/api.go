@@ -17,6 +17,7 @@ func (r *Storages) StorageEndpoints() []schema.Endpoint {
 		{Method: "get", Pattern: "nodes/{node}/storage", Run: r.apiNodeStorages},
 		{Method: "get", Pattern: "nodes/{node}/storage/{storage}/status", Run: r.apiStorageStatus},
 		{Method: "get", Pattern: "nodes/{node}/storage/{storage}/content", Options: schema.Schema{"content": schema.AnyText, "vmid": schema.AnyText}, Run: r.apiContent},
+		{Method: "set", Pattern: "nodes/{node}/storage/{storage}/content/{volume}", Options: schema.Schema{"protected": schema.Flag}, Run: r.protectBackup},
 	}
 }
 
@@ -123,8 +124,16 @@ func (r *Storages) apiContent(p schema.Params) (any, error) {
 		m := map[string]any{"volid": c.ID, "content": c.Content, "format": c.Format, "size": c.size, "ctime": c.ctime}
 		if c.VMID != "" {
 			m["vmid"] = schema.IntOr(c.VMID, 0)
+		}
+		switch c.Content {
+		case "images":
 			m["parent"] = nil
 			m["used"] = c.used
+		case "backup":
+			m["subtype"] = "qemu"
+			if _, err := os.Stat(r.file(c.Volume) + protectedSuffix); err == nil {
+				m["protected"] = 1
+			}
 		}
 		out = append(out, m)
 	}

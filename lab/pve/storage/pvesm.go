@@ -23,7 +23,7 @@ import (
 func (r *Storages) PvesmCommands() map[string]func(schema.Params) error {
 	return map[string]func(schema.Params) error{
 		"status": r.pvesmStatus, "list": r.pvesmList, "alloc": r.pvesmAlloc, "free": r.pvesmFree, "path": r.pvesmPath,
-		"add": r.pvesmAdd, "set": r.pvesmSet, "remove": r.pvesmRemove,
+		"add": r.pvesmAdd, "set": r.pvesmSet, "remove": r.pvesmRemove, "extractconfig": r.extractConfig,
 	}
 }
 
