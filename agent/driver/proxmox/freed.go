@@ -41,7 +41,7 @@ func (s *session) checkStoragesActive(ctx context.Context, c *parse.Config) erro
 		switch status[name] {
 		case "active":
 		case "":
-			return s.refuse(c, "its storage %s does not exist on this host", name)
+			return s.refuse(c, "its storage %s does not exist on this host, or does not allow disk images", name)
 		default:
 			return s.refuse(c, "its storage %s is %s", name, status[name])
 		}

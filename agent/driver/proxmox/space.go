@@ -48,35 +48,33 @@ func (r *recentSpace) measure(ctx context.Context, d *Driver, report driver.Repo
 	return stderr, err
 }
 
-// storageStatus runs pvesm status. That waits for every storage, so while one hangs, it asks for each of the others.
+// storageStatus runs pvesm status, which waits for every storage that it contacts. It omits the content types of storages
+// that hang, and of backup servers, which are often off. Storages for disk images are always contacted.
 func (d *Driver) storageStatus(ctx context.Context, report driver.Report) (status []parse.StorageStatus, stderr string, err error) {
 	storages, err := d.ownStorages()
 	if err != nil {
 		return nil, "", err
 	}
 
-	var calls []args.Call
+	call := args.Storages()
+	content := []string{"backup", "import", "iso", "rootdir", "snippets", "vztmpl"}
 	for _, s := range storages {
-		switch {
-		case d.host.Hangs(s):
+		isBackupServer := s.Type == "pbs" || (s.Shared && slices.Equal(s.Content, []string{"backup"}))
+		hangs := !isBackupServer && d.host.Hangs(s)
+		if hangs {
 			status = append(status, parse.StorageStatus{Name: s.Name, Type: s.Type, Status: "not responding"})
-		case s.Path != "" || s.Allows("images"):
-			calls = append(calls, args.StorageStatus(s.Name))
 		}
-	}
-	if len(status) == 0 {
-		calls = []args.Call{args.Storages()}
+		if isBackupServer || hangs {
+			content = slices.DeleteFunc(content, s.Allows)
+			call = args.StoragesFor(append(content, "images"))
+		}
 	}
 
-	for _, call := range calls {
-		out, err := d.programs.Run(ctx, call, nil, report)
-		if err != nil {
-			return nil, "", err
-		}
-		status = append(status, parse.PvesmStatus(out.Stdout)...)
-		stderr += out.Stderr
+	out, err := d.programs.Run(ctx, call, nil, report)
+	if err != nil {
+		return nil, "", err
 	}
-	return status, stderr, nil
+	return append(status, parse.PvesmStatus(out.Stdout)...), out.Stderr, nil
 }
 
 // claimSpace returns the faults of the storages for the needed bytes. A recent answer of pvesm status can allow a
@@ -114,7 +112,7 @@ func storageFaults(needed map[string]int64, storages []parse.StorageConfig, stat
 		c := slices.IndexFunc(storages, func(s parse.StorageConfig) bool { return s.Name == name })
 		st := slices.IndexFunc(status, func(s parse.StorageStatus) bool { return s.Name == name })
 		switch {
-		case c < 0 || st < 0:
+		case c < 0, st < 0 && storages[c].Allows("images"):
 			faults = append(faults, fmt.Sprintf("there is no storage %q for this host (there are %s)", name, names(storages)))
 		case !storages[c].Allows("images"):
 			faults = append(faults, fmt.Sprintf("storage %s does not allow disk images (only %s)", name, strings.Join(storages[c].Content, ", ")))

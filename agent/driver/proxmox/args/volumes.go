@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// StorageStatus lists the status and space of one storage, and touches no other.
-func StorageStatus(storage string) Call {
-	return Call{Program: "pvesm", Args: []string{"status", "--storage", storage}}
+// StoragesFor lists the status and space of the storages that allow one of the content types, and contacts no other.
+// With --storage, pvesm would contact all storages and only filter its output (PVE/API2/Storage/Status.pm).
+func StoragesFor(content []string) Call {
+	return Call{Program: "pvesm", Args: []string{"status", "--content", strings.Join(content, ",")}}
 }
 
 // VolumePath prints the file, device or address under which QEMU opens a volume.
