@@ -14,6 +14,7 @@ type Dotenv struct {
 	// a secret.
 	Unread []int
 	used   map[string]bool // the keys whose values Make wrote into the Spec
+	disk   int64           // VM_DISK_SIZE in bytes, once Make has accepted it
 }
 
 var (

@@ -7,16 +7,21 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/pve/storagerule"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
+// ampleSpace is room for a guest with a system disk and a data disk of the default size, and for a retained system disk.
+const ampleSpace = 3 * spec.DefaultDisk
+
 // newCluster holds the numbers of a first cluster. All its guests have the same sizes, in bytes.
 type newCluster struct {
 	servers, workers, cpus int
-	memory, disk           int64
-	tooLarge               bool // even the smallest server fits on no host
+	memory, disk           int64 // disk is the total of a guest's disks
+	tooLarge               bool  // even the smallest server fits on no host
 }
 
 // clusterFor returns a cluster that fits the hosts: a worker for each, and three servers if each gets a host of its own.
@@ -33,6 +38,7 @@ func clusterFor(hosts []*Host) newCluster {
 
 	places := 0
 	able := 0
+	ample := 0
 	for _, h := range hosts {
 		guests := min(h.freeMemory()/c.memory, 2)
 		if guests < 1 {
@@ -43,9 +49,15 @@ func clusterFor(hosts []*Host) newCluster {
 		c.cpus = min(c.cpus, cmp.Or(int(h.GetCpus()), c.cpus))
 		if disks := storagerule.Roomiest(storagerule.ForDisks(h.Observation)); disks != nil {
 			c.disk = min(c.disk, max(disks.GetFreeBytes()/guests/spec.SmallDisk, 1)*spec.SmallDisk)
+			if disks.GetFreeBytes()/guests >= ampleSpace {
+				ample++
+			}
 		}
 	}
 
+	if able > 0 && ample == able {
+		c.disk = 2 * spec.DefaultDisk
+	}
 	if able < c.servers {
 		c.servers = 1
 	}
@@ -76,14 +88,21 @@ func (h *Host) freeMemory() int64 {
 	return h.GetMemoryBytes() - space.Reserve(h.GetMemoryBytes(), &use) - max(vms, h.GetMemoryUsedBytes()-leastOfProxmox)
 }
 
-func (w *specText) newCluster(c newCluster) {
-	sizes := fmt.Sprintf("cpus: %d, memory: %s, disk: %s, ", c.cpus, spec.FormatSize(c.memory), spec.FormatSize(c.disk))
-	serverSizes := sizes
+// cannotReassignDisks reports whether a data disk would prevent the recreation of a guest on the host.
+func (h *Host) cannotReassignDisks() bool {
+	disks := storagerule.Roomiest(storagerule.ForDisks(h.Observation))
+	return disks != nil && !parse.StorageConfig{Type: disks.GetType()}.Renames()
+}
+
+func (w *specText) newCluster(d *Dotenv, hosts []*Host) {
+	c := clusterFor(hosts)
+	serverDisk := c.disk
+	if c.cpus == spec.DefaultCPUs && c.memory == spec.DefaultMemory && c.disk >= spec.DefaultDisk {
+		serverDisk = cmp.Or(d.disk, c.disk)
+	}
+
 	serverNote := ""
 	workerNote := ""
-	if c.cpus == spec.DefaultCPUs && c.memory == spec.DefaultMemory && c.disk == spec.DefaultDisk {
-		serverSizes = ""
-	}
 	if c.tooLarge {
 		serverNote = "no host seems to have this much free memory"
 	}
@@ -91,6 +110,27 @@ func (w *specText) newCluster(c newCluster) {
 		workerNote = "not enough memory for workers; servers run pods too"
 	}
 
-	w.put(1, true, fmt.Sprintf("server: {count: %d, %sk3s: {role: server}}", c.servers, serverSizes), serverNote)
-	w.put(1, true, fmt.Sprintf("worker: {count: %d, %sk3s: {role: agent}}", c.workers, sizes), workerNote)
+	putPool := func(name, role string, count int, disk int64, note string) {
+		w.put(1, true, name+":", note)
+		w.put(2, true, fmt.Sprintf("count: %d", count), "")
+		w.put(2, true, fmt.Sprintf("cpus: %d", c.cpus), "")
+		w.put(2, true, "memory: "+spec.FormatSize(c.memory), "")
+		w.putDisks(disk, hosts...)
+		w.put(2, true, "k3s: {role: "+role+"}", "")
+	}
+	putPool("server", "server", c.servers, serverDisk, serverNote)
+	putPool("worker", "agent", c.workers, c.disk, workerNote)
+}
+
+// putDisks divides a new node's total between its system disk and a data disk for local volumes.
+func (w *specText) putDisks(total int64, hosts ...*Host) {
+	system := min(total/spec.GiB*5/8*spec.GiB, spec.DefaultDisk)
+	if system < spec.SmallDisk || slices.ContainsFunc(hosts, (*Host).cannotReassignDisks) {
+		w.put(2, true, "disk: "+spec.FormatSize(total), "also holds local volumes, which a recreation loses")
+		return
+	}
+
+	w.put(2, true, "disk: "+spec.FormatSize(system), "")
+	w.put(2, true, "dataDisks:", "local volumes survive when the VM is recreated")
+	w.put(3, true, fmt.Sprintf("- {size: %s, mount: %s}", spec.FormatSize(total-system), k3s.StorageDir), "")
 }

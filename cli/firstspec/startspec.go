@@ -303,6 +303,8 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 		if bytes, err := spec.ParseSize(size); err != nil || bytes < spec.MinDisk {
 			size = ""
 			note = "VM_DISK_SIZE is not valid; fill in: the size of the system disk"
+		} else {
+			d.disk = bytes
 		}
 	}
 	d.use("VM_DISK_SIZE", size != "")
@@ -341,7 +343,7 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 	w.put(0, true, "guests:", "")
 	seen := w.envGuests(d, hosts, f)
 	if len(hosts) == 0 {
-		w.newCluster(clusterFor(f.List()))
+		w.newCluster(d, f.List())
 		seen["server"] = true
 		seen["worker"] = true
 	}
@@ -391,6 +393,9 @@ func (w *specText) envGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bo
 		w.put(1, true, yamlString(name)+":", note)
 		w.put(2, true, "host: "+yamlString(h.Name), "")
 		w.shares(d, h, f.host(h.Name).observation())
+		if found := f.host(h.Name); found != nil { // on a host that was not read, the VM may exist
+			w.putDisks(cmp.Or(d.disk, spec.DefaultDisk), found)
+		}
 		w.put(2, true, "k3s: {role: server}", "")
 	}
 	return seen

@@ -130,7 +130,7 @@ func TestInitIsIdempotent(t *testing.T) {
 			t.Error("a secret is shown")
 		}
 	}
-	if !strings.Contains(first["homelab.yaml"], "\n  server: {count: 3,") {
+	if !strings.Contains(first["homelab.yaml"], "\n  server:\n    count: 3\n") {
 		t.Errorf("the Spec has no cluster:\n%s", first["homelab.yaml"])
 	}
 	if _, faults := spec.Parse("homelab.yaml", []byte(first["homelab.yaml"])); len(faults) > 0 {
