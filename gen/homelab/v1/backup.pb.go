@@ -9,6 +9,7 @@ package homelabv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -20,6 +21,67 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+// Coverage says whether a backup of a VM contains a persistent volume.
+type Coverage int32
+
+const (
+	// Not set: a bug.
+	Coverage_COVERAGE_UNSPECIFIED Coverage = 0
+	// An archive is proven to contain the volume.
+	Coverage_COVERAGE_BACKED_UP Coverage = 1
+	// All storages were listed, and no archive is proven to contain the volume.
+	Coverage_COVERAGE_NONE Coverage = 2
+	// A storage, an archive or the volume's disk could not be checked.
+	Coverage_COVERAGE_UNKNOWN Coverage = 3
+	// The volume is not on the disk of one guest.
+	Coverage_COVERAGE_NOT_CHECKED Coverage = 4
+)
+
+// Enum value maps for Coverage.
+var (
+	Coverage_name = map[int32]string{
+		0: "COVERAGE_UNSPECIFIED",
+		1: "COVERAGE_BACKED_UP",
+		2: "COVERAGE_NONE",
+		3: "COVERAGE_UNKNOWN",
+		4: "COVERAGE_NOT_CHECKED",
+	}
+	Coverage_value = map[string]int32{
+		"COVERAGE_UNSPECIFIED": 0,
+		"COVERAGE_BACKED_UP":   1,
+		"COVERAGE_NONE":        2,
+		"COVERAGE_UNKNOWN":     3,
+		"COVERAGE_NOT_CHECKED": 4,
+	}
+)
+
+func (x Coverage) Enum() *Coverage {
+	p := new(Coverage)
+	*p = x
+	return p
+}
+
+func (x Coverage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Coverage) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_backup_proto_enumTypes[0].Descriptor()
+}
+
+func (Coverage) Type() protoreflect.EnumType {
+	return &file_homelab_v1_backup_proto_enumTypes[0]
+}
+
+func (x Coverage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Coverage.Descriptor instead.
+func (Coverage) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{0}
+}
 
 // BackupPlace is an off-site place for backups of the fleet, as a host reaches it. Either folder or s3_url is set.
 type BackupPlace struct {
@@ -140,12 +202,403 @@ func (x *BackupFile) GetBytes() int64 {
 	return 0
 }
 
+// Archive is a backup of a VM that Proxmox has made.
+type Archive struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Proxmox's volume id.
+	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
+	// The VMID in its name.
+	Vmid int32 `protobuf:"varint,2,opt,name=vmid,proto3" json:"vmid,omitempty"`
+	// When the backup began.
+	At *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	// Whether it is protected from pruning.
+	Protected bool `protobuf:"varint,4,opt,name=protected,proto3" json:"protected,omitempty"`
+	// Why the saved configuration could not be read. The fields below are then empty.
+	Unreadable string `protobuf:"bytes,5,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	// The saved VM's smbios1 uuid, lower case.
+	Uuid string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The saved VM's ownership marker; empty if it had none.
+	Mark string `protobuf:"bytes,7,opt,name=mark,proto3" json:"mark,omitempty"`
+	// The storage of each saved disk, by slot.
+	Disks         map[string]string `protobuf:"bytes,8,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Archive) Reset() {
+	*x = Archive{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Archive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Archive) ProtoMessage() {}
+
+func (x *Archive) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Archive.ProtoReflect.Descriptor instead.
+func (*Archive) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Archive) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
+}
+
+func (x *Archive) GetVmid() int32 {
+	if x != nil {
+		return x.Vmid
+	}
+	return 0
+}
+
+func (x *Archive) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Archive) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+func (x *Archive) GetUnreadable() string {
+	if x != nil {
+		return x.Unreadable
+	}
+	return ""
+}
+
+func (x *Archive) GetUuid() string {
+	if x != nil {
+		return x.Uuid
+	}
+	return ""
+}
+
+func (x *Archive) GetMark() string {
+	if x != nil {
+		return x.Mark
+	}
+	return ""
+}
+
+func (x *Archive) GetDisks() map[string]string {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+// BackupJob is a backup job of Proxmox that lists its VMs.
+type BackupJob struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its id, or vzdump.cron for a job in that file.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The listed VMs and containers.
+	Vmids         []int32 `protobuf:"varint,2,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupJob) Reset() {
+	*x = BackupJob{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupJob) ProtoMessage() {}
+
+func (x *BackupJob) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupJob.ProtoReflect.Descriptor instead.
+func (*BackupJob) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BackupJob) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *BackupJob) GetVmids() []int32 {
+	if x != nil {
+		return x.Vmids
+	}
+	return nil
+}
+
+// VolumeBackup is an archive that contains a persistent volume.
+type VolumeBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The archive.
+	Archive *Archive `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
+	// The only host that has the archive; empty for a shared storage.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Whether the storage is on the volume's host, or is served from there.
+	SameHost bool `protobuf:"varint,3,opt,name=same_host,json=sameHost,proto3" json:"same_host,omitempty"`
+	// When the storage was listed.
+	Listed        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=listed,proto3" json:"listed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeBackup) Reset() {
+	*x = VolumeBackup{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeBackup) ProtoMessage() {}
+
+func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeBackup.ProtoReflect.Descriptor instead.
+func (*VolumeBackup) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *VolumeBackup) GetArchive() *Archive {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+func (x *VolumeBackup) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *VolumeBackup) GetSameHost() bool {
+	if x != nil {
+		return x.SameHost
+	}
+	return false
+}
+
+func (x *VolumeBackup) GetListed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
+}
+
+// VolumeStatus says where a persistent volume is, and whether it is backed up.
+type VolumeStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the PersistentVolume.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its claim (namespace/name); empty if it never had one.
+	Claim string `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
+	// Its Node; empty unless it is on exactly one.
+	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// The guest of that Node, if any.
+	Guest string `protobuf:"bytes,4,opt,name=guest,proto3" json:"guest,omitempty"`
+	// That guest's host.
+	Host string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// The slot of the disk on which its folder was last seen; empty if that is not proven.
+	Slot string `protobuf:"bytes,6,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Its folder in the guest, if it has one.
+	Path string `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`
+	// Whether the folder, the disk or the VM is gone.
+	Lost bool `protobuf:"varint,8,opt,name=lost,proto3" json:"lost,omitempty"`
+	// Whether it is backed up.
+	Coverage Coverage `protobuf:"varint,9,opt,name=coverage,proto3,enum=homelab.v1.Coverage" json:"coverage,omitempty"`
+	// Why the coverage is unknown or none.
+	Reason string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Its newest backup. With an unknown coverage, this is the newest that was ever seen.
+	Backup *VolumeBackup `protobuf:"bytes,11,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Its newest backup that does not depend on its host, if that is another one.
+	OffHost *VolumeBackup `protobuf:"bytes,12,opt,name=off_host,json=offHost,proto3" json:"off_host,omitempty"`
+	// Whether its backups were regular, and have stopped.
+	Stopped       bool `protobuf:"varint,13,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeStatus) Reset() {
+	*x = VolumeStatus{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeStatus) ProtoMessage() {}
+
+func (x *VolumeStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeStatus.ProtoReflect.Descriptor instead.
+func (*VolumeStatus) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *VolumeStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetGuest() string {
+	if x != nil {
+		return x.Guest
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
+func (x *VolumeStatus) GetCoverage() Coverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return Coverage_COVERAGE_UNSPECIFIED
+}
+
+func (x *VolumeStatus) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetBackup() *VolumeBackup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *VolumeStatus) GetOffHost() *VolumeBackup {
+	if x != nil {
+		return x.OffHost
+	}
+	return nil
+}
+
+func (x *VolumeStatus) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
 var File_homelab_v1_backup_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/backup.proto\x12\n" +
-	"homelab.v1\"c\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"c\n" +
 	"\vBackupPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x15\n" +
 	"\x06s3_url\x18\x02 \x01(\tR\x05s3Url\x12%\n" +
@@ -153,7 +606,51 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytesB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xb5\x02\n" +
+	"\aArchive\x12\x14\n" +
+	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1c\n" +
+	"\tprotected\x18\x04 \x01(\bR\tprotected\x12\x1e\n" +
+	"\n" +
+	"unreadable\x18\x05 \x01(\tR\n" +
+	"unreadable\x12\x12\n" +
+	"\x04uuid\x18\x06 \x01(\tR\x04uuid\x12\x12\n" +
+	"\x04mark\x18\a \x01(\tR\x04mark\x124\n" +
+	"\x05disks\x18\b \x03(\v2\x1e.homelab.v1.Archive.DisksEntryR\x05disks\x1a8\n" +
+	"\n" +
+	"DisksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
+	"\tBackupJob\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"\xa2\x01\n" +
+	"\fVolumeBackup\x12-\n" +
+	"\aarchive\x18\x01 \x01(\v2\x13.homelab.v1.ArchiveR\aarchive\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
+	"\tsame_host\x18\x03 \x01(\bR\bsameHost\x122\n" +
+	"\x06listed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06listed\"\xfd\x02\n" +
+	"\fVolumeStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
+	"\x05guest\x18\x04 \x01(\tR\x05guest\x12\x12\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\x12\x12\n" +
+	"\x04slot\x18\x06 \x01(\tR\x04slot\x12\x12\n" +
+	"\x04path\x18\a \x01(\tR\x04path\x12\x12\n" +
+	"\x04lost\x18\b \x01(\bR\x04lost\x120\n" +
+	"\bcoverage\x18\t \x01(\x0e2\x14.homelab.v1.CoverageR\bcoverage\x12\x16\n" +
+	"\x06reason\x18\n" +
+	" \x01(\tR\x06reason\x120\n" +
+	"\x06backup\x18\v \x01(\v2\x18.homelab.v1.VolumeBackupR\x06backup\x123\n" +
+	"\boff_host\x18\f \x01(\v2\x18.homelab.v1.VolumeBackupR\aoffHost\x12\x18\n" +
+	"\astopped\x18\r \x01(\bR\astopped*\x7f\n" +
+	"\bCoverage\x12\x18\n" +
+	"\x14COVERAGE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12COVERAGE_BACKED_UP\x10\x01\x12\x11\n" +
+	"\rCOVERAGE_NONE\x10\x02\x12\x14\n" +
+	"\x10COVERAGE_UNKNOWN\x10\x03\x12\x18\n" +
+	"\x14COVERAGE_NOT_CHECKED\x10\x04B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_backup_proto_rawDescOnce sync.Once
@@ -167,17 +664,32 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_backup_proto_rawDescData
 }
 
-var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_homelab_v1_backup_proto_goTypes = []any{
-	(*BackupPlace)(nil), // 0: homelab.v1.BackupPlace
-	(*BackupFile)(nil),  // 1: homelab.v1.BackupFile
+	(Coverage)(0),                 // 0: homelab.v1.Coverage
+	(*BackupPlace)(nil),           // 1: homelab.v1.BackupPlace
+	(*BackupFile)(nil),            // 2: homelab.v1.BackupFile
+	(*Archive)(nil),               // 3: homelab.v1.Archive
+	(*BackupJob)(nil),             // 4: homelab.v1.BackupJob
+	(*VolumeBackup)(nil),          // 5: homelab.v1.VolumeBackup
+	(*VolumeStatus)(nil),          // 6: homelab.v1.VolumeStatus
+	nil,                           // 7: homelab.v1.Archive.DisksEntry
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	8, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	7, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
+	3, // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
+	8, // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	0, // 4: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
+	5, // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
+	5, // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -190,13 +702,14 @@ func file_homelab_v1_backup_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   2,
+			NumEnums:      1,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_homelab_v1_backup_proto_goTypes,
 		DependencyIndexes: file_homelab_v1_backup_proto_depIdxs,
+		EnumInfos:         file_homelab_v1_backup_proto_enumTypes,
 		MessageInfos:      file_homelab_v1_backup_proto_msgTypes,
 	}.Build()
 	File_homelab_v1_backup_proto = out.File

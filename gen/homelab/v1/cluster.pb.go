@@ -502,9 +502,11 @@ type NodesView struct {
 	Claims map[string]string `protobuf:"bytes,300,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The kube-vip DaemonSets that homelab did not deploy, by NAMESPACE/NAME. The value is the address at which the
 	// DaemonSet provides the API, and is empty if it names none. Missing if not asked for or unreadable, and from older agents.
-	KubeVips      map[string]string `protobuf:"bytes,520,rep,name=kube_vips,json=kubeVips,proto3" json:"kube_vips,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KubeVips map[string]string `protobuf:"bytes,520,rep,name=kube_vips,json=kubeVips,proto3" json:"kube_vips,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The persistent volumes that are released, or have no claim yet. Empty from older agents.
+	UnboundVolumes []*LocalVolume `protobuf:"bytes,780,rep,name=unbound_volumes,json=unboundVolumes,proto3" json:"unbound_volumes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodesView) Reset() {
@@ -586,6 +588,13 @@ func (x *NodesView) GetKubeVips() map[string]string {
 	return nil
 }
 
+func (x *NodesView) GetUnboundVolumes() []*LocalVolume {
+	if x != nil {
+		return x.UnboundVolumes
+	}
+	return nil
+}
+
 // LocalVolume is a bound persistent volume whose data is on the disks of one machine.
 type LocalVolume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -596,7 +605,9 @@ type LocalVolume struct {
 	// Its folder on that machine; empty when not known.
 	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
 	// The name of the PersistentVolume; empty from older agents.
-	Name          string `protobuf:"bytes,300,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,300,opt,name=name,proto3" json:"name,omitempty"`
+	// When the PersistentVolume was created; unset from older agents.
+	Created       *timestamppb.Timestamp `protobuf:"bytes,780,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +668,13 @@ func (x *LocalVolume) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *LocalVolume) GetCreated() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Created
+	}
+	return nil
 }
 
 // EtcdMember is one member of the cluster's etcd.
@@ -1901,7 +1919,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
 	"\rManifestsView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
-	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xf7\x03\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xba\x04\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
@@ -1909,18 +1927,20 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\rlocal_volumes\x18\x04 \x03(\v2\x17.homelab.v1.LocalVolumeR\flocalVolumes\x12.\n" +
 	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\x12:\n" +
 	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x12A\n" +
-	"\tkube_vips\x18\x88\x04 \x03(\v2#.homelab.v1.NodesView.KubeVipsEntryR\bkubeVips\x1a9\n" +
+	"\tkube_vips\x18\x88\x04 \x03(\v2#.homelab.v1.NodesView.KubeVipsEntryR\bkubeVips\x12A\n" +
+	"\x0funbound_volumes\x18\x8c\x06 \x03(\v2\x17.homelab.v1.LocalVolumeR\x0eunboundVolumes\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rKubeVipsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
 	"\vLocalVolume\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x13\n" +
-	"\x04name\x18\xac\x02 \x01(\tR\x04name\"\x93\x01\n" +
+	"\x04name\x18\xac\x02 \x01(\tR\x04name\x125\n" +
+	"\acreated\x18\x8c\x06 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\x93\x01\n" +
 	"\n" +
 	"EtcdMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -2102,24 +2122,26 @@ var file_homelab_v1_cluster_proto_depIdxs = []int32{
 	7,  // 6: homelab.v1.NodesView.local_volumes:type_name -> homelab.v1.LocalVolume
 	19, // 7: homelab.v1.NodesView.claims:type_name -> homelab.v1.NodesView.ClaimsEntry
 	20, // 8: homelab.v1.NodesView.kube_vips:type_name -> homelab.v1.NodesView.KubeVipsEntry
-	22, // 9: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	22, // 10: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
-	8,  // 11: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	10, // 12: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
-	23, // 13: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	12, // 14: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	13, // 15: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
-	0,  // 16: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	17, // 17: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	16, // 18: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
-	1,  // 19: homelab.v1.K3sInstallation.layout:type_name -> homelab.v1.K3sLayout
-	0,  // 20: homelab.v1.K3sInstallation.role:type_name -> homelab.v1.Role
-	21, // 21: homelab.v1.K3sInstallation.env:type_name -> homelab.v1.K3sInstallation.EnvEntry
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 9: homelab.v1.NodesView.unbound_volumes:type_name -> homelab.v1.LocalVolume
+	23, // 10: homelab.v1.LocalVolume.created:type_name -> google.protobuf.Timestamp
+	22, // 11: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	22, // 12: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	8,  // 13: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
+	10, // 14: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
+	23, // 15: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	12, // 16: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	13, // 17: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	0,  // 18: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
+	17, // 19: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	16, // 20: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
+	1,  // 21: homelab.v1.K3sInstallation.layout:type_name -> homelab.v1.K3sLayout
+	0,  // 22: homelab.v1.K3sInstallation.role:type_name -> homelab.v1.Role
+	21, // 23: homelab.v1.K3sInstallation.env:type_name -> homelab.v1.K3sInstallation.EnvEntry
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }

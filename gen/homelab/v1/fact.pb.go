@@ -120,6 +120,10 @@ const (
 	Cause_CAUSE_SNAPSHOT_UNUSABLE Cause = 750
 	// The question timed out. If the fact is no, a run still asks again before it acts on that.
 	Cause_CAUSE_NO_ANSWER Cause = 760
+	// The plan adopts a restored VM. A second stage then returns the guest to service.
+	Cause_CAUSE_RESTORED Cause = 780
+	// The note says how to restore lost volumes. People read it before the guest's other notes.
+	Cause_CAUSE_HAS_BACKUP Cause = 781
 )
 
 // Enum value maps for Cause.
@@ -143,6 +147,8 @@ var (
 		620: "CAUSE_STANDING",
 		750: "CAUSE_SNAPSHOT_UNUSABLE",
 		760: "CAUSE_NO_ANSWER",
+		780: "CAUSE_RESTORED",
+		781: "CAUSE_HAS_BACKUP",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -163,6 +169,8 @@ var (
 		"CAUSE_STANDING":             620,
 		"CAUSE_SNAPSHOT_UNUSABLE":    750,
 		"CAUSE_NO_ANSWER":            760,
+		"CAUSE_RESTORED":             780,
+		"CAUSE_HAS_BACKUP":           781,
 	}
 )
 
@@ -271,7 +279,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xb1\x03\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xdd\x03\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -291,7 +299,9 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x13CAUSE_OTHER_CLUSTER\x10F\x12\x13\n" +
 	"\x0eCAUSE_STANDING\x10\xec\x04\x12\x1c\n" +
 	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x14\n" +
-	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05\x12\x13\n" +
+	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
+	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

@@ -807,7 +807,9 @@ type Hardware struct {
 	// Other Proxmox settings, by name (balloon: 2048).
 	Options map[string]string `protobuf:"bytes,17,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Domains in which the guest looks up short names.
-	Search        []string `protobuf:"bytes,18,rep,name=search,proto3" json:"search,omitempty"`
+	Search []string `protobuf:"bytes,18,rep,name=search,proto3" json:"search,omitempty"`
+	// The options of the QEMU guest agent other than enabled (freeze-fs-on-backup: 0). Only people set them, in Proxmox.
+	AgentOptions  map[string]string `protobuf:"bytes,780,rep,name=agent_options,json=agentOptions,proto3" json:"agent_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -964,6 +966,13 @@ func (x *Hardware) GetOptions() map[string]string {
 func (x *Hardware) GetSearch() []string {
 	if x != nil {
 		return x.Search
+	}
+	return nil
+}
+
+func (x *Hardware) GetAgentOptions() map[string]string {
+	if x != nil {
+		return x.AgentOptions
 	}
 	return nil
 }
@@ -1692,6 +1701,8 @@ type Drive struct {
 	InSnapshot bool `protobuf:"varint,6,opt,name=in_snapshot,json=inSnapshot,proto3" json:"in_snapshot,omitempty"`
 	// Whether replication leaves it out (replicate=0).
 	NotReplicated bool `protobuf:"varint,7,opt,name=not_replicated,json=notReplicated,proto3" json:"not_replicated,omitempty"`
+	// Whether its file or device is proven not to exist.
+	Missing       bool `protobuf:"varint,780,opt,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1771,6 +1782,13 @@ func (x *Drive) GetInSnapshot() bool {
 func (x *Drive) GetNotReplicated() bool {
 	if x != nil {
 		return x.NotReplicated
+	}
+	return false
+}
+
+func (x *Drive) GetMissing() bool {
+	if x != nil {
+		return x.Missing
 	}
 	return false
 }
@@ -1898,7 +1916,7 @@ type VirtualMachine struct {
 	Process *Fact `protobuf:"bytes,29,opt,name=process,proto3" json:"process,omitempty"`
 	// When the kvm process started; unset when there is none, or when the time is not known.
 	ProcessStarted *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=process_started,json=processStarted,proto3" json:"process_started,omitempty"`
-	// The latest task that stopped it (qmstop, qmshutdown, or qmdestroy of an earlier attempt); unset when none is
+	// The latest task that stopped it (qmstop, qmshutdown, qmrestore, or qmdestroy of an earlier attempt); unset when none is
 	// known.
 	LastStop *Task `protobuf:"bytes,31,opt,name=last_stop,json=lastStop,proto3" json:"last_stop,omitempty"`
 	// The linked clones of this VM, by VMID, with their names.
@@ -2921,7 +2939,9 @@ type VolumeFolders struct {
 	// The folders that are empty.
 	Empty []string `protobuf:"bytes,2,rep,name=empty,proto3" json:"empty,omitempty"`
 	// The requested paths that do not exist.
-	Missing       []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// The disk of each folder for which that is proven. Empty from older agents.
+	Disks         map[string]*FolderDisk `protobuf:"bytes,780,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2977,6 +2997,77 @@ func (x *VolumeFolders) GetMissing() []string {
 	return nil
 }
 
+func (x *VolumeFolders) GetDisks() map[string]*FolderDisk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+// FolderDisk says which disk holds all files of a folder.
+type FolderDisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The disk's slot; empty if the guest does not show it.
+	Slot string `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Whether the folder is on the root file system.
+	Root bool `protobuf:"varint,2,opt,name=root,proto3" json:"root,omitempty"`
+	// When the folder was created there; unset if that is unknown.
+	Created       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created,proto3" json:"created,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderDisk) Reset() {
+	*x = FolderDisk{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderDisk) ProtoMessage() {}
+
+func (x *FolderDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderDisk.ProtoReflect.Descriptor instead.
+func (*FolderDisk) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *FolderDisk) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *FolderDisk) GetRoot() bool {
+	if x != nil {
+		return x.Root
+	}
+	return false
+}
+
+func (x *FolderDisk) GetCreated() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Created
+	}
+	return nil
+}
+
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_guest_proto_rawDesc = "" +
@@ -3025,7 +3116,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\n" +
 	"up_seconds\x18\x02 \x01(\x05R\tupSeconds\x12!\n" +
 	"\fdown_seconds\x18\x03 \x01(\x05R\vdownSeconds\x12\x18\n" +
-	"\aordered\x18\x04 \x01(\bR\aordered\"\x9c\x05\n" +
+	"\aordered\x18\x04 \x01(\bR\aordered\"\xab\x06\n" +
 	"\bHardware\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cpus\x18\x02 \x01(\x05R\x04cpus\x12!\n" +
@@ -3049,8 +3140,12 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06onboot\x18\x0f \x01(\bR\x06onboot\x12.\n" +
 	"\x13exclude_from_backup\x18\x10 \x01(\bR\x11excludeFromBackup\x12;\n" +
 	"\aoptions\x18\x11 \x03(\v2!.homelab.v1.Hardware.OptionsEntryR\aoptions\x12\x16\n" +
-	"\x06search\x18\x12 \x03(\tR\x06search\x1a:\n" +
+	"\x06search\x18\x12 \x03(\tR\x06search\x12L\n" +
+	"\ragent_options\x18\x8c\x06 \x03(\v2&.homelab.v1.Hardware.AgentOptionsEntryR\fagentOptions\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
+	"\x11AgentOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa1\x02\n" +
 	"\vImageSource\x12\x12\n" +
@@ -3120,7 +3215,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06unlink\x18\x03 \x03(\tR\x06unlink\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe1\x01\n" +
 	"\x05Drive\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x14\n" +
 	"\x05volid\x18\x02 \x01(\tR\x05volid\x12\x1d\n" +
@@ -3130,7 +3225,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06shared\x18\x05 \x01(\bR\x06shared\x12\x1f\n" +
 	"\vin_snapshot\x18\x06 \x01(\bR\n" +
 	"inSnapshot\x12%\n" +
-	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
+	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\x12\x19\n" +
+	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xe2\v\n" +
@@ -3256,12 +3352,22 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
-	"\x04slow\x18\x02 \x01(\bR\x04slow\"^\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\"\xed\x01\n" +
 	"\rVolumeFolders\x12\x1d\n" +
 	"\n" +
 	"with_files\x18\x01 \x03(\tR\twithFiles\x12\x14\n" +
 	"\x05empty\x18\x02 \x03(\tR\x05empty\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing*M\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing\x12;\n" +
+	"\x05disks\x18\x8c\x06 \x03(\v2$.homelab.v1.VolumeFolders.DisksEntryR\x05disks\x1aP\n" +
+	"\n" +
+	"DisksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.homelab.v1.FolderDiskR\x05value:\x028\x01\"j\n" +
+	"\n" +
+	"FolderDisk\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
+	"\x04root\x18\x02 \x01(\bR\x04root\x124\n" +
+	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -3305,7 +3411,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3333,91 +3439,98 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*K3SLook)(nil),               // 23: homelab.v1.K3sLook
 	(*EtcdDisk)(nil),              // 24: homelab.v1.EtcdDisk
 	(*VolumeFolders)(nil),         // 25: homelab.v1.VolumeFolders
-	nil,                           // 26: homelab.v1.Disk.OptionsEntry
-	nil,                           // 27: homelab.v1.Nic.OptionsEntry
-	nil,                           // 28: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 29: homelab.v1.Destination.StoragesEntry
-	nil,                           // 30: homelab.v1.GuestLook.MovingFoldersEntry
-	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 33: homelab.v1.Fact
-	(*Packages)(nil),              // 34: homelab.v1.Packages
-	(*NodesView)(nil),             // 35: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 36: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 37: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 38: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 39: homelab.v1.Datastore
+	(*FolderDisk)(nil),            // 26: homelab.v1.FolderDisk
+	nil,                           // 27: homelab.v1.Disk.OptionsEntry
+	nil,                           // 28: homelab.v1.Nic.OptionsEntry
+	nil,                           // 29: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 30: homelab.v1.Hardware.AgentOptionsEntry
+	nil,                           // 31: homelab.v1.Destination.StoragesEntry
+	nil,                           // 32: homelab.v1.GuestLook.MovingFoldersEntry
+	nil,                           // 33: homelab.v1.VolumeFolders.DisksEntry
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 36: homelab.v1.Fact
+	(*Packages)(nil),              // 37: homelab.v1.Packages
+	(*NodesView)(nil),             // 38: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 39: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 40: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 41: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 42: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	26, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	27, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	27, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	28, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	28, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
-	2,  // 9: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
-	3,  // 10: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
-	6,  // 11: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
-	10, // 12: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
-	11, // 13: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	31, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	31, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	31, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
-	4,  // 17: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
-	6,  // 18: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
-	11, // 19: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	31, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	32, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
-	14, // 22: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
-	7,  // 23: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	29, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
-	5,  // 25: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
-	14, // 26: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	33, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	33, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
-	7,  // 29: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	33, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	32, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
-	13, // 32: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
-	10, // 33: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	17, // 34: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
-	18, // 35: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
-	20, // 36: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
-	10, // 37: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
-	6,  // 38: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	32, // 39: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	33, // 40: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	33, // 41: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	33, // 42: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	33, // 43: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	23, // 44: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	31, // 45: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	22, // 46: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	30, // 47: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	34, // 48: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	25, // 49: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	33, // 50: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	33, // 51: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	33, // 52: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	33, // 53: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	33, // 54: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	35, // 55: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	36, // 56: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	33, // 57: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	37, // 58: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	33, // 59: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	24, // 60: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	38, // 61: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	39, // 62: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	31, // 63: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	29, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	30, // 9: homelab.v1.Hardware.agent_options:type_name -> homelab.v1.Hardware.AgentOptionsEntry
+	2,  // 10: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
+	3,  // 11: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
+	6,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
+	10, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
+	11, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
+	34, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	34, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	34, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
+	6,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
+	11, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
+	34, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	35, // 22: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	14, // 23: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
+	7,  // 24: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
+	31, // 25: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	5,  // 26: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
+	14, // 27: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
+	36, // 28: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	36, // 29: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	7,  // 30: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
+	36, // 31: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	35, // 32: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	13, // 33: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
+	10, // 34: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
+	17, // 35: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
+	18, // 36: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
+	20, // 37: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
+	10, // 38: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
+	6,  // 39: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	35, // 40: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	36, // 41: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	36, // 42: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	36, // 43: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	36, // 44: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	23, // 45: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	34, // 46: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	22, // 47: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	32, // 48: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	37, // 49: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	25, // 50: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	36, // 51: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	36, // 52: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	36, // 53: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	36, // 54: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	36, // 55: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	38, // 56: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	39, // 57: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	36, // 58: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	40, // 59: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	36, // 60: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	24, // 61: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	41, // 62: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	42, // 63: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	34, // 64: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	33, // 65: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	35, // 66: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	26, // 67: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	68, // [68:68] is the sub-list for method output_type
+	68, // [68:68] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3434,7 +3547,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -268,6 +268,8 @@ const (
 	Capability_CAPABILITY_UNSPECIFIED Capability = 0
 	// The agent knows Step.keeps_installation and CREDENTIALS_KIND_SAVED_AGENT_TOKEN.
 	Capability_CAPABILITY_KEEPS_INSTALLATION Capability = 1
+	// Before a start, the agent moves our cloud-init drive to the system disk's storage.
+	Capability_CAPABILITY_MOVES_CLOUD_INIT Capability = 2
 )
 
 // Enum value maps for Capability.
@@ -275,10 +277,12 @@ var (
 	Capability_name = map[int32]string{
 		0: "CAPABILITY_UNSPECIFIED",
 		1: "CAPABILITY_KEEPS_INSTALLATION",
+		2: "CAPABILITY_MOVES_CLOUD_INIT",
 	}
 	Capability_value = map[string]int32{
 		"CAPABILITY_UNSPECIFIED":        0,
 		"CAPABILITY_KEEPS_INSTALLATION": 1,
+		"CAPABILITY_MOVES_CLOUD_INIT":   2,
 	}
 )
 
@@ -533,7 +537,9 @@ type Storage struct {
 	// Whether it is not active because its folder does not answer, like a share whose server is off.
 	Hangs bool `protobuf:"varint,150,opt,name=hangs,proto3" json:"hangs,omitempty"`
 	// Its LVM thin pool; unset for other types, when LVM does not answer, and from older agents.
-	ThinPool      *ThinPool `protobuf:"bytes,151,opt,name=thin_pool,json=thinPool,proto3" json:"thin_pool,omitempty"`
+	ThinPool *ThinPool `protobuf:"bytes,151,opt,name=thin_pool,json=thinPool,proto3" json:"thin_pool,omitempty"`
+	// Whether storage.cfg disables it.
+	Disabled      bool `protobuf:"varint,780,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -699,6 +705,13 @@ func (x *Storage) GetThinPool() *ThinPool {
 		return x.ThinPool
 	}
 	return nil
+}
+
+func (x *Storage) GetDisabled() bool {
+	if x != nil {
+		return x.Disabled
+	}
+	return false
 }
 
 // ThinPool is the state of an LVM thin pool. It can be a minute old.
@@ -1700,7 +1713,9 @@ type Observation struct {
 	// Whether the installed QEMU and qemu-server can corrupt VXLAN traffic between guests (Proxmox bug 7627).
 	CorruptsVxlan bool `protobuf:"varint,601,opt,name=corrupts_vxlan,json=corruptsVxlan,proto3" json:"corrupts_vxlan,omitempty"`
 	// What the agent can do, and older agents cannot.
-	Capabilities  []Capability `protobuf:"varint,750,rep,packed,name=capabilities,proto3,enum=homelab.v1.Capability" json:"capabilities,omitempty"`
+	Capabilities []Capability `protobuf:"varint,750,rep,packed,name=capabilities,proto3,enum=homelab.v1.Capability" json:"capabilities,omitempty"`
+	// The backup jobs of the PVE cluster that list their VMs. Empty from older agents.
+	BackupJobs    []*BackupJob `protobuf:"bytes,780,rep,name=backup_jobs,json=backupJobs,proto3" json:"backup_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2218,6 +2233,13 @@ func (x *Observation) GetCapabilities() []Capability {
 	return nil
 }
 
+func (x *Observation) GetBackupJobs() []*BackupJob {
+	if x != nil {
+		return x.BackupJobs
+	}
+	return nil
+}
+
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
 type K3SCache struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2726,7 +2748,7 @@ var File_homelab_v1_host_proto protoreflect.FileDescriptor
 const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"\x15homelab/v1/host.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x17homelab/v1/upkeep.proto\"\xce\x02\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x17homelab/v1/upkeep.proto\"\xce\x02\n" +
 	"\x06Bridge\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\x02up\x18\x02 \x01(\v2\x10.homelab.v1.FactR\x02up\x12*\n" +
@@ -2741,7 +2763,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\x8b\x06\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xa8\x06\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2767,7 +2789,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\bsnippets\x18d \x03(\tR\bsnippets\x12!\n" +
 	"\fvolume_chain\x18e \x01(\bR\vvolumeChain\x12\x15\n" +
 	"\x05hangs\x18\x96\x01 \x01(\bR\x05hangs\x122\n" +
-	"\tthin_pool\x18\x97\x01 \x01(\v2\x14.homelab.v1.ThinPoolR\bthinPool\x1a:\n" +
+	"\tthin_pool\x18\x97\x01 \x01(\v2\x14.homelab.v1.ThinPoolR\bthinPool\x12\x1b\n" +
+	"\bdisabled\x18\x8c\x06 \x01(\bR\bdisabled\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
@@ -2842,7 +2865,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xef\x16\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xa8\x17\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2925,7 +2948,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\x12,\n" +
 	"\x11installs_packages\x18\xd8\x04 \x01(\bR\x10installsPackages\x12&\n" +
 	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\x12;\n" +
-	"\fcapabilities\x18\xee\x05 \x03(\x0e2\x16.homelab.v1.CapabilityR\fcapabilities\"x\n" +
+	"\fcapabilities\x18\xee\x05 \x03(\x0e2\x16.homelab.v1.CapabilityR\fcapabilities\x127\n" +
+	"\vbackup_jobs\x18\x8c\x06 \x03(\v2\x15.homelab.v1.BackupJobR\n" +
+	"backupJobs\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
@@ -2997,11 +3022,12 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x15HOST_STATE_AGENT_GONE\x10\x03\x12\x17\n" +
 	"\x13HOST_STATE_DEGRADED\x10\x04\x12\x17\n" +
 	"\x13HOST_STATE_DISABLED\x10\x05\x12\x16\n" +
-	"\x12HOST_STATE_UNKNOWN\x10\x06*K\n" +
+	"\x12HOST_STATE_UNKNOWN\x10\x06*l\n" +
 	"\n" +
 	"Capability\x12\x1a\n" +
 	"\x16CAPABILITY_UNSPECIFIED\x10\x00\x12!\n" +
-	"\x1dCAPABILITY_KEEPS_INSTALLATION\x10\x01B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x1dCAPABILITY_KEEPS_INSTALLATION\x10\x01\x12\x1f\n" +
+	"\x1bCAPABILITY_MOVES_CLOUD_INIT\x10\x02B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_host_proto_rawDescOnce sync.Once
@@ -3052,7 +3078,8 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*GuestLook)(nil),             // 31: homelab.v1.GuestLook
 	(*Packages)(nil),              // 32: homelab.v1.Packages
 	(*Uptimes)(nil),               // 33: homelab.v1.Uptimes
-	(*Maintenance)(nil),           // 34: homelab.v1.Maintenance
+	(*BackupJob)(nil),             // 34: homelab.v1.BackupJob
+	(*Maintenance)(nil),           // 35: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
 	25, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
@@ -3104,23 +3131,24 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	32, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
 	33, // 47: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
 	4,  // 48: homelab.v1.Observation.capabilities:type_name -> homelab.v1.Capability
-	13, // 49: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	14, // 50: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 51: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	27, // 52: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	17, // 53: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	27, // 54: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	21, // 55: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	24, // 56: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	27, // 57: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
-	34, // 58: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	27, // 59: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	25, // 60: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	34, // 49: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
+	13, // 50: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	14, // 51: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 52: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	27, // 53: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	17, // 54: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	27, // 55: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	21, // 56: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	24, // 57: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	27, // 58: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	35, // 59: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	27, // 60: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	25, // 61: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -3128,6 +3156,7 @@ func file_homelab_v1_host_proto_init() {
 	if File_homelab_v1_host_proto != nil {
 		return
 	}
+	file_homelab_v1_backup_proto_init()
 	file_homelab_v1_fact_proto_init()
 	file_homelab_v1_guest_proto_init()
 	file_homelab_v1_upkeep_proto_init()

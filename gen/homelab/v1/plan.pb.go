@@ -596,7 +596,13 @@ type KeptDisk struct {
 	// Whether the guest lacks the disk, so that the VM must stay. Unset in a step, and from older controllers.
 	Needed bool `protobuf:"varint,8,opt,name=needed,proto3" json:"needed,omitempty"`
 	// How to get the disk or its files back, the best first. Only in a status, and empty from older controllers.
-	WaysOut       []*WayOut `protobuf:"bytes,300,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
+	WaysOut []*WayOut `protobuf:"bytes,300,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
+	// The claims of the existing persistent volumes that have files on the disk, by the volume's name.
+	Claims map[string]string `protobuf:"bytes,780,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// When those volumes were listed; unset if they could not be. Only in a step that retains the disk.
+	Listed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=listed,proto3" json:"listed,omitempty"`
+	// Why the disk does not expire; empty if it does.
+	Held          string `protobuf:"bytes,782,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -692,6 +698,27 @@ func (x *KeptDisk) GetWaysOut() []*WayOut {
 		return x.WaysOut
 	}
 	return nil
+}
+
+func (x *KeptDisk) GetClaims() map[string]string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *KeptDisk) GetListed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
+}
+
+func (x *KeptDisk) GetHeld() string {
+	if x != nil {
+		return x.Held
+	}
+	return ""
 }
 
 // Step is one action of a plan. It contains no address of a guest and no secret.
@@ -830,8 +857,10 @@ type Step struct {
 	// Whether only the cluster's state is removed, and the node keeps its settings and files; for clean, and for
 	// the check before it. It requires CAPABILITY_KEEPS_INSTALLATION.
 	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// For a start: whether the k3s server must not start with the VM, because its data is from a backup. Older agents ignore it.
+	HoldsK3S      bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1273,6 +1302,13 @@ func (x *Step) GetLostClaims() []string {
 func (x *Step) GetKeepsInstallation() bool {
 	if x != nil {
 		return x.KeepsInstallation
+	}
+	return false
+}
+
+func (x *Step) GetHoldsK3S() bool {
+	if x != nil {
+		return x.HoldsK3S
 	}
 	return false
 }
@@ -2143,7 +2179,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12*\n" +
-	"\x04cost\x18\x04 \x01(\x0e2\x16.homelab.v1.ChangeCostR\x04cost\"\x8f\x02\n" +
+	"\x04cost\x18\x04 \x01(\x0e2\x16.homelab.v1.ChangeCostR\x04cost\"\xcf\x03\n" +
 	"\bKeptDisk\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -2154,7 +2190,13 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
 	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
-	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xf0\x0f\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\x129\n" +
+	"\x06claims\x18\x8c\x06 \x03(\v2 .homelab.v1.KeptDisk.ClaimsEntryR\x06claims\x123\n" +
+	"\x06listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x06listed\x12\x13\n" +
+	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
+	"\vClaimsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x10\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2225,7 +2267,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x06safety\x18\x9c\x04 \x01(\v2\x17.homelab.v1.SafetyCheckR\x06safety\x12 \n" +
 	"\vlost_claims\x18\xc4\x04 \x03(\tR\n" +
 	"lostClaims\x12.\n" +
-	"\x12keeps_installation\x18\xee\x05 \x01(\bR\x11keepsInstallation\x1a;\n" +
+	"\x12keeps_installation\x18\xee\x05 \x01(\bR\x11keepsInstallation\x12\x1c\n" +
+	"\tholds_k3s\x18\x8c\x06 \x01(\bR\bholdsK3s\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
@@ -2396,7 +2439,7 @@ func file_homelab_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_homelab_v1_plan_proto_goTypes = []any{
 	(Action)(0),                   // 0: homelab.v1.Action
 	(ChangeCost)(0),               // 1: homelab.v1.ChangeCost
@@ -2414,59 +2457,62 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*NextPart)(nil),              // 13: homelab.v1.NextPart
 	(*SpecChange)(nil),            // 14: homelab.v1.SpecChange
 	(*SettingChange)(nil),         // 15: homelab.v1.SettingChange
-	nil,                           // 16: homelab.v1.Step.StoragesEntry
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(*WayOut)(nil),                // 18: homelab.v1.WayOut
-	(CloneKind)(0),                // 19: homelab.v1.CloneKind
-	(ImageType)(0),                // 20: homelab.v1.ImageType
-	(*TemplateDisk)(nil),          // 21: homelab.v1.TemplateDisk
-	(*Loss)(nil),                  // 22: homelab.v1.Loss
-	(*Packages)(nil),              // 23: homelab.v1.Packages
-	(Cause)(0),                    // 24: homelab.v1.Cause
-	(Role)(0),                     // 25: homelab.v1.Role
-	(*HostDrain)(nil),             // 26: homelab.v1.HostDrain
-	(*Impact)(nil),                // 27: homelab.v1.Impact
+	nil,                           // 16: homelab.v1.KeptDisk.ClaimsEntry
+	nil,                           // 17: homelab.v1.Step.StoragesEntry
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*WayOut)(nil),                // 19: homelab.v1.WayOut
+	(CloneKind)(0),                // 20: homelab.v1.CloneKind
+	(ImageType)(0),                // 21: homelab.v1.ImageType
+	(*TemplateDisk)(nil),          // 22: homelab.v1.TemplateDisk
+	(*Loss)(nil),                  // 23: homelab.v1.Loss
+	(*Packages)(nil),              // 24: homelab.v1.Packages
+	(Cause)(0),                    // 25: homelab.v1.Cause
+	(Role)(0),                     // 26: homelab.v1.Role
+	(*HostDrain)(nil),             // 27: homelab.v1.HostDrain
+	(*Impact)(nil),                // 28: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
-	17, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
-	18, // 2: homelab.v1.KeptDisk.ways_out:type_name -> homelab.v1.WayOut
-	0,  // 3: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	19, // 4: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	20, // 5: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
-	21, // 6: homelab.v1.Step.template_disk:type_name -> homelab.v1.TemplateDisk
-	4,  // 7: homelab.v1.Step.changes:type_name -> homelab.v1.Change
-	5,  // 8: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	22, // 9: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	16, // 10: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
-	4,  // 11: homelab.v1.Step.moves:type_name -> homelab.v1.Change
-	23, // 12: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
-	7,  // 13: homelab.v1.Step.safety:type_name -> homelab.v1.SafetyCheck
-	2,  // 14: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	17, // 15: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	24, // 16: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	18, // 17: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 18: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 19: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	18, // 20: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 21: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	25, // 22: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 23: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 24: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 25: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	26, // 26: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 27: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 28: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 29: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	27, // 30: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 31: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 32: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 33: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	18, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
+	19, // 2: homelab.v1.KeptDisk.ways_out:type_name -> homelab.v1.WayOut
+	16, // 3: homelab.v1.KeptDisk.claims:type_name -> homelab.v1.KeptDisk.ClaimsEntry
+	18, // 4: homelab.v1.KeptDisk.listed:type_name -> google.protobuf.Timestamp
+	0,  // 5: homelab.v1.Step.action:type_name -> homelab.v1.Action
+	20, // 6: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	21, // 7: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	22, // 8: homelab.v1.Step.template_disk:type_name -> homelab.v1.TemplateDisk
+	4,  // 9: homelab.v1.Step.changes:type_name -> homelab.v1.Change
+	5,  // 10: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
+	23, // 11: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	17, // 12: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	4,  // 13: homelab.v1.Step.moves:type_name -> homelab.v1.Change
+	24, // 14: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
+	7,  // 15: homelab.v1.Step.safety:type_name -> homelab.v1.SafetyCheck
+	2,  // 16: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 17: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	25, // 18: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 19: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 20: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 21: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 22: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 23: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	26, // 24: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 25: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 26: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 27: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	27, // 28: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 29: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 30: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 31: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	28, // 32: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 33: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 34: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 35: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -2487,7 +2533,7 @@ func file_homelab_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_plan_proto_rawDesc), len(file_homelab_v1_plan_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3432,6 +3432,116 @@ func (x *ReadWorkloadsResponse) GetFindings() *v1.PodFindings {
 	return nil
 }
 
+// ListArchivesRequest names a storage and VMs.
+type ListArchivesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The VMIDs.
+	Vmids         []int32 `protobuf:"varint,2,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListArchivesRequest) Reset() {
+	*x = ListArchivesRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListArchivesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListArchivesRequest) ProtoMessage() {}
+
+func (x *ListArchivesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListArchivesRequest.ProtoReflect.Descriptor instead.
+func (*ListArchivesRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ListArchivesRequest) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *ListArchivesRequest) GetVmids() []int32 {
+	if x != nil {
+		return x.Vmids
+	}
+	return nil
+}
+
+// ListArchivesResponse holds the finished backups of those VMs.
+type ListArchivesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The archives, newest first.
+	Archives []*v1.Archive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
+	// Why the storage could not be listed; empty if it was.
+	Failure       string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListArchivesResponse) Reset() {
+	*x = ListArchivesResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListArchivesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListArchivesResponse) ProtoMessage() {}
+
+func (x *ListArchivesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListArchivesResponse.ProtoReflect.Descriptor instead.
+func (*ListArchivesResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ListArchivesResponse) GetArchives() []*v1.Archive {
+	if x != nil {
+		return x.Archives
+	}
+	return nil
+}
+
+func (x *ListArchivesResponse) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
@@ -3677,13 +3787,19 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ReadWorkloadsResponse\x12,\n" +
 	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
 	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states\x123\n" +
-	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings*\xbe\x01\n" +
+	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings\"E\n" +
+	"\x13ListArchivesRequest\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"a\n" +
+	"\x14ListArchivesResponse\x12/\n" +
+	"\barchives\x18\x01 \x03(\v2\x13.homelab.v1.ArchiveR\barchives\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure*\xbe\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
-	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xcf\x0e\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xae\x0f\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -3692,7 +3808,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vCredentials\x12$.homelab.agent.v1.CredentialsRequest\x1a%.homelab.agent.v1.CredentialsResponse\x12Q\n" +
 	"\bMayLeave\x12!.homelab.agent.v1.MayLeaveRequest\x1a\".homelab.agent.v1.MayLeaveResponse\x12N\n" +
 	"\aInspect\x12 .homelab.agent.v1.InspectRequest\x1a!.homelab.agent.v1.InspectResponse\x12`\n" +
-	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12N\n" +
+	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12]\n" +
+	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12N\n" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
 	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12\\\n" +
 	"\vGetSnapshot\x12$.homelab.agent.v1.GetSnapshotRequest\x1a%.homelab.agent.v1.GetSnapshotResponse0\x01\x12\\\n" +
@@ -3721,7 +3838,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
@@ -3772,158 +3889,164 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*SetTrustResponse)(nil),       // 46: homelab.agent.v1.SetTrustResponse
 	(*ReadWorkloadsRequest)(nil),   // 47: homelab.agent.v1.ReadWorkloadsRequest
 	(*ReadWorkloadsResponse)(nil),  // 48: homelab.agent.v1.ReadWorkloadsResponse
-	nil,                            // 49: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 50: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                            // 51: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 52: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 53: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 54: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 55: homelab.v1.Fence
-	(*v1.Step)(nil),                // 56: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 57: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 58: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 59: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 60: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 61: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 62: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 63: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 64: homelab.v1.Snapshot
-	(*v1.Workload)(nil),            // 65: homelab.v1.Workload
-	(*v1.Outage)(nil),              // 66: homelab.v1.Outage
-	(*v1.Volume)(nil),              // 67: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 68: homelab.v1.ImageCopy
-	(*v1.Override)(nil),            // 69: homelab.v1.Override
-	(*v1.Event)(nil),               // 70: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 72: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),             // 73: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                // 74: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 75: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 76: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 77: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 78: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 79: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 80: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 81: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),         // 82: homelab.v1.PodFindings
-	(*v1.Packages)(nil),            // 83: homelab.v1.Packages
+	(*ListArchivesRequest)(nil),    // 49: homelab.agent.v1.ListArchivesRequest
+	(*ListArchivesResponse)(nil),   // 50: homelab.agent.v1.ListArchivesResponse
+	nil,                            // 51: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                            // 52: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                            // 53: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),           // 54: homelab.v1.GuestWant
+	(*v1.Observation)(nil),         // 55: homelab.v1.Observation
+	(*v1.HostInspection)(nil),      // 56: homelab.v1.HostInspection
+	(*v1.Fence)(nil),               // 57: homelab.v1.Fence
+	(*v1.Step)(nil),                // 58: homelab.v1.Step
+	(*v1.ImageSource)(nil),         // 59: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),             // 60: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),           // 61: homelab.v1.MemberRef
+	(*v1.Identity)(nil),            // 62: homelab.v1.Identity
+	(*v1.Disk)(nil),                // 63: homelab.v1.Disk
+	(*durationpb.Duration)(nil),    // 64: google.protobuf.Duration
+	(*v1.Destination)(nil),         // 65: homelab.v1.Destination
+	(*v1.Snapshot)(nil),            // 66: homelab.v1.Snapshot
+	(*v1.Workload)(nil),            // 67: homelab.v1.Workload
+	(*v1.Outage)(nil),              // 68: homelab.v1.Outage
+	(*v1.Volume)(nil),              // 69: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),           // 70: homelab.v1.ImageCopy
+	(*v1.Override)(nil),            // 71: homelab.v1.Override
+	(*v1.Event)(nil),               // 72: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),  // 73: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),           // 74: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),             // 75: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                // 76: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 77: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 78: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 79: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 80: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 81: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 82: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 83: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),         // 84: homelab.v1.PodFindings
+	(*v1.Archive)(nil),             // 85: homelab.v1.Archive
+	(*v1.Packages)(nil),            // 86: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	52, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	54, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	53, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	52, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	49, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	54, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	50, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
-	55, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	56, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	52, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	57, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	58, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	52, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	59, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	60, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	61, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	62, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	55, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	54, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	51, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	56, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	52, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	57, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	58, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	54, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	59, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	60, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	54, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	61, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	62, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	63, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	64, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,  // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10, // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	60, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	63, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	60, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	64, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	62, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	62, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	65, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	66, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	62, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	67, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	64, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	61, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	68, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	69, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	62, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	65, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	62, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	66, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	64, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	64, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	67, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	68, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	64, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	69, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	66, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	63, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	70, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	71, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
 	11, // 33: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	70, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	72, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	12, // 35: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	52, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	52, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	54, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	54, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,  // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	71, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	72, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	73, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
-	52, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	59, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	74, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	75, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	74, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	57, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	64, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	76, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	51, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	77, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	64, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	78, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	79, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	79, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	78, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	79, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	73, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	74, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	75, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	54, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	61, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	76, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	77, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	76, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	59, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	66, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	78, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	53, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	79, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	66, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	80, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	81, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	81, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	80, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	81, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
 	44, // 58: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	76, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	52, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	66, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	65, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	80, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	81, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	82, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
-	83, // 66: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	73, // 67: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,  // 68: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 69: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 70: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 71: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 72: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 73: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 74: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 75: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	20, // 76: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 77: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 78: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 79: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 80: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 81: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 82: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 83: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 84: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 85: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 86: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 87: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 88: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 89: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 90: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 91: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 92: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 93: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 94: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 95: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 96: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	21, // 97: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 98: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 99: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 100: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 101: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 102: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 103: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 104: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 105: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 106: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 107: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 108: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 109: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	89, // [89:110] is the sub-list for method output_type
-	68, // [68:89] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	78, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	54, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	68, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	67, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	82, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	83, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	84, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	85, // 66: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	86, // 67: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	75, // 68: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 69: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 70: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 71: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 72: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 73: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 74: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 75: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 76: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	49, // 77: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	20, // 78: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 79: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 80: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 81: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 82: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 83: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 84: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 85: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 86: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 87: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 88: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 89: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 90: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 91: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 92: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 93: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 94: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 95: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 96: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 97: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 98: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	50, // 99: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	21, // 100: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 101: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 102: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 103: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 104: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 105: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 106: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 107: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 108: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 109: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 110: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 111: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 112: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	91, // [91:113] is the sub-list for method output_type
+	69, // [69:91] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -3946,7 +4069,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

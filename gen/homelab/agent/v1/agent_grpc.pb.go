@@ -29,6 +29,7 @@ const (
 	AgentService_MayLeave_FullMethodName       = "/homelab.agent.v1.AgentService/MayLeave"
 	AgentService_Inspect_FullMethodName        = "/homelab.agent.v1.AgentService/Inspect"
 	AgentService_ReadWorkloads_FullMethodName  = "/homelab.agent.v1.AgentService/ReadWorkloads"
+	AgentService_ListArchives_FullMethodName   = "/homelab.agent.v1.AgentService/ListArchives"
 	AgentService_Orphans_FullMethodName        = "/homelab.agent.v1.AgentService/Orphans"
 	AgentService_ListSnapshots_FullMethodName  = "/homelab.agent.v1.AgentService/ListSnapshots"
 	AgentService_GetSnapshot_FullMethodName    = "/homelab.agent.v1.AgentService/GetSnapshot"
@@ -71,6 +72,8 @@ type AgentServiceClient interface {
 	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
 	// after earlier ones. It changes nothing.
 	ReadWorkloads(ctx context.Context, in *ReadWorkloadsRequest, opts ...grpc.CallOption) (*ReadWorkloadsResponse, error)
+	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
+	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
@@ -203,6 +206,16 @@ func (c *agentServiceClient) ReadWorkloads(ctx context.Context, in *ReadWorkload
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadWorkloadsResponse)
 	err := c.cc.Invoke(ctx, AgentService_ReadWorkloads_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListArchivesResponse)
+	err := c.cc.Invoke(ctx, AgentService_ListArchives_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -390,6 +403,8 @@ type AgentServiceServer interface {
 	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
 	// after earlier ones. It changes nothing.
 	ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error)
+	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
+	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
@@ -453,6 +468,9 @@ func (UnimplementedAgentServiceServer) Inspect(context.Context, *InspectRequest)
 }
 func (UnimplementedAgentServiceServer) ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadWorkloads not implemented")
+}
+func (UnimplementedAgentServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
 }
 func (UnimplementedAgentServiceServer) Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Orphans not implemented")
@@ -640,6 +658,24 @@ func _AgentService_ReadWorkloads_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).ReadWorkloads(ctx, req.(*ReadWorkloadsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_ListArchives_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListArchivesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).ListArchives(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_ListArchives_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).ListArchives(ctx, req.(*ListArchivesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -872,6 +908,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadWorkloads",
 			Handler:    _AgentService_ReadWorkloads_Handler,
+		},
+		{
+			MethodName: "ListArchives",
+			Handler:    _AgentService_ListArchives_Handler,
 		},
 		{
 			MethodName: "Orphans",

@@ -1283,7 +1283,15 @@ type GuestStatus struct {
 	// The first line of the reason, without the name of the symptom. Unset from older controllers.
 	Evidence *string `protobuf:"bytes,620,opt,name=evidence,proto3,oneof" json:"evidence,omitempty"`
 	// Whether a part of the guest has not answered in time, for the first time. The next check shows whether that lasts.
-	LateOnce      bool `protobuf:"varint,760,opt,name=late_once,json=lateOnce,proto3" json:"late_once,omitempty"`
+	LateOnce bool `protobuf:"varint,760,opt,name=late_once,json=lateOnce,proto3" json:"late_once,omitempty"`
+	// Its persistent volumes.
+	Volumes []*v1.VolumeStatus `protobuf:"bytes,780,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// Says what its VM would lack at the next start; unset if nothing is known to be missing.
+	CannotStart *v1.Note `protobuf:"bytes,781,opt,name=cannot_start,json=cannotStart,proto3" json:"cannot_start,omitempty"`
+	// How to get its lost volumes back from a backup; empty if it has lost none, or no backup is known.
+	ToRestore []*v1.WayOut `protobuf:"bytes,782,rep,name=to_restore,json=toRestore,proto3" json:"to_restore,omitempty"`
+	// Whether it has a VM, and no record names the image of that VM's system disk.
+	ImageUnknown  bool `protobuf:"varint,783,opt,name=image_unknown,json=imageUnknown,proto3" json:"image_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1626,6 +1634,34 @@ func (x *GuestStatus) GetLateOnce() bool {
 	return false
 }
 
+func (x *GuestStatus) GetVolumes() []*v1.VolumeStatus {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetCannotStart() *v1.Note {
+	if x != nil {
+		return x.CannotStart
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetToRestore() []*v1.WayOut {
+	if x != nil {
+		return x.ToRestore
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetImageUnknown() bool {
+	if x != nil {
+		return x.ImageUnknown
+	}
+	return false
+}
+
 // OldVm is a VM that another one replaced after its host was removed.
 type OldVm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1744,8 +1780,12 @@ type ClusterStatus struct {
 	Rehearsal *RestoreRehearsal `protobuf:"bytes,750,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	// The names of the servers that are no guests, as last seen. Empty from older controllers.
 	UnmanagedServers []string `protobuf:"bytes,751,rep,name=unmanaged_servers,json=unmanagedServers,proto3" json:"unmanaged_servers,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The persistent volumes, sorted by claim.
+	Volumes []*v1.VolumeStatus `protobuf:"bytes,780,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// When Kubernetes last listed them; unset if it never did, and from older controllers.
+	VolumesListed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=volumes_listed,json=volumesListed,proto3" json:"volumes_listed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -1977,6 +2017,20 @@ func (x *ClusterStatus) GetRehearsal() *RestoreRehearsal {
 func (x *ClusterStatus) GetUnmanagedServers() []string {
 	if x != nil {
 		return x.UnmanagedServers
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetVolumes() []*v1.VolumeStatus {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetVolumesListed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.VolumesListed
 	}
 	return nil
 }
@@ -2280,7 +2334,9 @@ type StatusRequest struct {
 	// Whether to observe now. Otherwise the response holds the latest known state.
 	Fresh bool `protobuf:"varint,1,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// Whether to check the guests from inside, and the cluster.
-	Looks         bool `protobuf:"varint,2,opt,name=looks,proto3" json:"looks,omitempty"`
+	Looks bool `protobuf:"varint,2,opt,name=looks,proto3" json:"looks,omitempty"`
+	// Whether to list the backup storages now. That can take half a minute.
+	ListArchives  bool `protobuf:"varint,780,opt,name=list_archives,json=listArchives,proto3" json:"list_archives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2325,6 +2381,13 @@ func (x *StatusRequest) GetFresh() bool {
 func (x *StatusRequest) GetLooks() bool {
 	if x != nil {
 		return x.Looks
+	}
+	return false
+}
+
+func (x *StatusRequest) GetListArchives() bool {
+	if x != nil {
+		return x.ListArchives
 	}
 	return false
 }
@@ -7663,7 +7726,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\x9e\f\n" +
+	"\x04part\"\xe3\r\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7714,11 +7777,17 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\x12\x13\n" +
 	"\x04pool\x18\xd8\x04 \x01(\tR\x04pool\x12 \n" +
 	"\bevidence\x18\xec\x04 \x01(\tH\x00R\bevidence\x88\x01\x01\x12\x1c\n" +
-	"\tlate_once\x18\xf8\x05 \x01(\bR\blateOnceB\v\n" +
+	"\tlate_once\x18\xf8\x05 \x01(\bR\blateOnce\x123\n" +
+	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x124\n" +
+	"\fcannot_start\x18\x8d\x06 \x01(\v2\x10.homelab.v1.NoteR\vcannotStart\x122\n" +
+	"\n" +
+	"to_restore\x18\x8e\x06 \x03(\v2\x12.homelab.v1.WayOutR\ttoRestore\x12$\n" +
+	"\rimage_unknown\x18\x8f\x06 \x01(\bR\fimageUnknownB\v\n" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xe4\t\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xdd\n" +
+	"\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7755,7 +7824,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x10upgrade_obstacle\x18\xad\x02 \x01(\tR\x0fupgradeObstacle\x124\n" +
 	"\tdatastore\x18\xfe\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\x12F\n" +
 	"\trehearsal\x18\xee\x05 \x01(\v2'.homelab.controller.v1.RestoreRehearsalR\trehearsal\x12,\n" +
-	"\x11unmanaged_servers\x18\xef\x05 \x03(\tR\x10unmanagedServers\"\x88\x01\n" +
+	"\x11unmanaged_servers\x18\xef\x05 \x03(\tR\x10unmanagedServers\x123\n" +
+	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x12B\n" +
+	"\x0evolumes_listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rvolumesListed\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -7776,10 +7847,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fMemberStatus\x12.\n" +
 	"\x06member\x18\x01 \x01(\v2\x16.homelab.v1.EtcdMemberR\x06member\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
-	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\"a\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xf7\f\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\x12$\n" +
+	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xf7\f\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -8374,22 +8446,23 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.LocalVolume)(nil),            // 117: homelab.v1.LocalVolume
 	(*v1.Maintenance)(nil),            // 118: homelab.v1.Maintenance
 	(*v1.Note)(nil),                   // 119: homelab.v1.Note
-	(*v1.Fact)(nil),                   // 120: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 121: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 122: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 123: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 124: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 125: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 126: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 127: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 128: homelab.v1.ImageType
-	(v1.Verification)(0),              // 129: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 130: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 131: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 132: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 133: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 134: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 135: homelab.v1.K3sLook
+	(*v1.VolumeStatus)(nil),           // 120: homelab.v1.VolumeStatus
+	(*v1.Fact)(nil),                   // 121: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 122: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 123: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 124: homelab.v1.Datastore
+	(*v1.EtcdMember)(nil),             // 125: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 126: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 127: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 128: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 129: homelab.v1.ImageType
+	(v1.Verification)(0),              // 130: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 131: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 132: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 133: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 134: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 135: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 136: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -8416,190 +8489,195 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	117, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
 	118, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
 	119, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	120, // 24: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	121, // 25: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	120, // 26: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	17,  // 27: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	16,  // 28: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	113, // 29: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	122, // 30: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	120, // 31: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	15,  // 32: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	97,  // 33: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	123, // 34: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	14,  // 35: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	119, // 36: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	119, // 37: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	116, // 38: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	124, // 39: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	107, // 40: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 41: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 42: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	113, // 43: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	26,  // 44: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	73,  // 45: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	125, // 46: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 47: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	100, // 48: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	101, // 49: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	89,  // 50: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	24,  // 51: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	19,  // 52: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	102, // 53: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	20,  // 54: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	103, // 55: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	113, // 56: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 57: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	25,  // 58: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	126, // 59: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	25,  // 60: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	127, // 61: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	113, // 62: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 63: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	128, // 64: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	129, // 65: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	113, // 66: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	113, // 67: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	109, // 68: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	27,  // 69: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	108, // 70: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	27,  // 71: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	113, // 72: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	39,  // 73: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 74: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	25,  // 75: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	130, // 76: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	119, // 77: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	47,  // 78: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	125, // 79: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	131, // 80: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	132, // 81: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	119, // 82: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	104, // 83: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	132, // 84: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	132, // 85: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	119, // 86: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	113, // 87: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	54,  // 88: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	113, // 89: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	113, // 90: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	66,  // 91: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	59,  // 92: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	133, // 93: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 94: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	113, // 95: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 96: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	113, // 97: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	59,  // 98: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	66,  // 99: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	113, // 100: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 101: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	113, // 102: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	66,  // 103: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	73,  // 104: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	73,  // 105: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	113, // 106: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	113, // 107: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	113, // 108: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	78,  // 109: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	78,  // 110: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	81,  // 111: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 112: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	113, // 113: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	81,  // 114: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	86,  // 115: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	113, // 116: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 117: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	113, // 118: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	134, // 119: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	89,  // 120: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	132, // 121: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	134, // 122: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 123: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	93,  // 124: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	119, // 125: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	117, // 126: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	105, // 127: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	113, // 128: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	113, // 129: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	23,  // 130: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	118, // 131: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	135, // 132: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 133: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 134: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 135: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 136: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	21,  // 137: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	28,  // 138: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	30,  // 139: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	32,  // 140: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	34,  // 141: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	36,  // 142: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	38,  // 143: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	41,  // 144: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	43,  // 145: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	45,  // 146: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	48,  // 147: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	50,  // 148: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	87,  // 149: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	90,  // 150: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	92,  // 151: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	95,  // 152: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	52,  // 153: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	55,  // 154: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	57,  // 155: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	60,  // 156: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	62,  // 157: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	64,  // 158: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	67,  // 159: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	69,  // 160: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	71,  // 161: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	74,  // 162: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	76,  // 163: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	79,  // 164: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	82,  // 165: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	84,  // 166: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	98,  // 167: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 168: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 169: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 170: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 171: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	22,  // 172: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	29,  // 173: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	31,  // 174: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	33,  // 175: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	35,  // 176: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	37,  // 177: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	40,  // 178: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	42,  // 179: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	44,  // 180: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	46,  // 181: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	49,  // 182: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	51,  // 183: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	88,  // 184: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	91,  // 185: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	94,  // 186: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	96,  // 187: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	53,  // 188: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	56,  // 189: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	58,  // 190: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	61,  // 191: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	63,  // 192: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	65,  // 193: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	68,  // 194: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	70,  // 195: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	72,  // 196: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	75,  // 197: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	77,  // 198: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	80,  // 199: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	83,  // 200: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	85,  // 201: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	99,  // 202: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	168, // [168:203] is the sub-list for method output_type
-	133, // [133:168] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	120, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	119, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	116, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	121, // 27: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	122, // 28: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	121, // 29: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	17,  // 30: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	16,  // 31: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	113, // 32: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	123, // 33: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	121, // 34: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	15,  // 35: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	97,  // 36: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	124, // 37: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	14,  // 38: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
+	120, // 39: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	113, // 40: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	119, // 41: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	119, // 42: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	116, // 43: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	125, // 44: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	107, // 45: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 46: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 47: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	113, // 48: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	26,  // 49: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	73,  // 50: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	126, // 51: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 52: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	100, // 53: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	101, // 54: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	89,  // 55: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	24,  // 56: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 57: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	102, // 58: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	20,  // 59: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	103, // 60: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	113, // 61: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 62: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	25,  // 63: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	127, // 64: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	25,  // 65: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	128, // 66: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	113, // 67: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 68: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	129, // 69: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	130, // 70: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	113, // 71: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	113, // 72: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	109, // 73: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	27,  // 74: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	108, // 75: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	27,  // 76: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	113, // 77: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	39,  // 78: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 79: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	25,  // 80: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	131, // 81: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	119, // 82: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	47,  // 83: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	126, // 84: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	132, // 85: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	133, // 86: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	119, // 87: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	104, // 88: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	133, // 89: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	133, // 90: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	119, // 91: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	113, // 92: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	54,  // 93: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	113, // 94: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	113, // 95: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	66,  // 96: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	59,  // 97: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	134, // 98: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 99: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	113, // 100: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 101: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	113, // 102: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	59,  // 103: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	66,  // 104: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	113, // 105: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 106: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	113, // 107: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	66,  // 108: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	73,  // 109: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	73,  // 110: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	113, // 111: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	113, // 112: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	113, // 113: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	78,  // 114: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	78,  // 115: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	81,  // 116: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 117: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	113, // 118: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	81,  // 119: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	86,  // 120: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	113, // 121: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 122: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	113, // 123: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	135, // 124: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	89,  // 125: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	133, // 126: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	135, // 127: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 128: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	93,  // 129: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	119, // 130: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	117, // 131: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	105, // 132: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	113, // 133: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	113, // 134: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	23,  // 135: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	118, // 136: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	136, // 137: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 138: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 139: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 140: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 141: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	21,  // 142: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	28,  // 143: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	30,  // 144: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	32,  // 145: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	34,  // 146: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	36,  // 147: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	38,  // 148: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	41,  // 149: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	43,  // 150: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	45,  // 151: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	48,  // 152: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	50,  // 153: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	87,  // 154: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	90,  // 155: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	92,  // 156: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	95,  // 157: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	52,  // 158: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	55,  // 159: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	57,  // 160: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	60,  // 161: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	62,  // 162: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	64,  // 163: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	67,  // 164: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	69,  // 165: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	71,  // 166: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	74,  // 167: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	76,  // 168: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	79,  // 169: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	82,  // 170: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	84,  // 171: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	98,  // 172: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 173: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 174: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 175: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 176: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	22,  // 177: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	29,  // 178: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	31,  // 179: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	33,  // 180: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	35,  // 181: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	37,  // 182: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	40,  // 183: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	42,  // 184: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	44,  // 185: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	46,  // 186: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	49,  // 187: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	51,  // 188: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	88,  // 189: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	91,  // 190: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	94,  // 191: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	96,  // 192: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	53,  // 193: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	56,  // 194: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	58,  // 195: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	61,  // 196: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	63,  // 197: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	65,  // 198: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	68,  // 199: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	70,  // 200: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	72,  // 201: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	75,  // 202: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	77,  // 203: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	80,  // 204: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	83,  // 205: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	85,  // 206: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	99,  // 207: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	173, // [173:208] is the sub-list for method output_type
+	138, // [138:173] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

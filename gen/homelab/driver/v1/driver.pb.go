@@ -3290,11 +3290,121 @@ func (*CopyTemplateResponse_Event) isCopyTemplateResponse_Part() {}
 
 func (*CopyTemplateResponse_Vm) isCopyTemplateResponse_Part() {}
 
+// ListArchivesRequest names a storage and VMs.
+type ListArchivesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The VMIDs.
+	Vmids         []int32 `protobuf:"varint,2,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListArchivesRequest) Reset() {
+	*x = ListArchivesRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListArchivesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListArchivesRequest) ProtoMessage() {}
+
+func (x *ListArchivesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListArchivesRequest.ProtoReflect.Descriptor instead.
+func (*ListArchivesRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ListArchivesRequest) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *ListArchivesRequest) GetVmids() []int32 {
+	if x != nil {
+		return x.Vmids
+	}
+	return nil
+}
+
+// ListArchivesResponse holds the finished backups of those VMs.
+type ListArchivesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The archives, newest first.
+	Archives []*v1.Archive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
+	// Why the storage could not be listed; empty if it was.
+	Failure       string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListArchivesResponse) Reset() {
+	*x = ListArchivesResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListArchivesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListArchivesResponse) ProtoMessage() {}
+
+func (x *ListArchivesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListArchivesResponse.ProtoReflect.Descriptor instead.
+func (*ListArchivesResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ListArchivesResponse) GetArchives() []*v1.Archive {
+	if x != nil {
+		return x.Archives
+	}
+	return nil
+}
+
+func (x *ListArchivesResponse) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 var File_homelab_driver_v1_driver_proto protoreflect.FileDescriptor
 
 const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\n" +
-	"\x1ehomelab/driver/v1/driver.proto\x12\x11homelab.driver.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\"&\n" +
+	"\x1ehomelab/driver/v1/driver.proto\x12\x11homelab.driver.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x17homelab/v1/backup.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\"&\n" +
 	"\x0eObserveRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xc1\x04\n" +
 	"\x0fObserveResponse\x12,\n" +
@@ -3499,7 +3609,13 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x14CopyTemplateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\xfc\x0e\n" +
+	"\x04part\"E\n" +
+	"\x13ListArchivesRequest\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"a\n" +
+	"\x14ListArchivesResponse\x12/\n" +
+	"\barchives\x18\x01 \x03(\v2\x13.homelab.v1.ArchiveR\barchives\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure2\xdd\x0f\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -3512,7 +3628,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x05Reset\x12\x1f.homelab.driver.v1.ResetRequest\x1a .homelab.driver.v1.ResetResponse0\x01\x12L\n" +
 	"\x05Adopt\x12\x1f.homelab.driver.v1.AdoptRequest\x1a .homelab.driver.v1.AdoptResponse0\x01\x12a\n" +
 	"\fCreateHolder\x12&.homelab.driver.v1.CreateHolderRequest\x1a'.homelab.driver.v1.CreateHolderResponse0\x01\x12U\n" +
-	"\bMoveDisk\x12\".homelab.driver.v1.MoveDiskRequest\x1a#.homelab.driver.v1.MoveDiskResponse0\x01\x12P\n" +
+	"\bMoveDisk\x12\".homelab.driver.v1.MoveDiskRequest\x1a#.homelab.driver.v1.MoveDiskResponse0\x01\x12_\n" +
+	"\fListArchives\x12&.homelab.driver.v1.ListArchivesRequest\x1a'.homelab.driver.v1.ListArchivesResponse\x12P\n" +
 	"\aOrphans\x12!.homelab.driver.v1.OrphansRequest\x1a\".homelab.driver.v1.OrphansResponse\x12M\n" +
 	"\x06Config\x12 .homelab.driver.v1.ConfigRequest\x1a!.homelab.driver.v1.ConfigResponse\x12g\n" +
 	"\x0eCreateTemplate\x12(.homelab.driver.v1.CreateTemplateRequest\x1a).homelab.driver.v1.CreateTemplateResponse0\x01\x12_\n" +
@@ -3536,7 +3653,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -3582,153 +3699,159 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*SetCloudInitResponse)(nil),   // 41: homelab.driver.v1.SetCloudInitResponse
 	(*CopyTemplateRequest)(nil),    // 42: homelab.driver.v1.CopyTemplateRequest
 	(*CopyTemplateResponse)(nil),   // 43: homelab.driver.v1.CopyTemplateResponse
-	nil,                            // 44: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	nil,                            // 45: homelab.driver.v1.InspectResponse.UnlistedEntry
-	(*v1.VirtualMachine)(nil),      // 46: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 47: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 48: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 49: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 50: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 51: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 52: google.protobuf.Duration
-	(*v1.Event)(nil),               // 53: homelab.v1.Event
-	(*v1.Loss)(nil),                // 54: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 55: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 56: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 57: homelab.v1.Destination
-	(*v1.TemplateDisk)(nil),        // 58: homelab.v1.TemplateDisk
-	(*v1.ThinPool)(nil),            // 59: homelab.v1.ThinPool
+	(*ListArchivesRequest)(nil),    // 44: homelab.driver.v1.ListArchivesRequest
+	(*ListArchivesResponse)(nil),   // 45: homelab.driver.v1.ListArchivesResponse
+	nil,                            // 46: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	nil,                            // 47: homelab.driver.v1.InspectResponse.UnlistedEntry
+	(*v1.VirtualMachine)(nil),      // 48: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 49: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 50: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 51: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 52: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 53: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 54: google.protobuf.Duration
+	(*v1.Event)(nil),               // 55: homelab.v1.Event
+	(*v1.Loss)(nil),                // 56: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 57: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 58: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 59: homelab.v1.Destination
+	(*v1.TemplateDisk)(nil),        // 60: homelab.v1.TemplateDisk
+	(*v1.Archive)(nil),             // 61: homelab.v1.Archive
+	(*v1.ThinPool)(nil),            // 62: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	46,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	47,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	48,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	47,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	44,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	46,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	49,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	47,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	45,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	50,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	51,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	52,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	50,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	53,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	46,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	51,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	52,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	46,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	46,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	46,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	50,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	54,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	53,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	46,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	50,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	46,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 40: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 41: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 42: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	46,  // 43: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 44: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 45: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 46: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	46,  // 47: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 48: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	50,  // 49: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	52,  // 50: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 51: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	46,  // 52: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	55,  // 53: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	47,  // 54: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	50,  // 55: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	50,  // 56: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 57: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 58: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	46,  // 59: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	53,  // 60: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
-	56,  // 61: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	50,  // 62: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	50,  // 63: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	50,  // 64: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	57,  // 65: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	52,  // 66: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 67: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	46,  // 68: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 69: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
-	53,  // 70: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
-	46,  // 71: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
-	50,  // 72: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
-	52,  // 73: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
-	53,  // 74: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
-	46,  // 75: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
-	58,  // 76: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
-	53,  // 77: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
-	46,  // 78: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	59,  // 79: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
-	0,   // 80: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,   // 81: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,   // 82: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,   // 83: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,   // 84: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10,  // 85: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12,  // 86: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14,  // 87: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16,  // 88: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	18,  // 89: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	20,  // 90: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	22,  // 91: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	24,  // 92: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	26,  // 93: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	28,  // 94: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	30,  // 95: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	32,  // 96: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	34,  // 97: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	36,  // 98: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	38,  // 99: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
-	40,  // 100: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
-	42,  // 101: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
-	1,   // 102: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,   // 103: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,   // 104: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,   // 105: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,   // 106: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11,  // 107: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13,  // 108: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15,  // 109: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17,  // 110: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	19,  // 111: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	21,  // 112: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	23,  // 113: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	25,  // 114: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	27,  // 115: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	29,  // 116: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	31,  // 117: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	33,  // 118: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	35,  // 119: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	37,  // 120: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	39,  // 121: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
-	41,  // 122: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
-	43,  // 123: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
-	102, // [102:124] is the sub-list for method output_type
-	80,  // [80:102] is the sub-list for method input_type
-	80,  // [80:80] is the sub-list for extension type_name
-	80,  // [80:80] is the sub-list for extension extendee
-	0,   // [0:80] is the sub-list for field type_name
+	48,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	49,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	50,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	49,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	46,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	48,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	51,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	49,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	47,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	52,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	53,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	54,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	52,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	55,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	48,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	53,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	54,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	48,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	48,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	48,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	52,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	56,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	55,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	48,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	52,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	48,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 40: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 41: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 42: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	48,  // 43: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 44: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 45: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 46: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	48,  // 47: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 48: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	52,  // 49: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	54,  // 50: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 51: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	48,  // 52: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	57,  // 53: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	49,  // 54: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	52,  // 55: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 56: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 57: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 58: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	48,  // 59: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	55,  // 60: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	58,  // 61: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	52,  // 62: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	52,  // 63: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	52,  // 64: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	59,  // 65: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	54,  // 66: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 67: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	48,  // 68: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 69: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
+	55,  // 70: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
+	48,  // 71: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
+	52,  // 72: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
+	54,  // 73: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
+	55,  // 74: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
+	48,  // 75: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
+	60,  // 76: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
+	55,  // 77: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
+	48,  // 78: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	61,  // 79: homelab.driver.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	62,  // 80: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,   // 81: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,   // 82: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,   // 83: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,   // 84: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,   // 85: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10,  // 86: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12,  // 87: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14,  // 88: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16,  // 89: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	18,  // 90: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	20,  // 91: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	22,  // 92: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	44,  // 93: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
+	24,  // 94: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	26,  // 95: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	28,  // 96: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	30,  // 97: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	32,  // 98: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	34,  // 99: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	36,  // 100: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	38,  // 101: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	40,  // 102: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	42,  // 103: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
+	1,   // 104: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,   // 105: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,   // 106: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,   // 107: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,   // 108: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11,  // 109: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13,  // 110: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15,  // 111: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17,  // 112: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	19,  // 113: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	21,  // 114: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	23,  // 115: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	45,  // 116: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
+	25,  // 117: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	27,  // 118: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	29,  // 119: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	31,  // 120: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	33,  // 121: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	35,  // 122: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	37,  // 123: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	39,  // 124: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	41,  // 125: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	43,  // 126: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
+	104, // [104:127] is the sub-list for method output_type
+	81,  // [81:104] is the sub-list for method input_type
+	81,  // [81:81] is the sub-list for extension type_name
+	81,  // [81:81] is the sub-list for extension extendee
+	0,   // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -3798,7 +3921,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	DriverService_Adopt_FullMethodName          = "/homelab.driver.v1.DriverService/Adopt"
 	DriverService_CreateHolder_FullMethodName   = "/homelab.driver.v1.DriverService/CreateHolder"
 	DriverService_MoveDisk_FullMethodName       = "/homelab.driver.v1.DriverService/MoveDisk"
+	DriverService_ListArchives_FullMethodName   = "/homelab.driver.v1.DriverService/ListArchives"
 	DriverService_Orphans_FullMethodName        = "/homelab.driver.v1.DriverService/Orphans"
 	DriverService_Config_FullMethodName         = "/homelab.driver.v1.DriverService/Config"
 	DriverService_CreateTemplate_FullMethodName = "/homelab.driver.v1.DriverService/CreateTemplate"
@@ -80,6 +81,8 @@ type DriverServiceClient interface {
 	// MoveDisk moves a disk from one stopped VM of ours to the same slot of another. It succeeds when the disk is there
 	// already.
 	MoveDisk(ctx context.Context, in *MoveDiskRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MoveDiskResponse], error)
+	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
+	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// Orphans lists volumes that are in no configuration. It can start processes.
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// Config returns the content of a VM's configuration file.
@@ -313,6 +316,16 @@ func (c *driverServiceClient) MoveDisk(ctx context.Context, in *MoveDiskRequest,
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_MoveDiskClient = grpc.ServerStreamingClient[MoveDiskResponse]
 
+func (c *driverServiceClient) ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListArchivesResponse)
+	err := c.cc.Invoke(ctx, DriverService_ListArchives_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverServiceClient) Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OrphansResponse)
@@ -493,6 +506,8 @@ type DriverServiceServer interface {
 	// MoveDisk moves a disk from one stopped VM of ours to the same slot of another. It succeeds when the disk is there
 	// already.
 	MoveDisk(*MoveDiskRequest, grpc.ServerStreamingServer[MoveDiskResponse]) error
+	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
+	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// Orphans lists volumes that are in no configuration. It can start processes.
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// Config returns the content of a VM's configuration file.
@@ -560,6 +575,9 @@ func (UnimplementedDriverServiceServer) CreateHolder(*CreateHolderRequest, grpc.
 }
 func (UnimplementedDriverServiceServer) MoveDisk(*MoveDiskRequest, grpc.ServerStreamingServer[MoveDiskResponse]) error {
 	return status.Error(codes.Unimplemented, "method MoveDisk not implemented")
+}
+func (UnimplementedDriverServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
 }
 func (UnimplementedDriverServiceServer) Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Orphans not implemented")
@@ -765,6 +783,24 @@ func _DriverService_MoveDisk_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_MoveDiskServer = grpc.ServerStreamingServer[MoveDiskResponse]
 
+func _DriverService_ListArchives_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListArchivesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServiceServer).ListArchives(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DriverService_ListArchives_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServiceServer).ListArchives(ctx, req.(*ListArchivesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _DriverService_Orphans_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OrphansRequest)
 	if err := dec(in); err != nil {
@@ -928,6 +964,10 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Exec",
 			Handler:    _DriverService_Exec_Handler,
+		},
+		{
+			MethodName: "ListArchives",
+			Handler:    _DriverService_ListArchives_Handler,
 		},
 		{
 			MethodName: "Orphans",
