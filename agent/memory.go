@@ -21,13 +21,23 @@ func ReduceMemory() {
 		return
 	}
 	debug.SetGCPercent(50)
-	unmapProgram()
+	unmapTimer = time.AfterFunc(0, unmapProgram)
 	go func() {
 		for range time.Tick(returnEvery) {
 			debug.FreeOSMemory()
 			unmapProgram()
 		}
 	}()
+}
+
+// unmapTimer is nil unless ReduceMemory is in effect.
+var unmapTimer *time.Timer
+
+// unmapWhenIdle releases the pages that an observation has touched, unless another observation follows at once.
+func unmapWhenIdle() {
+	if unmapTimer != nil {
+		unmapTimer.Reset(300 * time.Millisecond)
+	}
 }
 
 // unmapProgram releases the pages of the executable that were touched so far. Every package runs

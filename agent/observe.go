@@ -20,6 +20,7 @@ import (
 // Observe returns the host's state, from files and recent answers. A fact that cannot be read is
 // reported as unknown, not as an error.
 func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
+	defer unmapWhenIdle()
 	s.images.Store.SetRate(req.GetImagesRate())
 
 	// List the steps first. A step that ends during the observation is then still listed as
