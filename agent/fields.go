@@ -59,6 +59,8 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Volume.volid":           line,
 	"homelab.v1.Loss.snapshots":         line,
 	"homelab.v1.Snapshot.volumes":       line,
+	"homelab.v1.KeptDisk.claims":        line,
+	"homelab.v1.KeptDisk.held":          line,
 	"homelab.v1.Loss.claims":            line,
 	"homelab.v1.K3sWant.applied_keys":   line,
 	"homelab.v1.K3sWant.applied_labels": line,

@@ -237,6 +237,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.ResolveChannel(t.Context(), m.(*agentv1.ResolveChannelRequest))
 			return err
 		},
+		"ListArchives": func(m proto.Message) error {
+			_, err := w.svc.ListArchives(t.Context(), m.(*agentv1.ListArchivesRequest))
+			return err
+		},
 		"ProbeAddresses": func(m proto.Message) error {
 			_, err := w.svc.ProbeAddresses(t.Context(), m.(*agentv1.ProbeAddressesRequest))
 			return err

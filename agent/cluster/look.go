@@ -219,7 +219,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	}
 	lookAtFolders(ctx, sh, req, seen, limit)
 	if f := p.VolumeFolders; f != nil {
-		seen.VolumeFolders = &homelabv1.VolumeFolders{WithFiles: f.WithFiles, Empty: f.Empty, Missing: f.Missing}
+		seen.VolumeFolders = foldersMessage(f)
 	}
 	if p.CloudInit.Value.Failed() && fact.IsNo(seen.GetCloudInit()) {
 		if res, err := sh.Run(ctx, guest.CloudInitLog, nil); err == nil {
@@ -423,26 +423,6 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
 			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.LabelsByHand, Annotations: n.Annotations, SettingsYaml: n.Settings,
 		})
-	}
-	return v
-}
-
-// withVolumes adds the local volumes. Older controllers read only the claims of each Node.
-func withVolumes(v *homelabv1.NodesView, volumes k3s.Reading[k3s.Volumes]) *homelabv1.NodesView {
-	v.VolumesKnown = fact.Unknown(volumes.Reason)
-	if volumes.Known {
-		v.VolumesKnown = fact.Yes("")
-		v.ListsLocalVolumes = true
-	}
-
-	v.Claims = volumes.Value.Claims
-	for _, local := range volumes.Value.Local {
-		v.LocalVolumes = append(v.LocalVolumes, &homelabv1.LocalVolume{Node: local.Node, Claim: local.Claim, Path: local.Path, Name: local.Name})
-		for _, n := range v.GetNodes() {
-			if local.Node == "" || local.Node == n.GetName() {
-				n.LocalClaims = append(n.LocalClaims, local.Claim)
-			}
-		}
 	}
 	return v
 }

@@ -66,6 +66,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 
 	o.Mappings = h.mappings(o.NodeName)
 	o.Pools, o.PoolsKnown = h.resourcePools()
+	o.BackupJobs = h.backupJobs()
 	o.Bridges, o.BridgesKnown = h.bridges()
 	o.DnsServers = h.dnsServers(o.Bridges)
 	o.Storages, o.StoragesKnown = h.storages(o, stat, now)

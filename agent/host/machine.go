@@ -212,3 +212,13 @@ func (h *Host) resourcePools() ([]string, *homelabv1.Fact) {
 	names, _ := parse.Pools(text)
 	return names, fact.Yes("")
 }
+
+// backupJobs returns the jobs of the PVE cluster that list their VMs. Both files are optional.
+func (h *Host) backupJobs() (jobs []*homelabv1.BackupJob) {
+	config, _ := h.text("etc/pve/jobs.cfg")
+	cron, _ := h.text("etc/pve/vzdump.cron")
+	for _, job := range parse.BackupJobs(config, cron) {
+		jobs = append(jobs, &homelabv1.BackupJob{Id: job.ID, Vmids: job.VMIDs})
+	}
+	return jobs
+}

@@ -50,7 +50,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		folder := folders[i]
 		one := &homelabv1.Storage{
 			Name: s.Name, Type: s.Type, Content: slices.Sorted(slices.Values(s.Content)), Shared: s.Shared, Path: s.Path, Provisioning: space.Provisioning(s.Thin),
-			VolumeChain: s.VolumeChain, Assignment: assignment(s, o.GetNodeName()), Servers: s.Servers,
+			VolumeChain: s.VolumeChain, Assignment: assignment(s, o.GetNodeName()), Servers: s.Servers, Disabled: s.Disabled,
 		}
 		for content := range s.Folders {
 			if one.Folders == nil {

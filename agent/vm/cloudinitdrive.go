@@ -20,14 +20,16 @@ func (s *site) setCloudInit(ctx context.Context, id *homelabv1.Identity, eject b
 	return err
 }
 
-// refillCloudInit fills the drive that a move has emptied. A failure is only a warning, because the guest works without it.
+// refillCloudInit fills the drive that a move has emptied. If the VM is stopped, the drive also follows the system disk to
+// its storage. A failure is only a warning, because the guest works without it.
 func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
 	id := want.GetIdentity()
 	if id.GetGeneration() == 0 { // we did not create the VM
 		return
 	}
 	config, err := s.driver.Config(ctx, id)
-	if err != nil || parse.VM(config).EjectedCloudInit() == "" {
+	parsed := parse.VM(config)
+	if err != nil || (parsed.EjectedCloudInit() == "" && !parsed.HasCloudInitElsewhere()) {
 		return
 	}
 
@@ -35,11 +37,14 @@ func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e
 	if err == nil {
 		err = s.restoreSnippets(ctx, vm, want, e) // Proxmox generates the drive from them
 	}
+	if err == nil && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
+		err = s.setCloudInit(ctx, id, true, e)
+	}
 	if err == nil {
 		err = s.setCloudInit(ctx, id, false, e)
 	}
 	if err != nil {
-		e.Warnf("the cloud-init drive is still empty: %v\n%v", err, remediation.Restart.To("to try again", id.GetGuest()))
+		e.Warnf("the cloud-init drive was not created on the system disk's storage: %v\n%v", err, remediation.Restart.To("to try again", id.GetGuest()))
 	}
 }
 

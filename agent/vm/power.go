@@ -90,6 +90,11 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := s.restoreSnippets(ctx, vm, req.GetWant(), e); err != nil {
 		return nil, err
 	}
+	if req.GetStep().GetHoldsK3S() {
+		if err := s.holdRestoredK3s(ctx, vm, req.GetWant(), e); err != nil {
+			return nil, err
+		}
+	}
 
 	vm, err = step.ChangeVM(ctx, s.driver.Start, &driverv1.StartRequest{Identity: id, Deadline: step.Remaining(ctx)}, e)
 	if err != nil {

@@ -196,6 +196,16 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 	return meta.write([]byte(text), e)
 }
 
+// holdRestoredK3s keeps the k3s server of a restored VM from starting at the next boot. It skips a VM without our meta-data,
+// in which other user-data would make cloud-init run again.
+func (s *site) holdRestoredK3s(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	snip, err := s.snippetInUse(ctx, s.observe(), want)
+	if snip == nil || !slices.Contains(vm.GetSnippets(), snip.meta().volume) {
+		return err
+	}
+	return disableK3sAtBoot(*snip, fmt.Sprint(vm.GetLastStop().GetEnded().GetSeconds()), e)
+}
+
 // disableK3sAtBoot changes the user-data so that the k3s server does not start at the next boot.
 func disableK3sAtBoot(snip snippet, id string, e step.Emit) error {
 	old, err := os.ReadFile(snip.local)

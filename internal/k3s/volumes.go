@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
+	"time"
 )
 
 // NodesAndVolumes is the kubectl call that lists Nodes and persistent volumes together, for
@@ -17,8 +19,9 @@ const NodesAndVolumes = "k3s kubectl get nodes,persistentvolumes -o json --show-
 type object struct {
 	Kind     string `json:"kind"`
 	Metadata struct {
-		Name   string            `json:"name"`
-		Labels map[string]string `json:"labels"`
+		Name    string            `json:"name"`
+		Labels  map[string]string `json:"labels"`
+		Created time.Time         `json:"creationTimestamp"`
 	} `json:"metadata"`
 	Spec struct {
 		Claim struct {
@@ -63,21 +66,24 @@ func (r requirement) excludes(value string) bool {
 // A LocalVolume is a bound volume whose data is lost with the disks of one machine.
 type LocalVolume struct {
 	// Node may be gone. It is empty for a hostPath that names no Node, and so can be on any.
-	Node  string
-	Claim string // namespace/name
-	Path  string // empty for a volume of a CSI driver
-	Name  string // of the PersistentVolume
+	Node    string
+	Claim   string // namespace/name
+	Path    string // empty for a volume of a CSI driver
+	Name    string // of the PersistentVolume
+	Created time.Time
 }
 
 // VolumeKeys is the prefix of the PersistentVolumes' keys in etcd. Their names follow it.
 const VolumeKeys = "/registry/persistentvolumes/"
 
-// Volumes are the bound volumes of a cluster.
+// Volumes are the persistent volumes of a cluster.
 type Volumes struct {
 	// Local is sorted by claim. k3s's local-path provisioner creates such volumes, and so do others that keep data on the
 	// Node (OpenEBS, TopoLVM).
 	Local []LocalVolume
-	// Claims has the claims of all volumes, by the volume's name.
+	// Unbound has the volumes that are released, or have no claim yet. Those that are not local have no Node and no Path.
+	Unbound []LocalVolume
+	// Claims has the claims of all bound volumes, by the volume's name.
 	Claims map[string]string
 }
 
@@ -90,13 +96,21 @@ func ParseVolumes(data []byte) (Volumes, error) {
 
 	all := Volumes{Claims: map[string]string{}}
 	for _, v := range items {
-		if v.claim() == "" {
-			continue
-		}
-		all.Claims[v.Metadata.Name] = v.claim()
+		var local []LocalVolume
 		folder := cmp.Or(v.Spec.Local, v.Spec.HostPath, &nodeFolder{})
 		for _, node := range v.machines(items) {
-			all.Local = append(all.Local, LocalVolume{Node: node, Claim: v.claim(), Path: folder.Path, Name: v.Metadata.Name})
+			local = append(local, LocalVolume{Node: node, Claim: v.claim(), Path: folder.Path, Name: v.Metadata.Name, Created: v.Metadata.Created})
+		}
+
+		switch {
+		case v.Kind != "PersistentVolume":
+		case v.Status.Phase == "Bound":
+			all.Claims[v.Metadata.Name] = v.claim()
+			all.Local = append(all.Local, local...)
+		case len(local) > 0:
+			all.Unbound = append(all.Unbound, local...)
+		default:
+			all.Unbound = append(all.Unbound, LocalVolume{Claim: v.claim(), Name: v.Metadata.Name})
 		}
 	}
 
@@ -118,13 +132,8 @@ func parseObjectList(data []byte) ([]object, error) {
 	return *list.Items, nil
 }
 
-// claim returns the claim that a volume is bound to, or "". The volume of a deleted claim is Released.
-func (v object) claim() string {
-	if v.Kind != "PersistentVolume" || v.Status.Phase != "Bound" {
-		return ""
-	}
-	return v.Spec.Claim.Namespace + "/" + v.Spec.Claim.Name
-}
+// claim returns the claim that a volume is or was bound to, or "".
+func (v object) claim() string { return path.Join(v.Spec.Claim.Namespace, v.Spec.Claim.Name) }
 
 // machines returns the names of the Nodes whose disks may hold the volume's data. It returns none for storage outside
 // the Nodes.

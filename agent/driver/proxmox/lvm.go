@@ -34,12 +34,18 @@ type recentLVM struct {
 	running chan struct{} // closed when lvs has ended; nil if none runs
 }
 
-// observeStorages adds the thin pools and the leftovers. Bad news from before a change is read again at once, because a
+// observeStorages adds the missing drives, the thin pools and the leftovers. Bad news from before a change is read again at once, because a
 // person may have just removed the cause.
 func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, configs map[int32]*parse.Config, guests []parse.ClusterGuest) {
 	storages, err := d.host.Storages(node)
 	if err != nil {
 		return
+	}
+
+	for _, vm := range s.GetVms() {
+		for _, drive := range vm.GetDrives() {
+			drive.Missing = vm.GetMark() != "" && len(vm.GetTasks()) == 0 && d.host.IsMissing(drive.GetVolid(), storages)
+		}
 	}
 
 	leftovers := d.host.Leftovers(storages, configs, guests)

@@ -76,6 +76,7 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_Inspect_FullMethodName:       controllerReads,
 	agentv1.AgentService_ReadWorkloads_FullMethodName: controllerReads,
 	agentv1.AgentService_MayLeave_FullMethodName:      controllerReads,
+	agentv1.AgentService_ListArchives_FullMethodName:  controllerReads,
 	agentv1.AgentService_Orphans_FullMethodName:       controllerReads,
 	agentv1.AgentService_ListSnapshots_FullMethodName: controllerReads,
 	agentv1.AgentService_Prepare_FullMethodName:       controllerReads,

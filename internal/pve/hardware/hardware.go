@@ -28,8 +28,9 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 		Name: next.Name(), Cpus: next.CPUs(), MemoryBytes: next.MemoryBytes(), Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
 		Machine: keys["machine"], Hookscript: keys["hookscript"], Tags: next.Tags(), Onboot: next.OnBoot(),
 		Pci: devices(keys, "hostpci"), Usb: devices(keys, "usb"), Startup: startup(keys["startup"]),
-		Options: map[string]string{},
+		Options: map[string]string{}, AgentOptions: parse.Options(keys["agent"], "enabled"),
 	}
+	delete(hw.AgentOptions, "enabled")
 	if keys["bios"] == "ovmf" {
 		hw.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
 	}

@@ -1,6 +1,11 @@
 package parse
 
-import "strings"
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/internal/pve/diskslot"
+)
 
 // OwnCloudInitSlot reports whether some release of homelab puts a cloud-init drive into the slot.
 func OwnCloudInitSlot(slot string) bool { return strings.HasPrefix(slot, "scsi") || slot == "ide2" }
@@ -17,4 +22,12 @@ func (c *Config) EjectedCloudInit() (slot string) {
 		}
 	}
 	return slot
+}
+
+// HasCloudInitElsewhere reports whether our cloud-init drive is on another storage than the system disk.
+func (c *Config) HasCloudInitElsewhere() bool {
+	system, _ := c.Drive(diskslot.System)
+	return system.Volume() && slices.ContainsFunc(c.Main.Drives(), func(d Drive) bool {
+		return d.CloudInit() && OwnCloudInitSlot(d.Slot) && Storage(d.Volid) != Storage(system.Volid)
+	})
 }

@@ -93,21 +93,27 @@ func EndedTasks(text []byte) []EndedTask {
 
 // stopping and starting list the task types that stop a VM, and that start or create one.
 var (
-	stopping = []string{"qmstop", "qmshutdown", "qmsuspend", "qmdestroy"}
-	starting = []string{"qmstart", "qmresume", "qmreboot", "qmcreate", "qmrestore"}
+	stopping = []string{"qmstop", "qmshutdown", "qmsuspend"}
+	starting = []string{"qmstart", "qmresume", "qmreboot", "qmcreate"}
 )
 
-// LastStops returns the latest task that stopped each VMID. It omits a VM that a later task
+// RestoreTask is the type of the task that restores a VM from a backup. It leaves the VM stopped.
+const RestoreTask = "qmrestore"
+
+// LastStops returns the latest task that stopped or restored each VMID. It omits a VM that a later task
 // successfully started or created: if that VM is stopped now, no task stopped it. The lists must be
 // in chronological order.
 func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 	last := map[int32]EndedTask{}
 	for _, t := range slices.Concat(lists...) {
+		succeeded := t.Status == "OK" || strings.HasPrefix(t.Status, "WARNINGS")
 		for _, id := range t.VMIDs() {
 			switch {
-			case slices.Contains(stopping, t.Type):
+			case t.Type == RestoreTask && succeeded, t.Type == "qmdestroy":
 				last[id] = t
-			case slices.Contains(starting, t.Type) && (t.Status == "OK" || strings.HasPrefix(t.Status, "WARNINGS")):
+			case slices.Contains(stopping, t.Type) && last[id].Type != RestoreTask:
+				last[id] = t
+			case slices.Contains(starting, t.Type) && succeeded:
 				delete(last, id)
 			}
 		}

@@ -305,7 +305,7 @@ var reading = map[string]bool{
 	"qm config": true, "qm pending": true, "qm status": true, "qm list": true, "qm listsnapshot": true,
 	"qm showcmd": true, "qm help": true, "qm cloudinit dump": true, "qm cloudinit pending": true,
 	"qm agent": true, "qm guest": true, "qm wait": true,
-	"pvesm status": true, "pvesm list": true, "pvesm path": true, "pvesm help": true,
+	"pvesm status": true, "pvesm list": true, "pvesm path": true, "pvesm help": true, "pvesm extractconfig": true,
 	"pvesh get": true, "pvesh ls": true, "pvesh usage": true, "pvesh help": true,
 }
 

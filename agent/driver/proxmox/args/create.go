@@ -97,7 +97,7 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	argv = append(argv,
 		"--boot", "order="+slot,
 		"--serial0", "socket",
-		"--agent", "enabled=1",
+		"--agent", guestAgent(hw),
 	)
 	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
 		argv = append(argv, "--bios", "ovmf", "--efidisk0", storage+":1,efitype=4m,pre-enrolled-keys=0")
@@ -150,6 +150,14 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 		argv = append(argv, "--onboot", "1")
 	}
 	return withOptions(argv, hw.GetOptions())
+}
+
+func guestAgent(hw *homelabv1.Hardware) string {
+	p := newProperties("enabled=1")
+	for _, name := range slices.Sorted(maps.Keys(hw.GetAgentOptions())) {
+		p.put(name, hw.GetAgentOptions()[name])
+	}
+	return p.String()
 }
 
 // drive returns the properties that follow the volume of a new disk.

@@ -48,3 +48,13 @@ func (c Call) EmptyDisks() (slots []string) {
 	}
 	return slots
 }
+
+// ListBackups lists the backups on a storage.
+func ListBackups(node, storage string) Call {
+	return Call{Program: "pvesh", Args: []string{"get", "/nodes/" + node + "/storage/" + storage + "/content", "--content", "backup", "--output-format", "json"}}
+}
+
+// ExtractConfig prints the configuration in a backup.
+func ExtractConfig(volid string) Call {
+	return Call{Program: "pvesm", Args: []string{"extractconfig", volid}}
+}

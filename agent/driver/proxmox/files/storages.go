@@ -3,11 +3,13 @@ package files
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -151,4 +153,23 @@ func imageSize(path string) (int64, error) {
 		return 0, err
 	}
 	return info.Size(), nil
+}
+
+// IsMissing reports whether a drive's device, or its file on a directory storage, is proven not to exist.
+func (h *Host) IsMissing(volid string, storages []parse.StorageConfig) bool {
+	i := slices.IndexFunc(storages, func(s parse.StorageConfig) bool { return s.Type == "dir" && strings.HasPrefix(volid, s.Name+":") })
+	var file string
+	switch {
+	case strings.HasPrefix(volid, "/dev/"):
+		file = volid
+	case i < 0 || h.Hangs(storages[i]):
+		return false
+	case parse.ISO(volid):
+		file = filepath.Join(storages[i].Folder("iso"), parse.VolumeName(volid))
+	default:
+		file = filepath.Join(storages[i].Folder("images"), fmt.Sprint(parse.Owner(volid)), parse.VolumeName(volid))
+	}
+
+	_, err := os.Stat(h.Path(file))
+	return errors.Is(err, os.ErrNotExist)
 }

@@ -1,0 +1,18 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/agent/driver"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+)
+
+// ListArchives lists the backups of VMs on one of the host's storages.
+func (s *Service) ListArchives(ctx context.Context, req *agentv1.ListArchivesRequest) (*agentv1.ListArchivesResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+	resp, err := driver.ListArchives(ctx, s.driver, &driverv1.ListArchivesRequest{Storage: req.GetStorage(), Vmids: req.GetVmids()})
+	return &agentv1.ListArchivesResponse{Archives: resp.GetArchives(), Failure: resp.GetFailure()}, err
+}

@@ -1,0 +1,73 @@
+package parse
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// ListedBackup is a backup in the content of a storage.
+type ListedBackup struct {
+	Volid        string `json:"volid"`
+	VMID         int32  `json:"vmid"`
+	Subtype      string `json:"subtype"`
+	Began        int64  `json:"ctime"`
+	Size         int64  `json:"size"`
+	Protected    int    `json:"protected"`
+	Verification struct {
+		State string `json:"state"`
+	} `json:"verification"`
+}
+
+// VMBackups parses the content of a storage, and returns the usable backups of VMs, newest first.
+func VMBackups(output string) ([]ListedBackup, error) {
+	const unfinishedSize = 1 // on a Proxmox Backup Server
+
+	var all []ListedBackup
+	if err := json.Unmarshal([]byte(output), &all); err != nil {
+		return nil, fmt.Errorf("the list of backups is not valid: %w", err)
+	}
+
+	slices.SortStableFunc(all, func(a, b ListedBackup) int { return cmp.Compare(b.Began, a.Began) })
+	return slices.DeleteFunc(all, func(b ListedBackup) bool {
+		return b.Subtype != "qemu" || b.Size <= unfinishedSize || b.Verification.State == "failed"
+	}), nil
+}
+
+// A description cannot imitate this line, because Proxmox encodes its colons.
+var savedDisk = regexp.MustCompile(`(?m)^#qmdump#map:([^:\s]+):[^:\s]+:([^:\s]*):`)
+
+// SavedDisks returns the storage of each disk in a backup, by slot. config is the output of pvesm extractconfig.
+func SavedDisks(config string) map[string]string {
+	disks := map[string]string{}
+	for _, m := range savedDisk.FindAllStringSubmatch(config, -1) {
+		disks[m[1]] = m[2]
+	}
+	return disks
+}
+
+// BackupJob is a backup job that lists its VMs.
+type BackupJob struct {
+	ID    string
+	VMIDs []int32
+}
+
+var (
+	listingJob     = regexp.MustCompile(`(?m)^vzdump:\s*(\S+).*\n(?:[ \t].*\n)*?[ \t]+vmid[ \t]+(.*)`)
+	listingCronJob = regexp.MustCompile(`(?m)^\d.*\sroot\s+#?vzdump()((?: +\d+)+)`)
+	digits         = regexp.MustCompile(`\d+`)
+)
+
+// BackupJobs parses jobs.cfg and vzdump.cron.
+func BackupJobs(config, cron string) (jobs []BackupJob) {
+	for _, m := range append(listingJob.FindAllStringSubmatch(config, -1), listingCronJob.FindAllStringSubmatch(cron, -1)...) {
+		job := BackupJob{ID: cmp.Or(m[1], "vzdump.cron")}
+		for _, id := range digits.FindAllString(m[2], -1) {
+			job.VMIDs = append(job.VMIDs, number(id, 0))
+		}
+		jobs = append(jobs, job)
+	}
+	return jobs
+}
