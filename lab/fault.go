@@ -41,7 +41,7 @@ var faults = map[string]fault{
 	"guest-hang":       {"GUEST", "guest agent, SSH and k3s mute, QMP says running (off: it goes on)", (*Lab).faultGuestHang},
 	"kvm-hang":         {"GUEST", "the kvm process hangs, its monitor too (off: it goes on)", (*Lab).faultKVMHang},
 	"guest-crash":      {"GUEST", "kill -9 the kvm process", (*Lab).faultGuestCrash},
-	"vzdump":           {"GUEST", "back its VM up into DIR/vzdump, as an administrator would; snippets are in no backup", (*Lab).faultVzdump},
+	"vzdump":           {"GUEST", "back its VM up to the storage local and into DIR/vzdump, as an administrator would; snippets are in no backup", (*Lab).faultVzdump},
 	"qmrestore":        {"GUEST", "stop the VM with the VMID of that backup, and restore the backup over it; it stays stopped", (*Lab).faultQMRestore},
 	"ssh-refuse":       {"GUEST", "its SSH port refuses, all else goes on (off: it listens again)", (*Lab).faultSSHRefuse},
 	"ssh-filter":       {"GUEST", "connecting to its SSH port times out (off: it answers again)", (*Lab).faultSSHFilter},

@@ -31,6 +31,8 @@ func (l *Lab) faultVzdump(target string, values []string) error {
 	if err := os.RemoveAll(l.backupsOf(target)); err != nil {
 		return err
 	}
+	// The product sees this copy. The one below survives the loss of the host, and needs no storage.
+	l.runAs(context.Background(), "admin", host, "vzdump", []string{strconv.Itoa(vmid)}, nil, io.Discard, io.Discard)
 	return h.Dump(strconv.Itoa(vmid), filepath.Join(l.backupsOf(target), host, strconv.Itoa(vmid)))
 }
 

@@ -206,9 +206,7 @@ func stat(_ context.Context, c *Call) int {
 				return kind
 			case 'd', 'i': // the lab has no devices and inodes
 				return "1"
-			case 'W': // unknown, because a copy of a disk would not keep it
-				return "0"
-			case 'Y', 'Z':
+			case 'W', 'Y', 'Z':
 				return strconv.FormatInt(fi.ModTime().Unix(), 10)
 			case 'y':
 				return fi.ModTime().UTC().Format("2006-01-02 15:04:05.000000000 -0700")
