@@ -69,6 +69,9 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 	}
 
 	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+	if err == nil && req.GetListArchives() && s.Watcher.RefreshArchives(ctx) {
+		resp, err = s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+	}
 	if err != nil || rpc.SpecOf(ctx) == "" {
 		return resp, err
 	}

@@ -35,6 +35,8 @@ type Fleet struct {
 	specs specs.Registry
 	// external has the existing cluster of each Spec as it was last seen: a *homelabv1.K3SLook by store.SpecID.
 	external sync.Map
+	// volumes has the trackedVolumes of each Spec, by store.SpecID.
+	volumes sync.Map
 
 	mu     sync.Mutex
 	busy   map[string]bool       // the guests that a run of this controller works on

@@ -29,6 +29,8 @@ type Stored struct {
 	Images    map[string]records.Image
 	Cluster   *homelabv1.ClusterRecord // nil if there is no cluster
 	unmanaged []records.UnmanagedNode
+	volumes   records.Volumes
+	archives  map[string]records.ArchiveList
 	Paused    string                        // why all changes are paused; empty when they are not
 	Drained   map[string]records.Drain      // by host
 	Removed   map[string]bool               // the hosts that a person removed for good
@@ -89,6 +91,12 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 	if s.unmanaged, err = f.Store.Cluster.UnmanagedNodes(ctx, s.SpecID()); err != nil {
+		return Stored{}, err
+	}
+	if s.volumes, err = f.loadVolumes(ctx, s.SpecID()); err != nil {
+		return Stored{}, err
+	}
+	if s.archives, err = f.Store.Volumes.Archives(ctx); err != nil {
 		return Stored{}, err
 	}
 
@@ -259,7 +267,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
 		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
-		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
+		Volumes: w.volumes, Archives: w.archives, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.own().HostInMaintenance(),

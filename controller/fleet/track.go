@@ -130,7 +130,7 @@ func sameSignals(a, b assess.History) bool {
 }
 
 // TrackGuests adds the observations in w to the guests' histories. With keep, it stores the histories, and updates
-// the guests' records and event logs, and the record of unmanaged nodes.
+// the guests' records and event logs, and the records of unmanaged nodes and of volumes.
 // Without keep, it changes only w, which suits a Spec that is not applied.
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
@@ -158,6 +158,8 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	}
 
 	st := f.Assess(sp, *w)
+	w.volumes = st.Volumes()
+	f.saveVolumes(ctx, w.SpecID(), w.volumes)
 	if !slices.Equal(st.Unmanaged, w.unmanaged) {
 		w.unmanaged = st.Unmanaged
 		if err := f.Store.Cluster.PutUnmanagedNodes(ctx, w.SpecID(), st.Unmanaged); err != nil {

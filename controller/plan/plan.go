@@ -69,12 +69,18 @@ func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
 
 // sortNotes sorts notes by guest, puts those about hosts and the cluster last, and removes duplicates.
 func sortNotes(notes []*homelabv1.Note) []*homelabv1.Note {
+	rank := func(n *homelabv1.Note) homelabv1.NoteKind {
+		if n.GetCause() == homelabv1.Cause_CAUSE_HAS_BACKUP {
+			return homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED
+		}
+		return n.GetKind()
+	}
 	compare := func(a, b *homelabv1.Note) int {
 		return cmp.Or(
 			-cmp.Compare(min(len(a.GetGuest()), 1), min(len(b.GetGuest()), 1)),
 			cmp.Compare(a.GetGuest(), b.GetGuest()),
 			cmp.Compare(a.GetHost(), b.GetHost()),
-			cmp.Compare(a.GetKind(), b.GetKind()),
+			cmp.Compare(rank(a), rank(b)),
 			cmp.Compare(a.GetText(), b.GetText()),
 		)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/test/expect"
@@ -28,4 +29,13 @@ func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
 		expect.Contains(t, text, "prune/pve1/noble")
 		expect.Equal(t, "prunes the image debian", strings.Contains(text, "prune/pve1/debian"), others == nil)
 	}
+}
+
+func TestDestroySparesAnAdoptedDiskAfterAnUndo(t *testing.T) {
+	s := tellBackup(t)
+	rec := s.want.Guests["worker"]
+	rec.Disk = records.DiskOf{UUID: rec.UUID}
+	s.want.Guests["worker"] = rec
+	s.want.Operation = &assess.Operation{Kind: assess.OpDestroy}
+	expect.Contains(t, prose(s.plan()), "worker was adopted")
 }

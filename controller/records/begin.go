@@ -180,12 +180,12 @@ func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 		old, ok := mark.KeptOf(rec.RollbackDiskVM.Name)
 		sameDisk := ok && rec.RollbackDiskVM.Generation == of.Generation && old.UUID == of.UUID
 		if sameDisk && rec.RollbackDiskVM.VMID == s.GetHolderVmid() && old.Until.After(b.Now) {
-			rec.keepSystem(of.Generation) // the guest may have run since
+			rec.keepSystem(of.Generation, s.GetKept(), b.Now) // the guest may have run since
 			return
 		}
 		name := mark.Kept{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, Member: rec.Role != ""}.Name()
 		rec.RollbackDiskVM = RollbackDiskVM{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name, ByUndo: s.GetAction() == homelabv1.Action_ACTION_DETACH}
-		rec.keepSystem(of.Generation)
+		rec.keepSystem(of.Generation, s.GetKept(), b.Now)
 	})
 }
 

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"maps"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/change"
@@ -107,6 +108,11 @@ func nextGeneration(old Guest, now time.Time) Guest {
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
+		EarlierDisks: old.EarlierDisks,
+	}
+	if old.Disk.UUID != "" {
+		next.EarlierDisks = map[int32]DiskOf{old.Generation: old.Disk}
+		maps.Copy(next.EarlierDisks, old.EarlierDisks)
 	}
 	if old.ReadyAt.IsZero() && old.Generation > 1 {
 		next.Failures = old.Failures + 1

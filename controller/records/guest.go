@@ -111,6 +111,8 @@ type Guest struct {
 	KeptSystems map[int32]System `json:"keptSystems,omitempty"`
 	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.
 	Disk DiskOf `json:"disk,omitzero"`
+	// EarlierDisks has the last Disk of each earlier generation that had one. A backup of that generation contains this disk.
+	EarlierDisks map[int32]DiskOf `json:"earlierDisks,omitempty"`
 	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is
 	// zero if it is unknown or has not happened yet.
 	Began   time.Time `json:"began,omitzero"`
@@ -271,17 +273,24 @@ type System struct {
 	// Mounts are those that the disk had when it went to the VM with the uuid RollbackDiskVM; nil if they are unknown.
 	Mounts         map[string]string `json:"mounts,omitzero"`
 	RollbackDiskVM string            `json:"keeper,omitempty"`
+	// Claims are those of the persistent volumes on the disk at Listed, by the volume's name. The disk was in use until Retained.
+	Claims   map[string]string `json:"claims,omitempty"`
+	Listed   time.Time         `json:"listed,omitzero"`
+	Retained time.Time         `json:"retained,omitzero"`
 }
 
 // keepSystem notes what is needed to reach the present system disk again, which has that generation.
-func (r *Guest) keepSystem(generation int32) {
+func (r *Guest) keepSystem(generation int32, disk *homelabv1.KeptDisk, now time.Time) {
 	// Other steps read the cached record.
 	keys := map[int32][]string{}
 	systems := map[int32]System{}
 	maps.Copy(keys, r.KeptHostKeys)
 	maps.Copy(systems, r.KeptSystems)
 	keys[generation] = r.HostKeys
-	systems[generation] = System{NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), RollbackDiskVM: r.RollbackDiskVM.UUID}
+	systems[generation] = System{
+		NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), RollbackDiskVM: r.RollbackDiskVM.UUID,
+		Claims: disk.GetClaims(), Listed: disk.GetListed().AsTime(), Retained: now,
+	}
 	r.KeptHostKeys = keys
 	r.KeptSystems = systems
 }
@@ -374,6 +383,9 @@ func (r Guest) SystemDiskOf(uuid string, generation int32) DiskOf {
 	}
 	return DiskOf{UUID: uuid, Generation: generation}
 }
+
+// HasAdoptedDisk reports whether an undo or a restore has brought back the system disk with which the guest was adopted.
+func (r Guest) HasAdoptedDisk() bool { return r.Disk.UUID != "" && r.Disk.Generation == 0 }
 
 // Attempt is one try to repair a guest without recreating it.
 type Attempt struct {

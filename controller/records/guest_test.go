@@ -2,9 +2,15 @@ package records
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
@@ -21,7 +27,7 @@ func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
 		"kept again since": {Guest{Mounts: mounts}, "other", nil},
 	} {
 		c.rec.RollbackDiskVM.UUID = "k"
-		c.rec.keepSystem(1)
+		c.rec.keepSystem(1, nil, time.Time{})
 
 		text, err := json.Marshal(c.rec)
 		if err != nil {
@@ -37,4 +43,13 @@ func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
 			t.Errorf("%s: mounts (-want +got):\n%s", name, diff)
 		}
 	}
+}
+
+func TestOlderCopyHasTheDiskThatItsGenerationEndedWith(t *testing.T) {
+	undone := Guest{Name: "web", UUID: "u", Generation: 2, Disk: DiskOf{UUID: "u", Generation: 1}}
+	vm := &homelabv1.VirtualMachine{Vmid: 201, Uuid: "u", Mark: "hl1:lab:web:2:" + strings.Repeat("0", 32)}
+	run := NewRun("lab", &spec.Spec{}, Purpose{}, nil, map[string]*homelabv1.Observation{"pve1": {Vms: []*homelabv1.VirtualMachine{vm}}})
+
+	step := &homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, TakesBack: true, Guest: "web", Host: "pve1", Vmid: 201, Uuid: "u", Generation: 3}
+	expect.Equal(t, "disk", run.Adopted(step, nextGeneration(undone, time.Time{})).Disk, undone.Disk)
 }

@@ -305,7 +305,8 @@ func (r *Guest) learnSystem(l *agentv1.Learned) {
 	if len(l.GetHostKeys()) > 0 {
 		r.HostKeys = l.GetHostKeys()
 	}
-	if disk := (DiskOf{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}); disk.UUID != "" && disk != r.SystemDiskOf(r.UUID, r.Generation) {
+	disk := DiskOf{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}
+	if disk.UUID != "" && !r.HasAdoptedDisk() && disk != r.SystemDiskOf(r.UUID, r.Generation) {
 		r.Disk = disk
 		r.Image = ""
 		r.ImageSHA256 = ""

@@ -63,8 +63,9 @@ func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
 	vm := r.VM(s)
 	if generation, ok := r.OlderCopy(s); ok {
 		rec := Found{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: vm, Generation: s.GetGeneration()}.Record(r.sp, old)
-		rec.Disk = DiskOf{UUID: rec.UUID, Generation: generation}
-		rec.HostKeys = old.KeptHostKeys[generation]
+		rec.EarlierDisks = old.EarlierDisks
+		rec.Disk = cmp.Or(old.EarlierDisks[generation], DiskOf{UUID: rec.UUID, Generation: generation})
+		rec.HostKeys = old.KeptHostKeys[rec.Disk.Generation]
 		rec.OlderCopy = rec.Role != ""
 		return rec
 	}

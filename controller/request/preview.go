@@ -47,6 +47,10 @@ func (pl *Planner) addNextPart(ctx context.Context, req Request, w fleet.State, 
 		p.Next.Preview = clusterPreview(req.Spec, p, pl.Make(req.Spec, after))
 	case len(req.Then) > 0:
 		pl.previewOtherSpecs(ctx, req, p)
+	case req.Is(assess.OpAdopt):
+		after := pl.assumeAdopted(req.Spec, w, p.GetSteps()[0])
+		after.Request = next.Options
+		p.Next.Preview = pl.Make(req.Spec, after)
 	case req.Options.Op == nil:
 		after := pl.assumeRenamed(ctx, req.Spec, w, p)
 		p.Next.Preview = renamePreview(p, pl.Make(req.Spec, after))
@@ -55,6 +59,19 @@ func (pl *Planner) addNextPart(ctx context.Context, req Request, w fleet.State, 
 		p.Next.Recreates = goal.PostponedGuests(p)
 	}
 	p.Digest = goal.Digest(p)
+}
+
+// assumeAdopted returns the state as if a step had adopted the older copy of a guest.
+func (pl *Planner) assumeAdopted(sp *spec.Spec, w fleet.State, s *homelabv1.Step) fleet.State {
+	host := w.Hosts[s.GetHost()]
+	run := records.NewRun(pl.fleet.Name, sp, records.Purpose{}, nil, map[string]*homelabv1.Observation{s.GetHost(): host.Observation})
+	rec := run.Adopted(s, w.Guests[s.GetGuest()])
+
+	w.Guests = maps.Clone(w.Guests)
+	w.Guests[rec.Name] = rec
+	w.Hosts = maps.Clone(w.Hosts)
+	w.Hosts[s.GetHost()] = pl.hostAfterRename(host, s, rec)
+	return w
 }
 
 // assumeRenamed returns the state as if the renames of p were done.

@@ -76,6 +76,10 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		next.Then = req.Then[1:]
 		next.AllParts = true
 		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
+	case req.Is(assess.OpAdopt):
+		next.Options.Op = new(*req.Options.Op)
+		next.Options.Op.Finishes = true
+		return next, action.AdoptsRestoredVM(p) && req.Options.Op.Guest != ""
 	case req.Is(assess.OpRecreate, assess.OpRecreateOutdated):
 		return next, len(p.GetSteps()) > 0 && len(goal.PostponedGuests(p)) > 0
 	case req.Is(assess.OpRestore, assess.OpForgetCluster):

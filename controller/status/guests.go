@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/text/redact"
@@ -35,6 +36,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.LateOnce = st.LateOnce(g)
 		s.StoppedOnPurpose = s.GetStoppedOnPurpose() || st.OffOnPurpose(g)
 		s.Outdated = st.Outdated(g).Any()
+		s.ImageUnknown = g.VM != nil && g.Record.ImageSHA256 == ""
 		s.Voter = g.HoldsCluster()
 		s.OwnCordon = st.OwnCordon(g)
 		s.LeftWithData = st.LeftWithData(g)
@@ -43,6 +45,14 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 			s.UndeclaredNode = v.Note(g.Name, g.Want.Host)
 		}
 
+		if v := st.CheckStartable(g); v.Blocks() {
+			s.CannotStart = v.Note(g.Name, g.Want.Host)
+		}
+		if way := st.ToRestore(g); way.Exists() {
+			s.ToRestore = remediation.Messages([]remediation.Way{way})
+		}
+
+		s.Volumes = st.CoverageOf(g.Name)
 		s.MissingMounts = missingMounts(g)
 		for _, v := range st.Unclaimed(g) {
 			s.Unclaimed = append(s.Unclaimed, volumeMessage(v, s.GetNodeName()))

@@ -111,6 +111,8 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)
 	if c := resp.GetCluster(); c != nil {
 		c.Rehearsal = rehearse(s)
+		c.Volumes = st.Coverage()
+		c.VolumesListed = Stamp(st.Volumes().Listed)
 	}
 	return resp
 }

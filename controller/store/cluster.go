@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -65,9 +63,5 @@ func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.
 
 // PutUnmanagedNodes replaces those nodes. They come from an observation, so it needs no lock.
 func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
-	data, err := json.Marshal(nodes)
-	if err != nil {
-		return fmt.Errorf("store: unmanaged nodes: %w", err)
-	}
-	return t.db.putLocked(ctx, nil, id.key(unmanagedKind), data)
+	return putJSON(ctx, t.db, id.key(unmanagedKind), nodes)
 }

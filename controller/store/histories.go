@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 )
@@ -22,9 +20,5 @@ func (t HistoryTable) Put(ctx context.Context, guest string, h assess.History) e
 		_, err := t.db.commit(ctx, "forget the history of "+guest, nil, deleteOp(t.db.key("history/"+guest)))
 		return err
 	}
-	data, err := json.Marshal(h)
-	if err != nil {
-		return fmt.Errorf("store: history of %s: %w", guest, err)
-	}
-	return t.db.putLocked(ctx, nil, "history/"+guest, data)
+	return putJSON(ctx, t.db, "history/"+guest, h)
 }

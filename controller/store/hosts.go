@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 )
 
@@ -34,11 +32,7 @@ func (t HostTable) All(ctx context.Context) (map[string]Host, error) {
 
 // Put stores the state of a host.
 func (t HostTable) Put(ctx context.Context, name string, h Host) error {
-	data, err := json.Marshal(h)
-	if err != nil {
-		return fmt.Errorf("store: host %s: %w", name, err)
-	}
-	return t.db.putLocked(ctx, nil, "hosts/"+name, data)
+	return putJSON(ctx, t.db, "hosts/"+name, h)
 }
 
 // Delete removes a host, its drain and the samples of its storages. An unknown host is not an error.

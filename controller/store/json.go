@@ -32,6 +32,15 @@ func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bo
 	return record, err == nil && v.rev != 0, err
 }
 
+// putJSON writes a key without the run's lock.
+func putJSON[T any](ctx context.Context, d *db, name string, record T) error {
+	data, err := json.Marshal(record)
+	if err != nil {
+		return fmt.Errorf("store: %s: %w", name, err)
+	}
+	return d.putLocked(ctx, nil, name, data)
+}
+
 // listJSON reads all keys with a prefix, in order.
 func listJSON[T any](ctx context.Context, d *db, prefix string) ([]T, error) {
 	values, _, err := d.list(ctx, prefix)

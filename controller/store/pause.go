@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 )
 
@@ -25,11 +23,7 @@ func (t PauseTable) Get(ctx context.Context) (p Pause, ok bool, err error) {
 
 // Put begins a pause. It needs no lock, because people use it to stop a run.
 func (t PauseTable) Put(ctx context.Context, p Pause) error {
-	data, err := json.Marshal(p)
-	if err != nil {
-		return fmt.Errorf("store: pause: %w", err)
-	}
-	return t.db.putLocked(ctx, nil, "pause", data)
+	return putJSON(ctx, t.db, "pause", p)
 }
 
 // End ends the pause, if there is one.

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -51,9 +49,5 @@ func (t SnapshotTable) Get(ctx context.Context, id SpecID) (snapshots SnapshotSt
 
 // Put stores the status.
 func (t SnapshotTable) Put(ctx context.Context, id SpecID, snapshots SnapshotStatus) error {
-	data, err := json.Marshal(snapshots)
-	if err != nil {
-		return fmt.Errorf("store: snapshots: %w", err)
-	}
-	return t.db.putLocked(ctx, nil, id.key("snapshots"), data)
+	return putJSON(ctx, t.db, id.key("snapshots"), snapshots)
 }

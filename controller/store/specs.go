@@ -135,7 +135,7 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 // Delete removes a Spec with all its own records. Those of its guests stay.
 func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
 	ops := []clientv3.Op{deleteOp(t.db.key(setAsidePrefix + string(id)))}
-	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind} {
+	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind, volumesKind} {
 		ops = append(ops, deleteOp(t.db.key(id.key(kind))))
 	}
 	for _, kind := range []string{specParts, "images"} {

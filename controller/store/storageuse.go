@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 )
 
@@ -31,9 +29,5 @@ func (t StorageUseTable) All(ctx context.Context) (map[string]StorageUse, error)
 
 // Put stores the samples of a host.
 func (t StorageUseTable) Put(ctx context.Context, host string, use StorageUse) error {
-	data, err := json.Marshal(use)
-	if err != nil {
-		return fmt.Errorf("store: storages of %s: %w", host, err)
-	}
-	return t.db.putLocked(ctx, nil, "storage-use/"+host, data)
+	return putJSON(ctx, t.db, "storage-use/"+host, use)
 }

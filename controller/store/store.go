@@ -50,6 +50,7 @@ type Store struct {
 	Windows      WindowTable
 	Maintenance  MaintenanceTable
 	Workloads    WorkloadTable
+	Volumes      VolumeTable
 	Backups      BackupTable
 	Pause        PauseTable
 	RunLock      LockTable
@@ -115,6 +116,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Windows:      WindowTable{d},
 		Maintenance:  MaintenanceTable{d},
 		Workloads:    WorkloadTable{d},
+		Volumes:      VolumeTable{d},
 		Backups:      BackupTable{d},
 		Pause:        PauseTable{d},
 		RunLock:      LockTable{d, lockKey},

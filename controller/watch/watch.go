@@ -67,6 +67,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return w.watchGossip(ctx) })
 	g.Go(func() error { return w.watchHosts(ctx) })
+	g.Go(func() error { return w.watchArchives(ctx) })
 	return g.Wait()
 }
 

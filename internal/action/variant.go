@@ -1,6 +1,8 @@
 package action
 
 import (
+	"slices"
+
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -58,4 +60,9 @@ func (v Variant) Renames() bool { return v == RenameVM || v == RenamePlaceholder
 // OnRetainedDisk reports whether the step retains, restores or frees a system disk.
 func (v Variant) OnRetainedDisk() bool {
 	return v == RetainSystemDisk || v == RestoreSystemDisk || v == FreeSystemDisk
+}
+
+// AdoptsRestoredVM reports whether a plan adopts an older copy of a guest that is stopped.
+func AdoptsRestoredVM(p *homelabv1.Plan) bool {
+	return slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return n.GetCause() == homelabv1.Cause_CAUSE_RESTORED })
 }

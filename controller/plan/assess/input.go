@@ -31,6 +31,9 @@ type Desired struct {
 	Cluster *homelabv1.ClusterRecord
 	// Unmanaged is the last State.Unmanaged.
 	Unmanaged []records.UnmanagedNode
+	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
+	Volumes  records.Volumes
+	Archives map[string]records.ArchiveList
 	// OutageAssumed is true in the rehearsal of a restore, where no server is expected to recover by itself.
 	OutageAssumed bool
 	// GivenUpFor is the snapshot for whose restore the removal of the cluster has begun, or empty.

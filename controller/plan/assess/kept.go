@@ -3,12 +3,15 @@ package assess
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -75,6 +78,7 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 	for _, k := range st.Kept {
 		if d := k.Describe(); d.GetStorage() != "" {
 			d.Needed = st.NeedsKept(k)
+			d.Claims, d.Held = st.HoldOn(k)
 			all = append(all, d)
 		}
 	}
@@ -107,4 +111,61 @@ func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
 // KeptText says where a disk is kept, until when, and how large it is.
 func KeptText(d *homelabv1.KeptDisk) string {
 	return fmt.Sprintf("VM %d until %s (%s on %s)", d.GetVmid(), d.GetUntil().AsTime().Format(time.DateOnly), human.Size(d.GetSizeBytes()), d.GetStorage())
+}
+
+// ListClaims adds the volumes on the guest's system disk to the description under which that disk is retained.
+func (st *State) ListClaims(g *Guest, d *homelabv1.KeptDisk) {
+	volumes, known := st.persistentVolumes()
+	if !known {
+		return
+	}
+
+	d.Listed = timestamppb.New(st.Now)
+	d.Claims = map[string]string{}
+	for _, v := range volumes {
+		if v.MayBeOn(g.Want.NodeName()) && g.Disks().Mounts().contains(diskslot.System, v.Path) && g.folderState(v.Path) != folderMissing {
+			d.Claims[v.Name] = v.Claim
+		}
+	}
+}
+
+// HoldOn returns the existing volumes that may have their only copy on a kept disk, and why the disk must not expire, or "".
+func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
+	volumes, known := st.persistentVolumes()
+	switch {
+	case !k.Member:
+		return nil, ""
+	case !known:
+		return nil, "the disk may have persistent volumes, and Kubernetes has not listed them"
+	}
+
+	system := st.systemOn(k)
+	claims = map[string]string{}
+	for _, v := range volumes {
+		_, recorded := system.Claims[v.Name]
+		unlisted := (v.Created.IsZero() || v.Created.After(system.Listed)) && !v.Created.After(system.Retained)
+		if recorded || (unlisted && v.MayBeOn(system.NodeName) && Mounts(system.Mounts).contains(diskslot.System, v.Path)) {
+			claims[v.Name] = cmp.Or(v.Claim, v.Name)
+		}
+	}
+	if len(claims) == 0 {
+		return nil, ""
+	}
+	return claims, "the disk may have the only copy of " + blocker.JoinFirst(slices.Sorted(maps.Values(claims)), 3)
+}
+
+// systemOn returns the record of a kept disk. What an earlier release or a lost record lacks is chosen to include more volumes.
+func (st *State) systemOn(k KeptDisk) records.System {
+	r := st.Desired.Guests[k.Kept.Guest]
+	system := r.KeptSystems[k.Owner.Generation]
+	if system.RollbackDiskVM != k.VM.GetUuid() {
+		system = records.System{NodeName: system.NodeName}
+	}
+	if r.RollbackDiskVM.UUID == k.VM.GetUuid() && !r.RollbackDiskVM.ByUndo {
+		system.Retained = cmp.Or(system.Retained, r.SavedAt)
+	}
+
+	system.Retained = cmp.Or(system.Retained, k.Until)
+	system.NodeName = cmp.Or(system.NodeName, r.LastNode(), k.Kept.Guest)
+	return system
 }

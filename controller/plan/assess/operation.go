@@ -97,7 +97,7 @@ type Operation struct {
 	Despite []string `json:"despite,omitempty"`
 	// DataDisks makes OpDestroy destroy data disks too.
 	DataDisks bool `json:"dataDisks,omitempty"`
-	// Finishes makes OpRecreate bring up the guest's new VM, and not replace it again. Only a resumed goal sets it.
+	// Finishes makes OpRecreate or OpAdopt only bring up the guest's new VM. A resumed goal or a later stage sets it.
 	Finishes bool `json:"finishes,omitempty"`
 	// All makes OpDestroy keep nothing: no system disk, template, image or snippet.
 	All bool `json:"all,omitempty"`

@@ -42,13 +42,14 @@ const (
 	StorageLoss   Hazard = "storage"
 	BlockedKernel Hazard = "blocked-kernel"
 	UndrainedNode Hazard = "undrained-node"
+	CannotStart   Hazard = "cannot-start"
 	Caution       Hazard = "caution"
 )
 
 // Risk is a hazard that a shutdown has, or may have.
 type Risk struct {
 	Hazard Hazard
-	// Subject is the name that --despite takes: a storage, or a machine whose update has failed. It may be empty.
+	// Subject is the name that --despite takes: a storage, a VMID, or a machine whose update has failed. It may be empty.
 	Subject string
 	Why     blocker.Reason
 	// OfFleet is true if the risk is the same for all hosts.
@@ -87,7 +88,17 @@ func (o *outage) add(hazard Hazard, subject string, why blocker.Reason) {
 
 func (o *outage) caution(text string) { o.add(Caution, "", blocker.Warning(text)) }
 
+// addStartObstacles adds what would keep a VM off that runs now.
+func (o *outage) addStartObstacles(g *Guest) {
+	o.add(CannotStart, fmt.Sprint(g.VMID), o.st.checkRestartable(g).After(g.Name+" would not start again: "))
+}
+
 func (o *outage) addGuest(g *Guest) {
+	op := o.st.Desired.Operation
+	migrates := op.Is(OpDrain) || (op == nil && g.Target != nil)
+	if (o.Reboots || op.Is(OpStop, OpUndo)) && !migrates {
+		o.addStartObstacles(g)
+	}
 	if g.Off() || g.Hangs() {
 		return // stopping the guest makes nothing worse
 	}
@@ -122,6 +133,9 @@ func (o *outage) addHost() {
 			continue
 		}
 		o.addUndrained(t)
+		if t.Guest != nil {
+			o.addStartObstacles(t.Guest)
+		}
 		if o.Reboots && t.owner != nil {
 			o.addKernel(records.GuestMachine(t.owner.Name), st.Packages(t.owner))
 		}

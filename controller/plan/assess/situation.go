@@ -16,7 +16,7 @@ type Situation string
 const (
 	HostDisabled Situation = "host-disabled" // the Spec disables its host
 	Unseen       Situation = "unseen"        // its host, or its VM there, cannot be observed
-	InFlight     Situation = "in-flight"     // an agent is working on it
+	InFlight     Situation = "in-flight"     // an agent is working on it, or Proxmox is restoring it
 	Foreign      Situation = "foreign"       // a VM that is not ours has its name or VMID
 	Elsewhere    Situation = "elsewhere"     // its VM is on another host than the Spec says
 	Twice        Situation = "twice"         // two VMs have its mark
@@ -94,6 +94,9 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		return s, reason
 	}
 	if g.VM == nil {
+		if s, reason := restoreInProgress(st, g); s != "" {
+			return s, reason
+		}
 		if reason := st.Conflict(g); reason.Blocks() {
 			return Foreign, reason
 		}

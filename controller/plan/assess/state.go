@@ -36,6 +36,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -77,6 +78,7 @@ type State struct {
 	machines map[netip.Addr][]inventory.Machine // for OtherAddressOwner
 	othersAt map[netip.Addr]string              // the addresses of other Specs
 	blocks   func() []Block
+	coverage func() []*homelabv1.VolumeStatus
 	services map[*inventory.Host][]Service // for ServicesOf
 
 	// Members share these files, so each is parsed once.
@@ -92,6 +94,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
 	st.blocks = sync.OnceValue(func() []Block { return findBlocks(st) })
+	st.coverage = sync.OnceValue(func() []*homelabv1.VolumeStatus { return judgeVolumes(st) })
 	st.services = map[*inventory.Host][]Service{}
 
 	markDrained(st, seen)

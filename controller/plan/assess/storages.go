@@ -90,6 +90,12 @@ func kindOf(h *inventory.Host, storage string) string {
 	return KindDisks
 }
 
+// IsForDisks reports whether the Spec puts any kind of disk on a storage of the host.
+func IsForDisks(h *inventory.Host, storage string) bool {
+	named, _ := h.Want.Storage(kindOf(h, storage))
+	return named == storage
+}
+
 // checkRoom adds the storages of the guest's host that lack the bytes in need, although they get those in freed.
 func (cp *Capacity) checkRoom(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host

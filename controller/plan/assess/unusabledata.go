@@ -97,6 +97,8 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 	switch {
 	case slices.Contains(c.Rejected, g.Name):
 		return UnusableData{Why: "the node belongs to the cluster that you are discarding", Proven: true}
+	case g.Restored() && g.Want.IsServer() && c.HasQuorum():
+		return UnusableData{Why: "the server was restored from a backup, so its etcd data is older than the cluster's", Proven: true}
 	case c.Lists(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
 		return UnusableData{Why: "the node's etcd data is older than the cluster expects", Proven: true}
 	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":

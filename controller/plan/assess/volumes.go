@@ -20,17 +20,16 @@ func (st *State) ClaimsOn(g *Guest, slot string) (claims []string, known bool) {
 		left.Claim = cmp.Or(left.Claim, "files") + " left in " + left.Path
 		volumes = append(volumes, left)
 	}
-	return claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().contains(slot, v.Path) })), known
+	return claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().Mounts().contains(slot, v.Path) })), known
 }
 
 // contains reports whether the disk in a slot has files of a folder. The system disk has all that is not provably below the
 // mount of a data disk.
-func (ds Disks) contains(slot, folder string) bool {
+func (mounts Mounts) contains(slot, folder string) bool {
 	if !path.IsAbs(folder) {
 		return slot == diskslot.System
 	}
 	folder = path.Clean(folder)
-	mounts := ds.Mounts()
 	if slot != diskslot.System {
 		return mounts[slot] != "" && diskslot.Overlap(mounts[slot], folder)
 	}

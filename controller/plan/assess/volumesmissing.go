@@ -78,5 +78,5 @@ func (st *State) guestWithFiles(folder string) string {
 // cluster.
 func (g *Guest) StillHas(folder string) bool {
 	onlyLeft := g.VM != nil && (g.Stated == nil || g.Stated.K3s == nil)
-	return onlyLeft || !g.Disks().contains(diskslot.System, folder)
+	return onlyLeft || !g.Disks().Mounts().contains(diskslot.System, folder)
 }

@@ -73,6 +73,7 @@ func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	if t.GetStartup() == nil && !proto.Equal(have.GetStartup(), applied.GetStartup()) {
 		t.Startup = have.GetStartup()
 	}
+	t.AgentOptions = have.GetAgentOptions()
 	resetBackups(t, applied)
 
 	t.Options = merge(t.GetOptions(), have.GetOptions(), applied.GetOptions())

@@ -46,6 +46,7 @@ func apply(p *planner) {
 
 	noteGuests(p)
 	noteHosts(p)
+	noteOldStorages(p)
 	noteDropped(p)
 	noteReplaced(p)
 	noteOutdated(p)
@@ -76,6 +77,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return need{}
 	}
 
+	noteRestore(p, g)
 	switch {
 	case g.Blocked.Blocks():
 		p.block(g, Nothing, g.Blocked)

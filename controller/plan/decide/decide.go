@@ -15,7 +15,7 @@
 //   - All rules: decision, ledger, safety, gate, recovery, recheck, notes.
 //   - The life of a VM: create, adopt, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
-//   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets.
+//   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets, backups, oldstorages.
 //   - k3s: cluster (creating it and giving it up), restore, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
 package decide
@@ -79,6 +79,8 @@ func All(st *assess.State) Result {
 		announceEscalation(p)
 	case op.Maintenance != nil && op.Host != "" && st.Fleet.Hosts[op.Host] == nil: // the Spec has changed since the goal began
 		p.noteHost(op.Host, blocker.Refused("the host is no longer in the Spec"))
+	case op.Finishes:
+		finishRecreation(p, op.Guest)
 	case operations[op.Kind] != nil:
 		operations[op.Kind](p, *op)
 	case op.Everyone:
@@ -108,6 +110,7 @@ func All(st *assess.State) Result {
 	noteNodeSettings(p)
 	warnOfDeletes(p)
 	warnOfLostFiles(p)
+	warnOfBackupJobs(p)
 	warnOfOverrides(p)
 	warnOfLastingBlocks(p)
 	warnOfMemory(p)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -262,8 +261,7 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
 	case kept != nil && len(claims) > 0:
-		warn(fmt.Sprintf("persistent volumes (%s) remain on the old system disk, and are deleted with that disk on %s",
-			blocker.JoinFirst(claims, 3), kept.GetUntil().AsTime().Format(time.DateOnly)))
+		warn(fmt.Sprintf("persistent volumes (%s) remain on the old system disk, which does not expire while Kubernetes has them", blocker.JoinFirst(claims, 3)))
 	case kept != nil:
 	case !known:
 		lost = append(lost, "the system disk may have persistent volumes")
@@ -271,14 +269,19 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 		l.Claims = claims
 		lost = append(lost, "the system disk has persistent volumes ("+blocker.JoinFirst(claims, 3)+")")
 	}
-	for _, text := range lost {
-		warn(text + "; this data is destroyed too")
+	for i, text := range lost {
+		text += "; this data is destroyed too"
+		if i == len(lost)-1 {
+			text += describeBackups(p, l.GetClaims())
+		}
+		warn(text)
 	}
 
 	for _, slot := range g.Disks().Data() {
 		switch op := p.Desired.Operation; {
 		case op != nil && op.DataDisks:
-			warnOfClaims(p, g, slot, "they are destroyed too")
+			claims, _ := claimsOnDisk(p, g, slot)
+			warnOfClaims(p, g, slot, "they are destroyed too"+describeBackups(p, claims))
 		case what != forRecreation || !slices.Contains(g.Disks().Wanted(), slot):
 			warnOfClaims(p, g, slot, "they remain on that disk, in a placeholder VM")
 		case g.Disks().WantedMounts()[slot] != g.Disks().Mounts()[slot]:

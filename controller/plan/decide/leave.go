@@ -352,7 +352,8 @@ func checkSetAside(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason
 
 	var f blocker.Reasons
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
-	if fact.IsYes(l.Member.GetHealthy()) {
+	caughtUp := cluster.SelfName(g.Look.GetK3S()) == l.Member.GetName() // a restored server can, between its boot and its halt
+	if fact.IsYes(l.Member.GetHealthy()) && !caughtUp {
 		f.Refuse("the cluster already has a healthy etcd member with this guest's name (%s)", cluster.MemberName(l.Member)).Offer(remediation.K3sMembers.To("see"))
 	}
 	return l, f.Reason()

@@ -114,7 +114,7 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Situation != assess.Stopped:
 	case g.Lacks.Blocks():
 		return g.Lacks
-	case p.LeftWithData(g):
+	case removedFromCluster(p, g).Blocks():
 		return removedFromCluster(p, g)
 	case attachRetained(p, g):
 		if g.Want.Standby() {

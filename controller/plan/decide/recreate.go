@@ -212,7 +212,7 @@ func backOff(p *planner, g *assess.Guest) blocker.Reason {
 func recreateNamed(p *planner, op assess.Operation) {
 	g := p.Guest(op.Guest)
 	halfCreated := g != nil && p.AwaitsRestore(g) && (g.VM == nil || g.Situation == assess.Unfinished)
-	if op.Finishes || halfCreated {
+	if halfCreated {
 		finishRecreation(p, op.Guest)
 		return
 	}
@@ -356,6 +356,8 @@ func explainNotOutdated(p *planner, g *assess.Guest) blocker.Reason {
 		return noVM().As(blocker.Skipped)
 	case image == nil:
 		text = "the guest was created without an image"
+	case g.Record.ImageSHA256 == "" && !g.Adopted():
+		return blocker.Skipped("the guest was created from an unknown image, so it may be outdated").With(remediation.Recreate.To("to recreate it from the current image", g.Name))
 	case g.Record.ImageSHA256 == "":
 		text = "the guest was created from an unknown image"
 	case p.Images.Current(image).SHA256 == "":

@@ -39,7 +39,7 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 	switch reason := removedFromCluster(p, g); {
 	case !reason.Blocks():
 		return r
-	case g.Record.Recreating:
+	case g.Record.Recreating && !g.Restored():
 		return repair{kind: Recreate} // finish what has begun
 	default:
 		return repair{blocked: reason}
@@ -146,7 +146,7 @@ func onlyNeedsStart(p *planner, g *assess.Guest) bool {
 		return false
 	}
 	wentWithHost := g.Host.JustBooted() || p.OffSinceBoot(g)
-	return wentWithHost || g.Record.Lifecycle().Stop.IsRecorded() || neverHealthy
+	return wentWithHost || g.Record.Lifecycle().Stop.IsRecorded() || neverHealthy || g.Restored()
 }
 
 // checkRepair returns why an unhealthy guest is not repaired, or not yet.
@@ -261,8 +261,13 @@ func k3sStarting(p *planner, g *assess.Guest) bool {
 	return mayComeUp && justBooted && !escalating(p, g)
 }
 
-// removedFromCluster refuses to start a stopped server that was removed from the cluster.
+// removedFromCluster refuses to start a stopped server that was removed from the cluster, or whose data is from a backup while
+// the cluster may be running.
 func removedFromCluster(p *planner, g *assess.Guest) blocker.Reason {
+	if g.Restored() && g.HoldsCluster() && p.ClusterExists && !p.Quorum.TooFewRun {
+		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
+			remediation.Apply.To("to rejoin it once the cluster responds"))
+	}
 	if !p.LeftWithData(g) {
 		return blocker.Reason{}
 	}

@@ -36,8 +36,8 @@ func attachRetained(p *planner, g *assess.Guest) bool {
 
 // retainedDisks returns the disks that the guest must get back before it runs, or why it cannot get them.
 func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
-	if k := p.MissingSystemDisk(g); k != nil {
-		return nil, blocker.Refused(fmt.Sprintf("an interrupted command left the system disk in VM %d", k.VM.GetVmid())).With(toUndo(g.Name))
+	if reason := refuseWithoutSystemDisk(p, g); reason.Blocks() {
+		return nil, reason
 	}
 
 	disks := g.Disks()
@@ -54,6 +54,18 @@ func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 		return nil, reason
 	}
 	return diskReturn(p, g, disks.Waiting()), blocker.Reason{}
+}
+
+// refuseWithoutSystemDisk refuses to start a VM whose system disk is retained, or was not in its backup.
+func refuseWithoutSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
+	if g.Restored() && !g.Adopted() && !assess.DiskIn(g.VM.GetDisks(), diskslot.System) {
+		return blocker.Refused("the VM was restored from a backup that lacks the system disk").With(
+			remediation.Recreate.To("to keep the restored data disks, with a new system disk", g.Name))
+	}
+	if k := p.MissingSystemDisk(g); k != nil {
+		return blocker.Refused(fmt.Sprintf("an interrupted command left the system disk in VM %d", k.VM.GetVmid())).With(toUndo(g.Name))
+	}
+	return blocker.Reason{}
 }
 
 // diskReturn describes the return of disks from the holder. It returns nil if there is neither a disk to attach nor
@@ -168,7 +180,7 @@ func missingDisks(g *assess.Guest) blocker.Reason {
 // lostSlots returns the slots of the data disks that the guest's VM lacks, and that no holder has.
 func lostSlots(g *assess.Guest) []string {
 	return slices.DeleteFunc(g.Disks().Lacking(), func(slot string) bool {
-		detached := detachedDisk(g, &homelabv1.Change{Setting: slot}) != nil
+		detached := len(detachedDisks(g, &homelabv1.Change{Setting: slot})) > 0
 		return detached || assess.DiskIn(g.Disks().InHolder(), slot) || checkRetainedElsewhere(g, []string{slot}).Blocks()
 	})
 }
@@ -302,10 +314,13 @@ func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk
 	for slices.ContainsFunc(p.KeptOf(g.Name), func(k assess.KeptDisk) bool { return k.Until.Unix() == until.Unix() }) {
 		until = until.Add(time.Second)
 	}
-	return &homelabv1.KeptDisk{
+
+	kept = &homelabv1.KeptDisk{
 		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: diskslot.System, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
 		Until: timestamppb.New(until),
-	}, ""
+	}
+	p.ListClaims(g, kept)
+	return kept, ""
 }
 
 // freeKeptDisks destroys the kept system disks whose time is over.
@@ -324,6 +339,10 @@ func freeKeptDisks(p *planner) {
 			continue
 		}
 
+		if _, why := p.HoldOn(k); why != "" {
+			keepUnlessNamed(p, k, why)
+			continue
+		}
 		if more := besideSystemDisk(vm); more != "" {
 			p.noteHost(k.Host, blocker.Info(fmt.Sprintf("the old system disk of %s is not deleted, because VM %d also contains %s",
 				k.Kept.Guest, vm.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox").Then(remediation.Apply)))
@@ -331,6 +350,17 @@ func freeKeptDisks(p *planner) {
 		}
 		p.add(Decision{Kind: FreeKept, Cause: Cleanup, Reason: "the old system disk has expired; it was retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 	}
+}
+
+// keepUnlessNamed says why an expired disk stays, or destroys it if a person has named its guest.
+func keepUnlessNamed(p *planner, k assess.KeptDisk, why string) {
+	guest := k.Kept.Guest
+	if p.Desired.Destroy[guest] {
+		freeKeptNow(p, k)
+		return
+	}
+	p.noteOn(guest, k.Host, blocker.Info(fmt.Sprintf("the old system disk in VM %d has expired, but is not deleted: %s", k.VM.GetVmid(), why)).With(
+		remediation.ClearOrphans.To("to delete the disk", fmt.Sprint(k.VM.GetVmid()), "--destroy", guest)))
 }
 
 // needsKept reports whether the VM of a kept disk's guest has no system disk. The guest may have a new name by now.
@@ -402,6 +432,10 @@ func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
 	if reason.Blocks() {
 		p.noteOn(k.Kept.Guest, k.Host, reason.After("the old system disk is not deleted: "))
 		return nil
+	}
+
+	if claims, why := p.HoldOn(k); len(claims) > 0 {
+		p.noteOn(k.Kept.Guest, k.Host, blocker.Warning(why+describeBackups(p, slices.Collect(maps.Values(claims)))))
 	}
 	return p.add(Decision{Kind: FreeKept, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 }

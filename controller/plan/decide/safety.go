@@ -35,7 +35,7 @@ func judge(p *planner, d *Decision, down assess.Shutdown) verdict {
 	var against blocker.Reasons
 	for _, r := range p.OutageOf(down) {
 		why := r.Why.With(fixesFor(p, d, r)...)
-		switch respondTo(p, r, requestFor(p, d)) {
+		switch respondTo(p, r, d) {
 		case warn:
 			v.accepted = append(v.accepted, r)
 		case deferRestart:
@@ -233,6 +233,7 @@ var safetyPolicy = map[assess.Hazard][requestKinds]response{
 	assess.UndrainedNode: {refuse, refuse, refuse, refuse, refuse, refuse, warn},
 	assess.StorageLoss:   {warn, skip, deferRestart, warn, refuse, refuse, warn},
 	assess.BlockedKernel: {warn, skip, deferRestart, warn, hostReboot: refuse, warn},
+	assess.CannotStart:   {refuse, refuse, deferRestart, warn, warn, refuse, warn},
 	assess.ProxmoxQuorum: {hostDrain: warn, hostReboot: warn},
 	assess.HAReset:       {hostDrain: refuse, hostReboot: refuse},
 	assess.Caution:       {hostDrain: warn, hostReboot: warn, emergencyExit: warn},
@@ -259,9 +260,15 @@ func requestFor(p *planner, d *Decision) request {
 }
 
 // respondTo returns the response to a risk. A person's override turns any response into a warning.
-func respondTo(p *planner, r assess.Risk, by request) response {
+func respondTo(p *planner, r assess.Risk, d *Decision) response {
 	op := cmp.Or(p.Desired.Operation, &assess.Operation{})
 	if (r.Subject != "" && slices.Contains(op.Overrides(), r.Subject)) || (op.WithoutQuorum && isAboutCluster(r)) {
+		return warn
+	}
+
+	by := requestFor(p, d)
+	repairs := by != hostReboot && d.Guest != nil && d.Guest.Condition.Health == assess.Unhealthy
+	if r.Hazard == assess.CannotStart && (op.Force || repairs) {
 		return warn
 	}
 	return safetyPolicy[r.Hazard][by]
@@ -280,7 +287,9 @@ func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Way {
 		return []remediation.Way{remediation.Drain.To("to drain it anyway", op.Host, "--without-quorum")}
 	case by == hostReboot && r.Hazard == assess.EtcdQuorum:
 		return []remediation.Way{remediation.Status.To("first repair the cluster; to see how")}
-	case r.Subject == "":
+	case by == hostReboot && r.Hazard == assess.CannotStart:
+		return []remediation.Way{toInsist(p, p.Fleet.Hosts[op.Host], "or, to accept that the guest stays off", r.Subject)}
+	case r.Subject == "", r.Hazard == assess.CannotStart:
 		return nil
 	}
 

@@ -277,29 +277,41 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 		all.Add(checkRetainedElsewhere(g, []string{slot}))
 		if assess.DiskIn(g.Disks().InHolder(), slot) {
 			all.Add(checkPlaceholder(p, g))
-		} else if v := detachedDisk(g, c); v != nil {
-			all.Refuse("no empty disk is added, because disk %s was detached from VM %d and still exists", v.GetVolid(), g.VMID).Offer(
-				remediation.OnHost(g.Host.Name, "to attach the old disk", "qm set %d --%s %s", g.VMID, c.GetSetting(), v.GetVolid()),
-				remediation.OnHost(g.Host.Name, "to get a new disk, first reassign the old disk to another VM", "qm disk move %d %s --target-vmid VMID", g.VMID, v.GetSlot()))
+		} else {
+			all.Add(refuseBesideDetached(g, c))
 		}
 	}
 	return all.Reason()
 }
 
-// detachedDisk returns an unused disk of the VM on the storage of a new data disk, or nil. People who write a disk
+// refuseBesideDetached refuses a new data disk while a detached disk may be the old one. Proxmox does not record the slot that
+// a detached disk had.
+func refuseBesideDetached(g *assess.Guest, c *homelabv1.Change) blocker.Reason {
+	detached := detachedDisks(g, c)
+	if len(detached) == 0 {
+		return blocker.Reason{}
+	}
+
+	v := detached[0]
+	attach := remediation.OnHost(g.Host.Name, "to attach the old disk", "qm set %d --%s %s", g.VMID, c.GetSetting(), v.GetVolid())
+	if len(detached) > 1 || len(g.Disks().Lacking()) > 1 {
+		attach = remediation.OnHost(g.Host.Name, "find out which detached disk belongs in this slot; then", "qm set %d --%s VOLUME", g.VMID, c.GetSetting())
+	}
+	return blocker.Refused(fmt.Sprintf("no empty disk is added, because disk %s was detached from VM %d and still exists", v.GetVolid(), g.VMID)).With(attach,
+		remediation.OnHost(g.Host.Name, "to get a new disk, first reassign the old disk to another VM", "qm disk move %d %s --target-vmid VMID", g.VMID, v.GetSlot()))
+}
+
+// detachedDisks returns the unused disks of the VM on the storage of a new data disk. People who write a disk
 // into the Spec again want its data back.
-func detachedDisk(g *assess.Guest, c *homelabv1.Change) *homelabv1.Volume {
+func detachedDisks(g *assess.Guest, c *homelabv1.Change) []*homelabv1.Volume {
 	i := slices.IndexFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Slot == c.GetSetting() })
 	if i < 0 || c.GetFrom() != "" {
 		return nil
 	}
 	storage, _ := g.Host.Want.Storage(g.Want.DataDisks[i].Storage)
-	for _, v := range g.VM.GetVolumes() {
-		if parse.Unused(v.GetSlot()) && strings.HasPrefix(v.GetVolid(), storage+":") {
-			return v
-		}
-	}
-	return nil
+	return slices.DeleteFunc(slices.Clone(g.VM.GetVolumes()), func(v *homelabv1.Volume) bool {
+		return !parse.Unused(v.GetSlot()) || parse.Storage(v.GetVolid()) != storage
+	})
 }
 
 // Most settings that need a restart wait in Proxmox for the VM's next start. Some do not: Proxmox unplugs a mounted
@@ -452,7 +464,8 @@ func carryDisks(p *planner, g *assess.Guest, r *Renaming) (blocked blocker.Reaso
 
 	kept, placeholders := p.LeftBehind(g)
 	r.Kept = slices.DeleteFunc(kept, func(k assess.KeptDisk) bool {
-		expired := !k.Until.After(p.Now) && !needsKept(p, k)
+		_, held := p.HoldOn(k)
+		expired := !k.Until.After(p.Now) && !needsKept(p, k) && held == ""
 		return expired || waits(k.Place)
 	})
 	r.Holders = slices.DeleteFunc(placeholders, waits)

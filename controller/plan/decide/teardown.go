@@ -94,8 +94,11 @@ func refuseUnknownDisks(p *planner, op assess.Operation) blocker.Reason {
 	return f.Reason()
 }
 
-// staysAdopted reports whether a guest was adopted, and nobody named it to be destroyed.
-func staysAdopted(p *planner, g *assess.Guest) bool { return g.Adopted() && !givenUp(p, g) }
+// staysAdopted reports whether somebody else built a guest's system disk, and nobody named it to be destroyed.
+func staysAdopted(p *planner, g *assess.Guest) bool {
+	handBuilt := g.Adopted() || (g.VM != nil && g.Record.HasAdoptedDisk())
+	return handBuilt && !givenUp(p, g)
+}
 
 // destroyOne destroys one guest, with its data disks if data is true. It returns why it does nothing.
 func destroyOne(p *planner, g *assess.Guest, data bool) blocker.Reason {

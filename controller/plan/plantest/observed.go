@@ -64,7 +64,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, BootId: h.bootID(),
 	}
 	if !h.OldAgent {
-		o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION}
+		o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION, homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT}
 	}
 	if h.Lost {
 		o.Quorate = No("1 of 2 votes")

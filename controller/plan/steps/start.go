@@ -20,7 +20,7 @@ func wake(do homelabv1.Action) func(*chain) {
 // start starts the guest and waits for its boot, as far as the decision says so.
 func start(c *chain, reason string) {
 	if c.Starts {
-		c.step(homelabv1.Action_ACTION_START, reason)
+		c.step(homelabv1.Action_ACTION_START, reason).HoldsK3S = c.Kind == decide.SetAside && c.guest.Restored() && c.guest.Want.IsServer()
 	}
 	boot(c)
 }

@@ -1,10 +1,11 @@
 // Package gauges exports the controller's metrics to Prometheus. Problems, hosts, guests and the quorum are reported as
 // last observed, so a scrape asks no host. Steps are counted when they end.
 //
-// Labels hold only names from the Spec and words from fixed lists, never reasons or other free text.
+// Labels hold only names from the Spec, names of volumes, and words from fixed lists, never reasons or other free text.
 package gauges
 
 import (
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -60,6 +61,7 @@ var (
 	guestPackages = newPackageGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
 	hostPackages  = newPackageGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
 	etcdFsync     = gauge("homelab_etcd_fsync_seconds", "The 99th percentile of etcd's fsync latency on the server, over about five minutes.", "guest", "host")
+	backupAge     = gauge("homelab_volume_backup_age_seconds", "Age of the newest Proxmox backup with the volume; +Inf if there is none, and absent if that is unknown.", "guest", "host", "claim", "volume")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
 	oneProblem    = gauge("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
@@ -101,7 +103,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.steps.Describe(out)
 	for _, d := range []*prometheus.Desc{
 		hostState, hostSeen, guestHealth, oldestCluster.margin, oldestCluster.voters, oneProblem, problems, paused,
-		guestPackages.updates, guestPackages.reboot, hostPackages.updates, hostPackages.reboot, etcdFsync,
+		guestPackages.updates, guestPackages.reboot, hostPackages.updates, hostPackages.reboot, etcdFsync, backupAge,
 	} {
 		out <- d
 	}
@@ -137,6 +139,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, g := range problem.AllGuests(now) {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 		guestPackages.emit(g.GetLook().GetPackages(), emit, g.GetName(), g.GetHost())
+		emitBackupAges(g, emit)
 		if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
 			emit(etcdFsync, disk.GetFsyncP99().AsDuration().Seconds(), g.GetName(), g.GetHost())
 		}
@@ -146,6 +149,19 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		emitQuorum(s, list.OfSpec(s), emit)
 	}
 	emit(paused, boolValue(now.GetPaused() != ""))
+}
+
+func emitBackupAges(g *controllerv1.GuestStatus, emit func(*prometheus.Desc, float64, ...string)) {
+	for _, v := range g.GetVolumes() {
+		labels := []string{g.GetName(), v.GetHost(), v.GetClaim(), v.GetName()}
+		switch v.GetCoverage() {
+		case homelabv1.Coverage_COVERAGE_BACKED_UP:
+			emit(backupAge, time.Since(v.GetBackup().GetArchive().GetAt().AsTime()).Seconds(), labels...)
+		case homelabv1.Coverage_COVERAGE_NONE:
+			emit(backupAge, math.Inf(1), labels...)
+		default:
+		}
+	}
 }
 
 // emitQuorum emits the gauges of one Spec's cluster.

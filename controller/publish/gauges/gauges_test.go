@@ -1,13 +1,18 @@
 package gauges
 
 import (
+	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestOnlyTheQuorumOfALaterSpecHasALabel(t *testing.T) {
@@ -50,4 +55,17 @@ func TestOnlyTheQuorumOfALaterSpecHasALabel(t *testing.T) {
 	if got[1] != "spec=trial" {
 		t.Errorf("labels by voters: labels of trial = %q, want %q", got[1], "spec=trial")
 	}
+}
+
+func TestBackupAgeIsAbsentIfUnknown(t *testing.T) {
+	backup := &homelabv1.VolumeBackup{Archive: &homelabv1.Archive{At: timestamppb.New(time.Now().Add(-time.Hour))}}
+	var hours []float64
+	emitBackupAges(&controllerv1.GuestStatus{Volumes: []*homelabv1.VolumeStatus{
+		{Coverage: homelabv1.Coverage_COVERAGE_BACKED_UP, Backup: backup},
+		{Coverage: homelabv1.Coverage_COVERAGE_UNKNOWN, Backup: backup},
+		{Coverage: homelabv1.Coverage_COVERAGE_NONE},
+	}}, func(_ *prometheus.Desc, seconds float64, _ ...string) {
+		hours = append(hours, math.Round(seconds/3600))
+	})
+	expect.DeepEqual(t, "ages", hours, []float64{1, math.Inf(1)})
 }

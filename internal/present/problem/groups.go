@@ -14,6 +14,7 @@ const (
 	CheckCluster      Check = "cluster"
 	CheckCertificates Check = "certificates"
 	CheckBackups      Check = "backups"
+	CheckVolumes      Check = "volumes"
 	CheckRestore      Check = "restore"
 	CheckFirewall     Check = "firewall"
 	CheckChanges      Check = "changes"

@@ -21,6 +21,7 @@ func guestSubject(g *controllerv1.GuestStatus) Subject {
 func (j *judge) judgeGuests() {
 	var outdated []string
 	for _, g := range j.status.GetGuests() {
+		j.addCannotStart(g)
 		if j.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED || g.GetHealth() == controllerv1.Health_HEALTH_STANDBY {
 			continue
 		}
@@ -55,6 +56,10 @@ func (j *judge) judgeGuest(g *controllerv1.GuestStatus) {
 
 	p := j.guestState(g)
 	j.ofGuest[g.GetName()] = p
+	if len(g.GetToRestore()) > 0 && !p.Intended && slices.Contains([]Kind{GuestAbsent, GuestUnknown, DiskMissing}, p.Kind) {
+		offerRestore(p, g)
+		return
+	}
 
 	cause := j.causeOnHost(g, p)
 	if p.Kind == K3sDown {
@@ -65,6 +70,21 @@ func (j *judge) judgeGuest(g *controllerv1.GuestStatus) {
 	}
 	j.blame(p, cause)
 	j.blameSlowEtcd(p, slow)
+}
+
+// addCannotStart adds the problem of a guest that Proxmox could not start, unless the problem of a storage says so.
+func (j *judge) addCannotStart(g *controllerv1.GuestStatus) {
+	note := g.GetCannotStart()
+	explained := slices.ContainsFunc(storagesOf(g), func(s string) bool { return j.find(g.GetHost()+"/"+s, StorageInactive) != nil })
+	if len(note.GetWaysOut()) == 0 || g.GetBusy() || explained {
+		return
+	}
+
+	fix := remediation.Of(note.GetWaysOut())[0]
+	fix.Because = "" // the detail says it
+	p := j.add(CannotStart, guestSubject(g), fix, "Proxmox could not start %s again", g.GetName())
+	p.Detail = human.FirstLine(note.GetText())
+	j.blame(p, j.downBridge(g))
 }
 
 // unmounted adds the problem of a guest whose data disk is not mounted, or returns nil. Removing k3s unmounts the disk

@@ -6,109 +6,6 @@ import (
 	"time"
 )
 
-// Kind is the stable name of a type of problem. Scripts and alert rules rely on it.
-type Kind string
-
-// The kinds. Kinds explains each.
-const (
-	ControllerSilent   Kind = "controller-silent"
-	HeartbeatFailed    Kind = "heartbeat-failed"
-	NoHosts            Kind = "no-hosts"
-	NoSpec             Kind = "no-spec"
-	SpecSetAside       Kind = "spec-set-aside"
-	SpecRecovered      Kind = "spec-recovered"
-	GoalInterrupted    Kind = "goal-interrupted"
-	GoalFailed         Kind = "goal-failed"
-	WindowStopped      Kind = "window-stopped"
-	SelftestRuns       Kind = "selftest-runs"
-	SelftestLeft       Kind = "selftest-left"
-	Paused             Kind = "paused"
-	VersionsDiffer     Kind = "versions-differ"
-	CertificateExpires Kind = "certificate-expires"
-	BackupOverdue      Kind = "backup-overdue"
-	CopiesOnOneHost    Kind = "copies-on-one-host"
-
-	HostSilent      Kind = "host-silent"
-	HostOverdue     Kind = "host-overdue"
-	HostUnknown     Kind = "host-unknown"
-	AgentGone       Kind = "agent-gone"
-	AgentExpired    Kind = "agent-expired"
-	AgentOtherRoot  Kind = "agent-other-root"
-	PVEClusterDown  Kind = "pve-cluster-down"
-	PVENoQuorum     Kind = "pve-no-quorum"
-	DriverBroken    Kind = "driver-broken"
-	HostDrained     Kind = "host-drained"
-	HostBack        Kind = "host-back"
-	ClockWrong      Kind = "clock-wrong"
-	PortsClosed     Kind = "ports-closed"
-	VXLANAtRisk     Kind = "vxlan-at-risk"
-	BridgeDown      Kind = "bridge-down"
-	RootFull        Kind = "root-full"
-	StorageInactive Kind = "storage-inactive"
-	StorageHangs    Kind = "storage-hangs"
-	StorageFull     Kind = "storage-full"
-	StorageFilling  Kind = "storage-filling"
-
-	GuestStopped    Kind = "guest-stopped"
-	GuestPaused     Kind = "guest-paused"
-	GuestHangs      Kind = "guest-hangs"
-	GuestAbsent     Kind = "guest-absent"
-	GuestConflict   Kind = "guest-conflict"
-	OldVM           Kind = "old-vm"
-	GuestParked     Kind = "guest-parked"
-	GuestUnknown    Kind = "guest-unknown"
-	GuestStarting   Kind = "guest-starting"
-	GuestBusy       Kind = "guest-busy"
-	SSHRefused      Kind = "ssh-refused"
-	WrongMachine    Kind = "wrong-machine"
-	WrongAddress    Kind = "wrong-address"
-	CloudInitFailed Kind = "cloud-init-failed"
-	DiskMissing     Kind = "disk-missing"
-	DiskNotMounted  Kind = "disk-not-mounted"
-	K3sDown         Kind = "k3s-down"
-	NotMember       Kind = "not-member"
-	OldClusterData  Kind = "old-cluster-data"
-	PartlySilent    Kind = "guest-partly-silent"
-	K3sAtRisk       Kind = "k3s-at-risk"
-	ImagesOutdated  Kind = "images-outdated"
-	UndeclaredNode  Kind = "undeclared-node"
-	VerifyFailed    Kind = "verify-failed"
-	RebootNeeded    Kind = "reboot-needed"
-
-	UpdateFailed      Kind = "update-failed"
-	UpdateLeftOut     Kind = "update-left-out"
-	NoRepository      Kind = "no-repository"
-	InstallUnfinished Kind = "install-unfinished"
-
-	ClusterDown       Kind = "cluster-down"
-	ClusterLost       Kind = "cluster-lost"
-	ClusterSplit      Kind = "cluster-split"
-	ClusterSilent     Kind = "cluster-silent"
-	ClusterUnknown    Kind = "cluster-unknown"
-	QuorumAtRisk      Kind = "quorum-at-risk"
-	ServersOnOneHost  Kind = "servers-on-one-host"
-	EtcdFull          Kind = "etcd-full"
-	EtcdFilling       Kind = "etcd-filling"
-	EtcdCorrupt       Kind = "etcd-corrupt"
-	EtcdSlow          Kind = "etcd-slow"
-	VIPSilent         Kind = "vip-silent"
-	NoCNI             Kind = "no-cni"
-	NodeCordoned      Kind = "node-cordoned"
-	SnapshotOverdue   Kind = "snapshot-overdue"
-	RestoreUnfinished Kind = "restore-unfinished"
-	RestoreBlocked    Kind = "restore-blocked"
-	RestoreLimited    Kind = "restore-limited"
-	GhostNode         Kind = "ghost-node"
-	GhostMember       Kind = "ghost-member"
-	MemberDiffers     Kind = "member-differs"
-	WorkloadNotBack   Kind = "workload-not-back"
-	PodReleased       Kind = "pod-released"
-	PodsStuck         Kind = "pods-stuck"
-	NodePressure      Kind = "node-pressure"
-	VolumeMissing     Kind = "volume-missing"
-	VolumeUnclaimed   Kind = "volume-unclaimed"
-)
-
 // KindInfo describes a kind.
 type KindInfo struct {
 	Kind     Kind
@@ -353,6 +250,11 @@ var Kinds = []KindInfo{
 		WayOut:  "wait. `hlctl apply` also waits for the guest",
 	},
 	{
+		Kind: CannotStart, Check: CheckGuests, Severity: Warning, Delay: later,
+		Meaning: "The VM names a storage, file, bridge or device that its host lacks, so Proxmox could not start it again",
+		WayOut:  "restore what is missing, or remove it from the VM. `hlctl guests restart NAME` replaces homelab's own cloud-init drive",
+	},
+	{
 		Kind: GuestBusy, Check: CheckGuests, Topic: TopicGuest, Severity: Info,
 		Meaning: "A run is changing the guest. Critical if the guest was down before the run",
 		WayOut:  "`hlctl runs follow`",
@@ -575,12 +477,22 @@ var Kinds = []KindInfo{
 	{
 		Kind: VolumeMissing, Check: CheckCluster, Severity: Warning, Delay: shortly,
 		Meaning: "The node or the folder of a [local volume](recovery.md#volumes-of-pods) no longer exists, so pods cannot use its PersistentVolumeClaim",
-		WayOut:  "`hlctl guests undo NAME` while the old disk is retained, or delete the claim",
+		WayOut:  "`hlctl guests undo NAME` while the old disk is retained. Otherwise [restore a backup](volumes.md#restore-a-volume), or delete the claim",
 	},
 	{
 		Kind: VolumeUnclaimed, Check: CheckCluster, Severity: Info,
 		Meaning: "A volume's folder contains files but has no PersistentVolumeClaim, for example after a restore. homelab still protects the disk from deletion",
 		WayOut:  "copy the files into a new claim's folder, and remove the old folder",
+	},
+	{
+		Kind: VolumesNotCovered, Check: CheckVolumes, Severity: Info,
+		Meaning: "Some [persistent volumes](volumes.md) are in no Proxmox backup, only in one on their own host, or could not be checked. Reported only by `doctor`",
+		WayOut:  "add a backup job in Proxmox, unless a tool such as Velero or VolSync covers the volumes",
+	},
+	{
+		Kind: VMBackupsStopped, Check: CheckVolumes, Severity: Warning,
+		Meaning: "A guest's volumes were backed up regularly, and [those backups have stopped](volumes.md#backups-that-have-stopped)",
+		WayOut:  "repair the job in Proxmox, then run `hlctl volumes`",
 	},
 }
 

@@ -75,7 +75,7 @@ func TestTheManualHasAllKinds(t *testing.T) {
 
 // A kind that Kinds lacks would have no severity.
 func TestEveryKindIsDescribed(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "kinds.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "kindnames.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

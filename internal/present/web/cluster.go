@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -23,6 +24,8 @@ type clusterView struct {
 	Quorum   *quorum
 	Members  []memberRow
 	Problems []problemRow
+	Volumes  []volumeRow
+	Reading  string // the age of Volumes; empty if they are current
 	Snapshot string
 	Etcd     string // the size of its database; empty if it is not known
 }
@@ -35,6 +38,8 @@ type memberRow struct {
 func (s *site) cluster(r *http.Request, fleet *report) (any, error) {
 	chosen := fleet.ofSpec(r.URL.Query().Get("spec"))
 	v := newClusterView(chosen, s.Admin, s.Now())
+	v.Volumes = volumeRows(chosen.GetCluster().GetVolumes(), s.Now())
+	v.Reading = words.VolumeReading(chosen.GetCluster(), s.Now())
 	v.Spec = chosen.specName()
 	if v.Spec != "" {
 		for _, one := range fleet.specs() {

@@ -26,6 +26,7 @@ type guestView struct {
 	Proxmox    string // the VM's page in Proxmox
 	Facts      []pair
 	Kept       []keptRow
+	Volumes    []volumeRow
 	// Old is set if the controller does not answer. Then there is no history, and no comparison.
 	Old     bool
 	Health  *healthPlot
@@ -54,9 +55,9 @@ type difference struct{ Setting, Now, Spec, Cost string }
 
 // keptRow is a system disk that a guest had before.
 type keptRow struct {
-	Guest, Href, Host, Size, Storage, Until string
-	VMID                                    int32
-	Ways                                    []remediation.Way
+	Guest, Href, Host, Size, Storage, Until, Held string
+	VMID                                          int32
+	Ways                                          []remediation.Way
 }
 
 // OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
@@ -68,7 +69,7 @@ func keptRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []k
 	var rows []keptRow
 	for _, k := range r.keptDisks() {
 		if keep(k) {
-			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid(), remediation.Of(k.GetWaysOut())})
+			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetHeld(), k.GetVmid(), remediation.Of(k.GetWaysOut())})
 		}
 	}
 	return rows
@@ -119,6 +120,7 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 
 	v.State = r.guestState(g)
 	v.Facts = guestFacts(g)
+	v.Volumes = volumeRows(g.GetVolumes(), now)
 	if g.GetVmid() != 0 && g.GetPower() != homelabv1.Power_POWER_ABSENT {
 		v.Proxmox = proxmoxPage(r.hosts[g.GetHost()], fmt.Sprint("qemu/", g.GetVmid()))
 	}
@@ -216,6 +218,9 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 				add("Disk "+d.GetSlot(), human.Size(d.GetSizeBytes())+" on "+d.GetStorage())
 			}
 		}
+	}
+	if g.GetImageUnknown() {
+		add("Image", "unknown")
 	}
 	if g.GetOutdated() {
 		add("Outdated", words.Outdated)

@@ -46,6 +46,8 @@ func NextPart(p *homelabv1.Plan) string {
 		return "Then the same for Spec " + human.Enumerate(next.GetSpecs())
 	case len(next.GetRepairs()) > 0:
 		return "If no other repair helps, and if it is safe, apply continues with"
+	case action.AdoptsRestoredVM(p):
+		return "After the adoption, the guest is put into service"
 	}
 	return "After the rename, apply continues with"
 }

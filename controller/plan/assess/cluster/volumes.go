@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
+	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -25,6 +27,8 @@ type localVolumes struct {
 	ofNodes map[string][]Volume
 	// claims has those of all bound volumes, by the volume's name.
 	claims map[string]string
+	// all has the local and the unbound volumes, once for each server that lists them.
+	all []*homelabv1.LocalVolume
 }
 
 // add adds the volumes that one server lists.
@@ -45,6 +49,7 @@ func (l *localVolumes) add(view *homelabv1.NodesView) {
 		}
 	}
 
+	l.all = slices.Concat(l.all, view.GetLocalVolumes(), view.GetUnboundVolumes())
 	if len(view.GetClaims()) > len(l.claims) {
 		l.claims = view.GetClaims()
 	}
@@ -122,3 +127,41 @@ func (c *State) PinnedVolumes() (all []PinnedVolume) {
 
 // Binds reports whether a volume on any Node has that path.
 func (c *State) Binds(folder string) bool { return c.volumes.paths[folder] }
+
+// PersistentVolume is any volume of the cluster, bound or not.
+type PersistentVolume struct {
+	Volume
+	Created time.Time
+	// Nodes may have its files on their disks. The empty name stands for any Node.
+	Nodes []string
+}
+
+// MayBeOn reports whether a Node's disks may hold files of the volume.
+func (v PersistentVolume) MayBeOn(node string) bool {
+	return slices.Contains(v.Nodes, node) || slices.Contains(v.Nodes, "")
+}
+
+// PersistentVolumes returns all volumes that the cluster lists now, sorted by claim.
+func (c *State) PersistentVolumes() []PersistentVolume {
+	byName := map[string]PersistentVolume{}
+	for name, claim := range c.volumes.claims {
+		byName[name] = PersistentVolume{Volume: Volume{Name: name, Claim: claim}}
+	}
+
+	for _, m := range c.volumes.all {
+		key := cmp.Or(m.GetName(), m.GetClaim()) // older agents list no names
+		v := byName[key]
+		v.Volume = volumeOf(m)
+		if m.GetCreated() != nil {
+			v.Created = m.GetCreated().AsTime()
+		}
+		if isLocal := m.GetNode() != "" || v.Path != ""; isLocal && !slices.Contains(v.Nodes, m.GetNode()) {
+			v.Nodes = append(v.Nodes, m.GetNode())
+		}
+		byName[key] = v
+	}
+
+	return slices.SortedFunc(maps.Values(byName), func(a, b PersistentVolume) int {
+		return cmp.Or(cmp.Compare(a.Claim, b.Claim), cmp.Compare(a.Name, b.Name))
+	})
+}

@@ -16,6 +16,7 @@ commands:
   heal-dead-k3s: {asked: {heal: true}, homelab: *heals, seen/pve1: &dead {looks: {cp-1: {k3s: {server_active: "no k3s_dead: failed"}}}}}
   heal-reset: {<<: *notReady, asked: {heal: true}, remembered: {guests: {cp-1: {tried: ["restart 13:00"]}}}}
   restart: {asked: {operation: {kind: restart, guest: cp-1}}}
+  restart-force: {asked: {operation: {kind: restart, guest: cp-1, force: true}}}
   restart-worker: {asked: {operation: {kind: restart, guest: w-1}}}
   restart-nas: {asked: {operation: {kind: restart, guests: [nas, w-1]}}}
   stop: {asked: {operation: {kind: stop, guest: cp-1}}}
@@ -53,7 +54,7 @@ commands:
     seen/pve1: {vms: {w-1: {hardware: {options: {cpu: host}}}}}
   drain-without-quorum: {asked: {operation: {kind: drain, host: pve1, withoutquorum: true}}}
   reboot: {asked: {upkeep: {hosts: [pve1], reboots: true}}}
-  reboot-despite: {asked: {upkeep: {hosts: [pve1], reboots: true, despite: [tank, canary, ""]}}}
+  reboot-despite: {asked: {upkeep: {hosts: [pve1], reboots: true, despite: [tank, canary, "", "201"]}}}
   update-hosts:
     asked: {operation: {kind: host-turn, host: pve1, guests: [cp-1], everyone: true, upkeep: {reboot: {bootid: first, begins: true}}}}
 
@@ -192,6 +193,7 @@ scenes:
     seen/pve1:
       observation: {storages: [{name: local, type: dir, active: "yes", content: [images, snippets, iso], space_known: "yes", total_bytes: 500GiB, free_bytes: 200GiB}, {name: tank, type: nfs, active: "yes"}]}
       vms: {nas: {addresses: [192.168.4.9]}, w-1: {volumes: *onTank}}
+  cannot-start: {seen/pve1: {vms: {cp-1: {drives: [{slot: ide0, volid: "gone:iso/a.iso", cdrom: true}]}}}}
   caution: {inspection: *tank, seen/pve2: *user}
   caution/unused: {only: [reboot], seen/pve2: {vms: {db: null}}}
 

@@ -1,0 +1,200 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// Coverage returns each persistent volume with its newest backup, sorted by claim. Nobody may change the result.
+func (st *State) Coverage() []*homelabv1.VolumeStatus { return st.coverage() }
+
+// CoverageOf is Coverage for the volumes of one guest.
+func (st *State) CoverageOf(guest string) (all []*homelabv1.VolumeStatus) {
+	for _, v := range st.Coverage() {
+		if v.GetGuest() == guest {
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
+func judgeVolumes(st *State) (all []*homelabv1.VolumeStatus) {
+	for _, v := range st.Volumes().All {
+		s := &homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Node: v.Node, Guest: v.Guest, Path: v.Path, Slot: v.Disk.Slot}
+		if g := st.Guest(v.Guest); g != nil {
+			s.Host = cmp.Or(g.Record.Host, g.Want.Host)
+			s.Lost = v.Folder == records.FolderMissing || g.hasLostDisk(v.Disk.Slot)
+		}
+
+		switch {
+		case v.Guest == "":
+			s.Coverage = homelabv1.Coverage_COVERAGE_NOT_CHECKED
+		case v.Folder == records.FolderUnproven || len(v.Periods) == 0:
+			s.Slot = ""
+			s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
+			s.Reason = "the guest has not shown which disk holds the files"
+		default:
+			judgeCoverage(st, v, s)
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// hasLostVM reports whether the guest's VM is gone, or was given up with its host.
+func (g *Guest) hasLostVM() bool { return g.Situation == Absent || (g.Host != nil && g.Host.Removed) }
+
+// hasLostDisk reports whether the disk of a slot is neither in the guest's VM, nor detached, nor in a placeholder VM.
+func (g *Guest) hasLostDisk(slot string) bool {
+	mayBeDetached := slices.ContainsFunc(g.VM.GetVolumes(), func(v *homelabv1.Volume) bool { return parse.Unused(v.GetSlot()) })
+	absent := g.hasLostVM() || slices.Contains(g.Disks().Lacking(), slot)
+	return absent && !mayBeDetached && !DiskIn(g.Disks().InHolder(), slot)
+}
+
+// judgeCoverage completes the status of a volume whose disk is known.
+func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
+	found := searchArchives(st, v, s.GetHost())
+	switch {
+	case len(found.proven) > 0:
+		s.Coverage = homelabv1.Coverage_COVERAGE_BACKED_UP
+		s.Backup = found.proven[0]
+		s.Stopped = found.doubt == "" && !s.GetLost() && haveStopped(found.proven)
+		if i := slices.IndexFunc(found.proven, func(b *homelabv1.VolumeBackup) bool { return !b.GetSameHost() }); i > 0 {
+			s.OffHost = found.proven[i]
+		}
+	case found.doubt != "":
+		s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
+		s.Reason = found.doubt
+		s.Backup = found.lastSeen
+	default:
+		s.Coverage = homelabv1.Coverage_COVERAGE_NONE
+		s.Reason = found.mismatch
+	}
+}
+
+// archiveSearch is what the storages have for one volume.
+type archiveSearch struct {
+	proven   []*homelabv1.VolumeBackup // newest first
+	lastSeen *homelabv1.VolumeBackup   // on a storage that no longer answers
+	doubt    string                    // why there may be further backups
+	mismatch string                    // why a backup of the VM does not count
+}
+
+func searchArchives(st *State, v records.Volume, host string) archiveSearch {
+	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID)}
+	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
+		list := st.Desired.Archives[key]
+		if isGone(st, list) {
+			continue
+		}
+
+		for _, a := range list.Archives {
+			_, hasDisk := a.GetDisks()[v.Disk.Slot]
+			at := a.GetAt().AsTime()
+			switch {
+			case a.GetVmid() != v.Disk.VMID:
+			case !at.After(v.Created) || !v.WasOnDiskAt(at):
+			case a.GetUnreadable() != "":
+				found.doubt = cmp.Or(found.doubt, a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()))
+			case a.GetUuid() != v.Disk.UUID || hasForeignMark(st, a):
+			case !hasDisk:
+				found.mismatch = fmt.Sprintf("the backups of VM %d exclude disk %s", a.GetVmid(), v.Disk.Slot)
+			case list.Failure != "" || st.Desired.Removed[list.Host]:
+				found.doubt = cmp.Or(found.doubt, "storage "+list.Storage+" can no longer be listed on "+list.Host)
+				found.lastSeen = cmp.Or(found.lastSeen, describeBackup(st, a, list, host))
+			default:
+				found.proven = append(found.proven, describeBackup(st, a, list, host))
+			}
+		}
+	}
+
+	slices.SortStableFunc(found.proven, func(a, b *homelabv1.VolumeBackup) int { return timeOfBackup(b).Compare(timeOfBackup(a)) })
+	return found
+}
+
+func timeOfBackup(b *homelabv1.VolumeBackup) time.Time { return b.GetArchive().GetAt().AsTime() }
+
+// whyUnlisted names a backup storage of a host that has no valid list for a VMID, or returns "".
+func whyUnlisted(st *State, host string, vmid int32) string {
+	h := st.Fleet.Hosts[host]
+	if h == nil || !fact.IsYes(h.Seen.Observation.GetStoragesKnown()) {
+		return "the storages of " + host + " are unknown"
+	}
+
+	storages := records.BackupStorages(host, h.Seen.Observation)
+	for _, key := range slices.Sorted(maps.Keys(storages)) {
+		switch list := st.Desired.Archives[key]; {
+		case list.Failure != "":
+			return "storage " + list.Storage + " could not be listed: " + list.Failure
+		case !slices.Contains(list.VMIDs, vmid):
+			return "storage " + storages[key].GetName() + " has not been listed yet"
+		}
+	}
+	return ""
+}
+
+// isGone reports whether a listed storage was removed, or was lost with its host.
+func isGone(st *State, list records.ArchiveList) bool {
+	if h := st.Fleet.Hosts[list.Host]; h != nil && fact.IsYes(h.Obs.GetStoragesKnown()) {
+		return !slices.Contains(h.Storages[list.Storage].GetContent(), "backup")
+	}
+	return st.Desired.Removed[list.Host] && !list.Shared
+}
+
+// ownerOf verifies the ownership marker in an archive.
+func ownerOf(st *State, a *homelabv1.Archive, guest string) inventory.Ownership {
+	return st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: a.GetVmid(), Uuid: a.GetUuid(), Mark: a.GetMark()}, guest)
+}
+
+// hasForeignMark reports whether an archive has a marker that this fleet did not write. The guest may have been renamed or
+// adopted since the backup.
+func hasForeignMark(st *State, a *homelabv1.Archive) bool {
+	m, _ := mark.Parse(a.GetMark())
+	owner := ownerOf(st, a, m.Guest)
+	return a.GetMark() != "" && !owner.Ours && !owner.Replaced
+}
+
+func describeBackup(st *State, a *homelabv1.Archive, list records.ArchiveList, host string) *homelabv1.VolumeBackup {
+	b := &homelabv1.VolumeBackup{Archive: a, Listed: timestamppb.New(list.Listed)}
+	if !list.Shared {
+		b.Host = list.Host
+	}
+
+	h := st.Fleet.Hosts[host]
+	served := h != nil && slices.ContainsFunc(st.ServicesOf(h), func(s Service) bool { return s.Storage == list.Storage && !s.Unknown })
+	b.SameHost = b.GetHost() == host || served
+	return b
+}
+
+// haveStopped reports whether the last three backups on the newest one's storage were regular, and two more are overdue.
+func haveStopped(backups []*homelabv1.VolumeBackup) bool {
+	const shortest = 30 * time.Minute
+	const weekend = 36 * time.Hour // added to two days, this covers a job that runs on weekdays
+
+	var times []time.Time
+	for _, b := range backups {
+		if parse.Storage(b.GetArchive().GetVolid()) == parse.Storage(backups[0].GetArchive().GetVolid()) {
+			times = append(times, timeOfBackup(b))
+		}
+	}
+	if len(times) < 3 {
+		return false
+	}
+
+	gaps := []time.Duration{times[0].Sub(times[1]), times[1].Sub(times[2])}
+	regular := slices.Min(gaps) >= shortest && slices.Max(gaps) < 8*slices.Min(gaps) // pruning may leave one a week
+	return regular && backups[0].GetListed().AsTime().Sub(times[0]) > 2*gaps[0]+weekend
+}

@@ -1,0 +1,155 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// People restore VMs with Proxmox. homelab names the commands, stays out of the way, and then takes the VM back.
+
+// Restored reports whether Proxmox has restored the guest's VM from a backup, and nobody has started it since.
+func (g *Guest) Restored() bool {
+	return g.Situation == Stopped && g.VM.GetLastStop().GetType() == parse.RestoreTask
+}
+
+// restoreInProgress classifies a guest whose VMID has the stub that Proxmox writes during a restore, and returns "" for any other.
+func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
+	for _, at := range st.Fleet.Used[cmp.Or(g.Record.VMID, int32(g.Want.VMID))] {
+		vm := at.VM
+		isStub := fact.IsYes(vm.GetReadable()) && vm.GetUuid() == "" && vm.GetName() == ""
+		switch {
+		case slices.ContainsFunc(vm.GetTasks(), func(task string) bool { return strings.Contains(task, ":"+parse.RestoreTask+":") }):
+			return InFlight, blocker.Busy(fmt.Sprintf("Proxmox is restoring VM %d on %s from a backup", vm.GetVmid(), at.Host))
+		case isStub && len(vm.GetTasks()) == 0 && g.Record.MachineID != "":
+			return Foreign, blocker.Refused(fmt.Sprintf("VM %d on %s is empty, probably because a restore from a backup did not finish", vm.GetVmid(), at.Host)).With(
+				remediation.OnHost(at.Host, "to repeat the restore", "qm unlock %d; qmrestore ARCHIVE %[1]d --force 1", vm.GetVmid()),
+				remediation.OnHost(at.Host, "if the cloud-init volume already exists", "pvesm free VOLUME"))
+		}
+	}
+	return "", blocker.Reason{}
+}
+
+// ToRestore returns the way to get a guest's lost volumes back from their newest backup, or the zero Way.
+func (st *State) ToRestore(g *Guest) remediation.Way {
+	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() || v.GetBackup() == nil })
+	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {
+		return remediation.Way{}
+	}
+	v := slices.MaxFunc(lost, func(a, b *homelabv1.VolumeStatus) int {
+		return timeOfBackup(a.GetBackup()).Compare(timeOfBackup(b.GetBackup()))
+	})
+	a := v.GetBackup().GetArchive()
+	storage := parse.Storage(a.GetVolid())
+	what := fmt.Sprintf("%s is in a backup from %s ago", cmp.Or(v.GetClaim(), v.GetName()), human.Span(st.Now.Sub(a.GetAt().AsTime())))
+
+	h := hostWithBackup(st, g, v.GetBackup())
+	if h == nil {
+		return remediation.Manual(what + ", " + a.GetVolid() + "; make that storage available on a host").Then(remediation.Status)
+	}
+	if st.Desired.Removed[v.GetHost()] && h.Storages[a.GetDisks()[v.GetSlot()]].GetShared() {
+		return remediation.Manual("the VM's disk is on shared storage; to keep it, move the VM's configuration in /etc/pve to " + h.Name).
+			FollowedBy(st.Set("then ", "guests."+g.Name+".host", h.Name))
+	}
+
+	way := remediation.Manual(what)
+	if !a.GetProtected() {
+		way = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set /nodes/%s/storage/%s/content/%s --protected 1", h.Obs.GetNodeName(), storage, a.GetVolid())
+	}
+
+	switch sameVM := a.GetUuid() == g.Record.UUID; {
+	case sameVM && g.hasLostVM() && len(g.Holders) == 0:
+		return way.FollowedBy(toRestoreLostVM(st, g, h, a))
+	case sameVM && g.VM != nil && h == g.Host && !holdsMore(st, g, a):
+		return way.Then(remediation.Stop, g.Name).
+			FollowedBy(qmrestore(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(toTakeBack(st, g, a))
+	}
+	return way.FollowedBy(toCopyFiles(st, h, v))
+}
+
+// hostWithBackup returns a host that can read a backup, preferably the guest's, or nil.
+func hostWithBackup(st *State, g *Guest, b *homelabv1.VolumeBackup) *inventory.Host {
+	for _, h := range append([]*inventory.Host{g.Host}, st.Fleet.Order...) {
+		if h != nil && cmp.Or(b.GetHost(), h.Name) == h.Name && isUsable(h.Storages[parse.Storage(b.GetArchive().GetVolid())]) {
+			return h
+		}
+	}
+	return nil
+}
+
+func isUsable(s *homelabv1.Storage) bool { return s != nil && !fact.IsNo(s.GetActive()) }
+
+// holdsMore reports whether a restore over the guest's VM may destroy anything but a system disk without data.
+func holdsMore(st *State, g *Guest, a *homelabv1.Archive) bool {
+	_, hasSystem := a.GetDisks()[diskslot.System]
+	hasVolumes := slices.ContainsFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() })
+	hasFiles := !st.Cluster.ListsVolumes() || len(st.volumeFolders(g))+len(DataSlots(g.VM))+len(g.VM.GetSnapshots()) > 0
+	needsQuorum := g.Want.IsServer() && len(st.Quorum.Voters) < 3
+	return !hasSystem || hasVolumes || hasFiles || needsQuorum
+}
+
+func toRestoreLostVM(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Way {
+	way := qmrestore(h, a, "then restore the VM", a.GetVmid(), "")
+	for _, old := range h.Obs.GetClusterVmids() {
+		if old.GetVmid() == a.GetVmid() && old.GetUuid() == a.GetUuid() {
+			way = remediation.OnHost(h.Name, "then, if "+old.GetNode()+" stays off, release the VMID", "mv /etc/pve/nodes/%s/qemu-server/%d.conf /root/", old.GetNode(), a.GetVmid()).FollowedBy(way)
+		}
+	}
+
+	takeBack := toTakeBack(st, g, a)
+	if h != g.Host {
+		way = way.FollowedBy(st.Set("then ", "guests."+g.Name+".host", h.Name))
+	}
+	if h.Name != g.Record.Host {
+		takeBack.Args = append(takeBack.Args, "-f", st.File())
+	}
+	return way.FollowedBy(takeBack)
+}
+
+// toCopyFiles returns the way to a volume's files that leaves the guest's VM as it is.
+func toCopyFiles(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Way {
+	const distance = 10_000 // from the VMIDs that people and Specs usually use
+
+	a := v.GetBackup().GetArchive()
+	spare := a.GetVmid() + distance
+	for len(st.Fleet.Used[spare]) > 0 {
+		spare++
+	}
+	return qmrestore(h, a, "then restore to a spare VMID, which keeps the guest's other data", spare, "--unique 1").
+		FollowedBy(remediation.OnHost(h.Name, "the copy has the guest's address, so keep it off", "qm set %d --onboot 0 --name restored", spare)).
+		FollowedBy(remediation.Manual(fmt.Sprintf("then attach its disk %s to a running VM, and copy the files to %s", v.GetSlot(), v.GetPath())))
+}
+
+// qmrestore returns that command. It names a storage if the host lacks one of the saved disks' storages.
+func qmrestore(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Way {
+	line := human.Join(" ", fmt.Sprintf("qmrestore %s %d", a.GetVolid(), vmid), options)
+	for _, saved := range a.GetDisks() {
+		if !isUsable(h.Storages[saved]) {
+			storage, _ := h.Want.Storage(KindDisks)
+			line += " --storage " + storage
+			break
+		}
+	}
+	return remediation.OnHost(h.Name, purpose, "%s", line)
+}
+
+// toTakeBack returns the command that puts a restored VM into service.
+func toTakeBack(st *State, g *Guest, a *homelabv1.Archive) remediation.Way {
+	switch owner := ownerOf(st, a, g.Name); {
+	case a.GetMark() == "":
+		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(a.GetVmid())).Then(remediation.Apply)
+	case owner.Ours && owner.Generation < g.Record.Generation:
+		return remediation.Adopt.To("then", g.Name)
+	}
+	return remediation.Apply.To("then")
+}

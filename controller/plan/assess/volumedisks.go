@@ -1,0 +1,97 @@
+package assess
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/pve/parse"
+)
+
+// persistentVolumes returns the volumes that exist now. If there is provably no cluster, there are none.
+func (st *State) persistentVolumes() (all []cluster.PersistentVolume, known bool) {
+	if st.Cluster.ListsVolumes() {
+		return st.Cluster.PersistentVolumes(), true
+	}
+	return nil, !st.ClusterExists && st.Desired.Cluster == nil && st.InRecreation == nil && len(st.Fleet.Unseen) == 0
+}
+
+// Volumes returns the records of the persistent volumes, with the current observation added.
+func (st *State) Volumes() records.Volumes {
+	last := st.Desired.Volumes
+	next := records.Volumes{Listed: last.Listed, All: slices.Clone(last.All)}
+	if listed, known := st.persistentVolumes(); known {
+		next = records.Volumes{Listed: st.Now}
+		for _, v := range listed {
+			next.All = append(next.All, recordOf(v, last.All))
+		}
+	}
+
+	for i, v := range next.All {
+		if g := st.GuestOfNode(v.Node); g != nil {
+			locateFolder(st, g, &next.All[i])
+		}
+	}
+	return next
+}
+
+// recordOf returns the record of a listed volume, with what the last records say of its folder.
+func recordOf(listed cluster.PersistentVolume, last []records.Volume) records.Volume {
+	v := records.Volume{Name: listed.Name, Path: listed.Path, Created: listed.Created}
+	if len(listed.Nodes) == 1 {
+		v.Node = listed.Nodes[0]
+	}
+	for _, old := range last {
+		if old.Name == v.Name && old.Path == v.Path && old.Node == v.Node && old.Created.Equal(v.Created) {
+			v = old
+		}
+	}
+	v.Claim = listed.Claim
+	return v
+}
+
+// locateFolder adds what the guest shows of a volume's folder to its record.
+func locateFolder(st *State, g *Guest, v *records.Volume) {
+	v.Guest = g.Name
+	if g.VM == nil {
+		return
+	}
+
+	generation := g.Record.SystemDiskOf(g.UUID, g.Generation).Generation
+	replaced := v.Disk.UUID != g.UUID || (!diskslot.IsData(v.Disk.Slot) && v.Generation != generation)
+	if replaced && v.Folder == records.FolderPresent {
+		v.Extend(g.Record.Began)
+		v.Folder = records.FolderMissing
+	}
+
+	seen := g.Look.GetVolumeFolders().GetDisks()[v.Path]
+	slot := provenSlot(g, seen)
+	switch state := g.folderState(v.Path); {
+	case state == folderUnknown:
+	case state == folderMissing, state == folderEmpty && v.Folder == records.FolderMissing: // the kubelet may create an empty folder
+		v.Folder = records.FolderMissing
+	case slot == "":
+		v.Folder = records.FolderUnproven
+	default:
+		// The folder's age proves nothing after an undo, because the VM had another disk in between.
+		period := records.Period{From: st.Now, To: st.Now}
+		if len(v.Periods) == 0 && seen.GetCreated() != nil && g.Record.Disk.UUID == "" {
+			period.From = seen.GetCreated().AsTime()
+		}
+		v.MarkPresent(records.VolumeDisk{VMID: g.VMID, UUID: g.UUID, Slot: slot}, period)
+		v.Generation = generation
+	}
+}
+
+// provenSlot returns the slot of a folder's disk, or "". The root file system of a VM with one disk needs no further proof.
+func provenSlot(g *Guest, seen *homelabv1.FolderDisk) string {
+	disks := slices.DeleteFunc(slices.Clone(g.VM.GetDrives()), func(d *homelabv1.Drive) bool {
+		return d.GetCdrom() || parse.Unused(d.GetSlot()) || slices.Contains([]string{"", "efidisk0", "tpmstate0"}, d.GetSlot())
+	})
+	if seen.GetRoot() && len(disks) == 1 && len(g.VM.GetHardware().GetPci()) == 0 {
+		return disks[0].GetSlot()
+	}
+	return seen.GetSlot()
+}

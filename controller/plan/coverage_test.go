@@ -1,0 +1,200 @@
+package plan_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+const day = 24 * time.Hour
+
+// backupStory has a volume on the worker's system disk that is ten days old, and yesterday's backup of that VM on a NAS.
+type backupStory struct {
+	*story
+	host    *homelabv1.Observation
+	nodes   *homelabv1.NodesView
+	folders *homelabv1.VolumeFolders
+	list    records.ArchiveList
+	archive *homelabv1.Archive
+}
+
+func tellBackup(t *testing.T) *backupStory {
+	s := &backupStory{story: tellVolumes(t, volumeScene{volume: photosFolder, folders: withFiles(photosFolder)})}
+	pve1 := s.seen.Hosts["pve1"]
+	s.host = pve1.Observation
+	s.host.Storages = append(s.host.Storages, &homelabv1.Storage{Name: "nas", Shared: true, Content: []string{"backup"}})
+	s.nodes = pve1.Looked["server"].GetK3S().GetNodes()
+	s.nodes.LocalVolumes[0].Created = s.ago(10 * day)
+	s.folders = pve1.Looked["worker"].GetVolumeFolders()
+	s.folders.Disks = map[string]*homelabv1.FolderDisk{photosFolder: {Slot: "scsi0", Created: s.ago(10 * day)}}
+
+	s.list = records.ArchiveList{Host: "pve1", Storage: "nas", Shared: true, Listed: s.now, VMIDs: []int32{202}}
+	s.addArchive(day)
+	return s
+}
+
+func (s *backupStory) ago(d time.Duration) *timestamppb.Timestamp {
+	return timestamppb.New(s.now.Add(-d))
+}
+
+func (s *backupStory) addArchive(age time.Duration) {
+	s.archive = &homelabv1.Archive{Volid: "nas:backup/a.vma", Vmid: 202, At: s.ago(age), Uuid: uuidOf(202), Mark: s.host.Vms[1].GetMark(), Disks: map[string]string{"scsi0": "local"}}
+	s.list.Archives = append(s.list.Archives, s.archive)
+}
+
+// observe updates the records, lets an hour pass, and returns the volume's status.
+func (s *backupStory) observe() *homelabv1.VolumeStatus {
+	s.want.Archives = map[string]records.ArchiveList{"cluster/lab/nas": s.list}
+	st := assess.Of(s.want, s.seen, s.now)
+	s.want.Volumes = st.Volumes()
+	s.now = s.now.Add(time.Hour)
+	return st.Coverage()[0]
+}
+
+func (s *backupStory) loseFolder() {
+	s.observe()
+	s.folders.Reset()
+}
+
+func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
+	const found = "25 h ago on nas"
+	for name, c := range map[string]struct {
+		want   string
+		change func(*backupStory)
+	}{
+		"a backup":                   {found, func(*backupStory) {}},
+		"from before an adoption":    {found, func(s *backupStory) { s.archive.Mark = "" }},
+		"on the same host":           {found + " (same host)", func(s *backupStory) { s.list.Shared = false }},
+		"a job without archives":     {"none", func(s *backupStory) { s.list.Archives = nil }},
+		"backup=0":                   {"none", func(s *backupStory) { s.archive.Disks = map[string]string{"scsi1": "local"} }},
+		"another VM with the VMID":   {"none", func(s *backupStory) { s.archive.Uuid, s.archive.Mark = uuidOf(1), "" }},
+		"a copy with another VMID":   {"none", func(s *backupStory) { s.archive.Vmid, s.archive.Mark = 203, "" }},
+		"a marker that is not valid": {"none", func(s *backupStory) { s.archive.Mark = s.host.Vms[0].GetMark() }},
+		"older than the volume":      {"none", func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(day) }},
+		"older than the folder":      {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = s.ago(time.Hour) }},
+		"a folder of unknown age":    {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
+		"the storage was removed":    {"none", func(s *backupStory) { s.host.Storages = s.host.Storages[:1] }},
+		"the storage fails":          {"unknown", func(s *backupStory) { s.list.Failure = "timeout" }},
+		"the storage is not listed":  {"unknown", func(s *backupStory) { s.list = records.ArchiveList{} }},
+		"an encrypted archive":       {"unknown", func(s *backupStory) { s.archive.Unreadable = "no key" }},
+		"virtiofs or a share":        {"unknown", func(s *backupStory) { s.folders.Disks = nil }},
+		"LVM over several disks":     {"unknown", func(s *backupStory) { s.folders.Disks[photosFolder] = &homelabv1.FolderDisk{Root: true} }},
+		"on any node":                {"not checked", func(s *backupStory) { s.nodes.LocalVolumes[0].Node = "" }},
+		"Longhorn":                   {"not checked", func(s *backupStory) { s.nodes.Claims = map[string]string{"pvc-2": "apps/db"} }},
+		"older than the move to its disk": {"none", func(s *backupStory) {
+			s.observe()
+			s.folders.Disks[photosFolder].Slot = "scsi1"
+			s.archive.Disks["scsi1"] = "local"
+		}},
+		"a newer backup lacks the folder": {"26 h ago on nas", func(s *backupStory) {
+			s.loseFolder()
+			s.addArchive(time.Minute)
+		}},
+		"a newer backup has a new system disk": {"26 h ago on nas", func(s *backupStory) {
+			s.observe()
+			s.host.Vms[1].Mark = mark.Make(s.key, "lab", "worker", 202, uuidOf(202), 2)
+			s.addArchive(time.Minute)
+		}},
+		"the host and Kubernetes are down": {"26 h ago on nas", func(s *backupStory) {
+			s.observe()
+			s.seen.Hosts["pve1"] = inventory.Observed{State: homelabv1.HostState_HOST_STATE_SILENT}
+		}},
+	} {
+		s := tellBackup(t)
+		c.change(s)
+		v := s.observe()
+		expect.Equal(t, name, words.Backup(v, s.now), c.want)
+	}
+}
+
+func TestCoverageWarnsOnlyIfRegularBackupsStop(t *testing.T) {
+	for ages, want := range map[[3]time.Duration]bool{{3, 4, 5}: false, {4, 5, 6}: true, {6, 6, 7}: false} {
+		s := tellBackup(t)
+		s.list.Archives = nil
+		for _, age := range ages {
+			s.addArchive(age * day)
+		}
+		s.observe()
+
+		got := slices.ContainsFunc(problemsOf(s.want, s.seen, s.now), func(p problem.Problem) bool { return p.Kind == problem.VMBackupsStopped })
+		expect.Equal(t, fmt.Sprintf("warning for backups that are %d days old", ages), got, want)
+	}
+}
+
+func TestRestoreAdviceKeepsOtherData(t *testing.T) {
+	for want, change := range map[string]func(*backupStory){
+		"10202 --unique 1": func(*backupStory) {},
+		"202 --force 1":    func(s *backupStory) { s.host.Vms[1].Disks = s.host.Vms[1].Disks[:1] },
+		"202 --storage local": func(s *backupStory) {
+			s.host.Vms = s.host.Vms[:1]
+			s.archive.Disks["scsi0"] = "gone"
+		},
+	} {
+		s := tellBackup(t)
+		s.loseFolder()
+		change(s)
+		s.observe()
+
+		advice := ""
+		for _, p := range problemsOf(s.want, s.seen, s.now) {
+			advice += p.Fix.String()
+		}
+		for _, text := range []string{advice, prose(s.plan())} {
+			expect.Contains(t, text, "--protected 1", "qmrestore nas:backup/a.vma "+want+"\n")
+		}
+	}
+}
+
+func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
+	s := tellBackup(t)
+	s.observe()
+	s.want.Operation = &assess.Operation{Kind: assess.OpDelete, Guest: "worker"}
+	expect.Contains(t, prose(s.plan()), "backup of apps/photos: 25 h ago on nas")
+}
+
+func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
+	recorded := func(system records.System) func(*backupStory) {
+		return func(s *backupStory) {
+			system.RollbackDiskVM = uuidOf(200)
+			rec := s.want.Guests["worker"]
+			rec.KeptSystems = map[int32]records.System{1: system}
+			s.want.Guests["worker"] = rec
+		}
+	}
+	listed := time.Date(2026, 11, 20, 0, 0, 0, 0, time.UTC)
+
+	for name, c := range map[string]struct {
+		deleted bool
+		change  func(*backupStory)
+	}{
+		"no record":             {false, func(*backupStory) {}},
+		"a recorded claim":      {false, recorded(records.System{Listed: listed, Claims: map[string]string{"pvc-1": "apps/photos"}})},
+		"Kubernetes is unknown": {false, func(s *backupStory) { s.nodes.Reset() }},
+		"a released volume":     {false, func(s *backupStory) { s.nodes.UnboundVolumes, s.nodes.LocalVolumes = s.nodes.LocalVolumes, nil }},
+		"no recorded claim":     {true, recorded(records.System{Listed: listed})},
+		"on a data disk":        {true, recorded(records.System{Mounts: map[string]string{"scsi1": k3s.StorageDir}})},
+		"a newer volume":        {true, func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(time.Hour) }},
+		"the volume is deleted": {true, func(s *backupStory) { s.nodes.LocalVolumes = nil }},
+		"--destroy":             {true, func(s *backupStory) { s.want.Destroy["worker"] = true }},
+	} {
+		s := tellBackup(t)
+		kept := mark.Kept{Guest: "worker", Until: s.now.Add(-day), UUID: uuidOf(202), Member: true}
+		s.host.Vms = append(s.host.Vms, s.vm(t, "pve1", map[string]any{"vmid": 200, "guest": kept.Name(), "power": "stopped"}))
+		c.change(s)
+		expect.Equal(t, name, strings.Contains(graph(s.plan()), "free/"), c.deleted)
+	}
+}

@@ -1,0 +1,62 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// describeBackups returns a further line for each of the claims, with the age of its backup.
+func describeBackups(p *planner, claims []string) (lines string) {
+	for _, v := range p.Coverage() {
+		if slices.Contains(claims, v.GetClaim()) {
+			lines += "\n  backup of " + v.GetClaim() + ": " + words.Backup(v, p.Now)
+		}
+	}
+	return lines
+}
+
+// noteRestore says how a guest gets its lost volumes back from a backup. It precedes the notes that offer empty disks.
+func noteRestore(p *planner, g *assess.Guest) {
+	restore := p.ToRestore(g)
+	if !restore.Exists() {
+		return
+	}
+
+	note := blocker.Warning("the guest has lost persistent volumes")
+	note.Cause = homelabv1.Cause_CAUSE_HAS_BACKUP
+	if k := p.DiskForUndo(g); k != nil && g.VM != nil {
+		claims, _ := p.HoldOn(*k)
+		_, asMember := checkUndoMember(p, g, k)
+		_, mounts := checkUndoMounts(p, g, k)
+		if len(claims) > 0 && !cmp.Or(checkUndo(p, g, k), asMember, mounts).Blocks() {
+			note.Offer(remediation.Undo.To("to get them back with the old system disk", g.Name))
+			restore.Purpose = "alternatively, " + restore.Purpose
+		}
+	}
+	p.noteOn(g.Name, g.Want.Host, note.With(restore))
+}
+
+// warnOfBackupJobs names the backup jobs that Proxmox deletes with their last VM.
+func warnOfBackupJobs(p *planner) {
+	deleted := map[int32]bool{}
+	for _, d := range p.result.Decisions {
+		if d.Kind != Delete || d.Blocked.Blocks() {
+			continue
+		}
+
+		g := d.Guest
+		deleted[g.VMID] = true
+		for _, job := range g.Host.Obs.GetBackupJobs() {
+			keepsOthers := slices.ContainsFunc(job.GetVmids(), func(vmid int32) bool { return !deleted[vmid] })
+			if slices.Contains(job.GetVmids(), g.VMID) && !keepsOthers {
+				p.note(g, blocker.Warning("Proxmox also deletes the backup job "+job.GetId()+", which has no other VM; the archives remain"))
+			}
+		}
+	}
+}

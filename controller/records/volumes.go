@@ -1,0 +1,122 @@
+package records
+
+import (
+	"slices"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Volumes are the persistent volumes of a cluster, as Kubernetes last listed them.
+type Volumes struct {
+	Listed time.Time `json:"listed"`
+	All    []Volume  `json:"all,omitempty"`
+}
+
+// Volume is a persistent volume, with what was seen of its folder.
+type Volume struct {
+	Name    string    `json:"name"`
+	Claim   string    `json:"claim,omitempty"`
+	Path    string    `json:"path,omitempty"`
+	Created time.Time `json:"created,omitzero"`
+	// Node is empty unless the volume is on exactly one. Guest has or had that Node.
+	Node  string `json:"node,omitempty"`
+	Guest string `json:"guest,omitempty"`
+
+	Folder FolderState `json:"folder,omitempty"`
+	// Disk is where the folder was last seen, and Periods say when it was there, oldest first.
+	Disk    VolumeDisk `json:"disk,omitzero"`
+	Periods []Period   `json:"periods,omitempty"`
+	// Generation is that of the system disk, if Disk is one.
+	Generation int32 `json:"generation,omitempty"`
+}
+
+// FolderState says whether a volume's folder is still on its recorded disk.
+type FolderState string
+
+// The states of a folder.
+const (
+	FolderUnproven FolderState = ""
+	FolderPresent  FolderState = "present"
+	FolderMissing  FolderState = "missing"
+)
+
+// VolumeDisk identifies a disk as a backup does.
+type VolumeDisk struct {
+	VMID int32  `json:"vmid"`
+	UUID string `json:"uuid"`
+	Slot string `json:"slot"`
+}
+
+// Period is a span of time.
+type Period struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+}
+
+// keptPeriods limits the size of a record.
+const keptPeriods = 16
+
+// MarkPresent records that the folder is on a disk. The start of the period counts only if the folder was not there before.
+func (v *Volume) MarkPresent(disk VolumeDisk, seen Period) {
+	switch {
+	case disk != v.Disk:
+		v.Periods = []Period{seen}
+	case v.Folder == FolderPresent:
+		v.Extend(seen.To)
+	default:
+		v.Periods = slices.Concat(v.Periods[max(0, len(v.Periods)-keptPeriods):], []Period{seen})
+	}
+	v.Disk = disk
+	v.Folder = FolderPresent
+}
+
+// Extend records that a present folder has stayed on its disk until t.
+func (v *Volume) Extend(t time.Time) {
+	if last := len(v.Periods) - 1; t.After(v.Periods[last].To) {
+		v.Periods = slices.Clone(v.Periods) // other observations read the record
+		v.Periods[last].To = t
+	}
+}
+
+// WasOnDiskAt reports whether the folder was on its recorded disk at t.
+func (v *Volume) WasOnDiskAt(t time.Time) bool {
+	for i, p := range v.Periods {
+		lasts := v.Folder == FolderPresent && i == len(v.Periods)-1
+		if t.After(p.From) && (lasts || !t.After(p.To)) {
+			return true
+		}
+	}
+	return false
+}
+
+// ArchiveList is what is known of the backups on one storage.
+type ArchiveList struct {
+	// Host was asked at Asked. Failure says why the storage could not be listed then.
+	Host    string    `json:"host"`
+	Shared  bool      `json:"shared,omitempty"`
+	Storage string    `json:"storage"`
+	Asked   time.Time `json:"asked"`
+	Failure string    `json:"failure,omitempty"`
+	// Archives are those of the VMIDs at Listed, the time of the last answer.
+	Listed   time.Time            `json:"listed,omitzero"`
+	VMIDs    []int32              `json:"vmids,omitempty"`
+	Archives []*homelabv1.Archive `json:"archives,omitempty"`
+}
+
+// BackupStorages returns the storages that a host can write backups to, by the key of their ArchiveList. A job may enable a
+// disabled storage while it runs.
+func BackupStorages(host string, o *homelabv1.Observation) map[string]*homelabv1.Storage {
+	all := map[string]*homelabv1.Storage{}
+	for _, s := range o.GetStorages() {
+		ofOtherNodes := s.GetAssignment() == homelabv1.Assignment_ASSIGNMENT_NONE && !s.GetDisabled()
+		switch {
+		case ofOtherNodes, !slices.Contains(s.GetContent(), "backup"):
+		case s.GetShared() && o.GetPveClusterName() != "":
+			all["cluster/"+o.GetPveClusterName()+"/"+s.GetName()] = s
+		default:
+			all["host/"+host+"/"+s.GetName()] = s
+		}
+	}
+	return all
+}

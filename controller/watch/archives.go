@@ -1,0 +1,40 @@
+package watch
+
+import (
+	"context"
+	"time"
+
+	"github.com/homeiac/homelab/internal/sys/sleep"
+)
+
+const (
+	// archivesEvery lets the disks of a backup storage sleep.
+	archivesEvery = 12 * time.Hour
+	// These limit a listing in the background, and one that a person waits for.
+	backgroundListTimeout = 10 * time.Minute
+	requestedListTimeout  = 30 * time.Second
+)
+
+// watchArchives lists the backup storages when that is due. Nothing waits for it.
+func (w *Watcher) watchArchives(ctx context.Context) error {
+	for sleep.For(ctx, w.CheckEvery) {
+		w.listArchives(ctx, archivesEvery, backgroundListTimeout)
+	}
+	return nil
+}
+
+// RefreshArchives lists the backup storages now, and reports whether the status may have changed.
+func (w *Watcher) RefreshArchives(ctx context.Context) bool {
+	return w.listArchives(ctx, 0, requestedListTimeout)
+}
+
+func (w *Watcher) listArchives(ctx context.Context, maxAge, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	asked, err := w.fleet.ListArchives(ctx, maxAge)
+	if err != nil { // the status shows the age of the last list
+		w.fleet.Log.Debug("backups of VMs not listed", "error", err)
+	}
+	return asked
+}

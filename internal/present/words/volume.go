@@ -1,0 +1,67 @@
+package words
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// Backup says in a few words whether a volume is backed up, when and where.
+func Backup(v *homelabv1.VolumeStatus, now time.Time) string {
+	if v.GetCoverage() != homelabv1.Coverage_COVERAGE_BACKED_UP {
+		return strings.ReplaceAll(human.Word(v.GetCoverage(), "COVERAGE_"), "-", " ")
+	}
+	return ageAndStorage(v.GetBackup(), now)
+}
+
+func ageAndStorage(b *homelabv1.VolumeBackup, now time.Time) string {
+	text := human.Span(now.Sub(b.GetArchive().GetAt().AsTime())) + " ago on " + parse.Storage(b.GetArchive().GetVolid())
+	if b.GetSameHost() {
+		text += " (same host)"
+	}
+	return text
+}
+
+// recentReading is the age up to which a reading counts as current.
+const recentReading = time.Minute
+
+// VolumeRemarks returns what else a person should know of a volume, or "".
+func VolumeRemarks(v *homelabv1.VolumeStatus, now time.Time) string {
+	remarks := []string{v.GetReason()}
+	b := v.GetBackup()
+	if v.GetLost() {
+		remarks = append(remarks, "the files are missing from the guest")
+	}
+	if b != nil && v.GetCoverage() != homelabv1.Coverage_COVERAGE_BACKED_UP {
+		remarks = append(remarks, "the last known backup is from "+ageAndStorage(b, now))
+	}
+	if v.GetOffHost() != nil {
+		remarks = append(remarks, "another backup is from "+ageAndStorage(v.GetOffHost(), now))
+	}
+	if age := now.Sub(b.GetListed().AsTime()); b != nil && age > recentReading {
+		remarks = append(remarks, "the storage was listed "+human.Span(age)+" ago")
+	}
+	return human.Join("; ", remarks...)
+}
+
+// VolumeName returns a volume's claim, or its own name if it has none.
+func VolumeName(v *homelabv1.VolumeStatus) string { return cmp.Or(v.GetClaim(), v.GetName()) }
+
+// VolumeReading says how old a cluster's list of volumes is, or returns "" if it is current.
+func VolumeReading(c *controllerv1.ClusterStatus, now time.Time) string {
+	age := now.Sub(c.GetVolumesListed().AsTime())
+	switch {
+	case c == nil:
+	case c.GetVolumesListed() == nil:
+		return "the volumes are unknown, because Kubernetes has not listed them yet"
+	case age > recentReading, !fact.IsYes(c.GetApi()) && len(c.GetVolumes()) > 0:
+		return "Kubernetes last listed the volumes " + human.Span(age) + " ago"
+	}
+	return ""
+}
