@@ -130,7 +130,7 @@ func backupsText(places []*controllerv1.BackupStatus) string {
 	for _, p := range places {
 		names = append(names, backupPlaceText(p))
 	}
-	return "destinations: " + strings.Join(names, ", ")
+	return "etcd and homelab's own state, without volumes: " + strings.Join(names, ", ")
 }
 
 // backupsDoc holds the copies of backups in JSON, and the places that could not be listed.

@@ -54,7 +54,7 @@ something was skipped, refused or failed, and something else was done or is heal
 	root.AddCommand(
 		validateCommand(env), planCommand(env), applyCommand(env), updateCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
 		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), selftestCommand(env), versionCommand(env),
-		backupCommand(env), specCommand(env), whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
+		backupCommand(env), specCommand(env), whyCommand(env), volumesCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)
 	for _, path := range lists {
@@ -68,13 +68,13 @@ something was skipped, refused or failed, and something else was done or is heal
 }
 
 // lists are the commands that list something, and so get a subcommand ls.
-var lists = []string{"hosts", "guests", "images", "runs", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
+var lists = []string{"hosts", "guests", "images", "runs", "volumes", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
 
 // groups are the commands by purpose. Each command directly below hlctl is in one of them.
 var groups = []command.Group{
 	{Title: "start", Paths: []string{"init", "hosts add", "validate", "import", "selftest", "schema", "completion"}},
 	{Title: "change", Paths: []string{"plan", "apply", "update", "hosts", "guests", "k3s", "images", "pause", "resume", "destroy"}},
-	{Title: "look", Paths: []string{"status", "doctor", "why", "runs", "dashboard", "spec", "notify", "version", "help"}},
+	{Title: "look", Paths: []string{"status", "doctor", "volumes", "why", "runs", "dashboard", "spec", "notify", "version", "help"}},
 	{Title: "recover", Paths: []string{"backup", "recover", "guests undo", "k3s restore", "orphans"}},
 	{Title: "access", Paths: []string{"kubeconfig", "ssh", "exec", "trust", "token", "audit"}},
 }

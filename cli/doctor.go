@@ -44,8 +44,8 @@ of the newest etcd snapshot, as if Kubernetes were down. It lists the same probl
 status, each with a fix, and also the checks that passed. It changes nothing.
 
 Exit codes: 0 no problems, 3 a warning or worse, 1 no controller responds. An intended
-state, such as a drained host or a pause, is only a note. So is a single host that
-stores all copies of the snapshots and backups.
+state, such as a drained host or a pause, is only a note. So are volumes without a
+Proxmox backup, and a single host that stores all copies of the snapshots and backups.
 
 --report also writes one Markdown file for a bug report: versions, types of storage and
 network, the problems and the last failed run. The file contains no secrets, and is not
@@ -94,13 +94,13 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	}
 	defer c.Close()
 
-	resp, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
+	resp, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true, ListArchives: true})
 	if err != nil {
 		return nil, nil, err
 	}
 	resp.Version = c.Program.GetVersion() // an older controller leaves it out
 	known := problem.Of(resp, env.Now())
-	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfRestores(resp, known))
+	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfRestores(resp, known))
 
 	var docs []checkDoc
 	check := func(name problem.Check, well string) {
@@ -124,6 +124,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	check(problem.CheckCluster, clustersText(resp))
 	check(problem.CheckCertificates, "all are valid, and renewed in time")
 	check(problem.CheckBackups, backupsText(resp.GetBackups()))
+	check(problem.CheckVolumes, volumesText(resp))
 	check(problem.CheckRestore, restoresText(resp))
 	check(problem.CheckFirewall, "no required port was found blocked")
 	check(problem.CheckChanges, "")

@@ -31,6 +31,8 @@ type guestDoc struct {
 	Adopted bool    `json:"adopted"`
 	// Outdated means that the guest waits for a new system disk, for a newer image or for settings such as cloudInit.
 	Outdated bool `json:"outdated"`
+	// ImageUnknown means that the guest may have an outdated image, whatever Outdated says.
+	ImageUnknown bool `json:"imageUnknown,omitempty"`
 	// Dropped means that the Spec no longer names the guest.
 	Dropped bool `json:"dropped"`
 	// CPUs, MemoryBytes and Disks are those of the VM. They are null or empty if the VM was not seen.
@@ -39,6 +41,7 @@ type guestDoc struct {
 	Disks       []guestDiskDoc `json:"disks"`
 	User        string         `json:"user"`
 	HostKeys    []string       `json:"hostKeys"`
+	Volumes     []persistentVolumeDoc    `json:"volumes,omitempty"`
 	// Packages is missing until they were read.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 }
@@ -69,6 +72,7 @@ func guestJSON(g *controllerv1.GuestStatus) guestDoc {
 		Since: terminal.TimeOrNull(terminal.Time(g.GetSince())), Signal: g.GetSignal(), Until: terminal.TimeOrNull(terminal.Time(g.GetUntil())),
 		Parked: g.GetParked(), Policy: g.GetPolicy(), Adopted: g.GetAdopted(), Outdated: g.GetOutdated(), Dropped: g.GetDropped(),
 		CPUs: numberOrNull(g.GetHardware().GetCpus()), MemoryBytes: numberOrNull(g.GetHardware().GetMemoryBytes()), Disks: disksOf(g),
+		ImageUnknown: g.GetImageUnknown(), Volumes: volumesJSON(g.GetVolumes()),
 		User: g.GetUser(), HostKeys: terminal.List(g.GetHostKeys()), Packages: show.PackagesJSON(g.GetLook().GetPackages()),
 	}
 }

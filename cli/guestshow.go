@@ -88,6 +88,9 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 
 	line("power", power)
 	line("VMID", words.VM(g))
+	if g.GetImageUnknown() {
+		line("image", "unknown")
+	}
 	if g.GetOutdated() {
 		line("outdated", words.Outdated+"; "+adviceText(g.GetToRenew()))
 	}
@@ -98,6 +101,10 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	}
 	for _, d := range disksOf(g) {
 		line("disk", fmt.Sprintf("%s, %s on %s", d.Slot, human.Size(d.Bytes), d.Storage))
+	}
+	for _, v := range g.GetVolumes() {
+		where := human.Join(" on ", words.VolumeName(v), v.GetSlot())
+		line("volume", human.Join("; ", where, "backup: "+words.Backup(v, term.Now()), words.VolumeRemarks(v, term.Now())))
 	}
 
 	line("uuid", g.GetUuid())

@@ -38,12 +38,14 @@ type keptDoc struct {
 	Storage string  `json:"storage"`
 	Bytes   int64   `json:"bytes"`
 	Until   *string `json:"until"`
+	// Held says why the disk does not expire.
+	Held string `json:"held,omitempty"`
 	// WaysOut is only in a status.
 	WaysOut []wayDoc `json:"waysOut,omitempty"`
 }
 
 func keptJSON(k *homelabv1.KeptDisk) keptDoc {
-	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), waysJSON(remediation.Of(k.GetWaysOut()))}
+	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), k.GetHeld(), waysJSON(remediation.Of(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.

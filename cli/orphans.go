@@ -186,10 +186,10 @@ func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
 	for _, k := range kept {
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), terminal.Plain(k.GetUntil().AsTime().Format(time.DateOnly)),
+			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, k.GetUntil().AsTime().Format(time.DateOnly)), terminal.Plain(k.GetHeld()),
 		})
 	}
-	term.Table([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "EXPIRES"}, rows)
+	term.Table([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", ""}, rows)
 }
 
 func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatus) {

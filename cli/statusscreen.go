@@ -114,9 +114,16 @@ func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
 
 	return []terminal.Cell{
 		terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), terminal.Plain(terminal.Day(terminal.Time(k.GetUntil()), false)),
-		terminal.Plain(back), terminal.Plain(below),
+		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, terminal.Day(terminal.Time(k.GetUntil()), false)),
+		terminal.Plain(back), terminal.Plain(human.Join("\n", k.GetHeld(), below)),
 	}
+}
+
+func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
+	if k.GetHeld() != "" {
+		return terminal.Plain("not yet")
+	}
+	return terminal.Plain(day)
 }
 
 // adviceText words the planner's ways out. Without any, it points to the status.

@@ -87,6 +87,10 @@ func chainLoss(g *group, d *words.Effect) string {
 	var text string
 	last := stepOf(g.steps, words.Delete.Needs[0])
 	until := terminal.Day(last.GetKept().GetUntil().AsTime(), false)
+	if len(last.GetKept().GetClaims()) > 0 {
+		until += " at least"
+	}
+
 	switch d {
 	case words.Recreate:
 		text = "destroys the system disk"

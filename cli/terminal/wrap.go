@@ -64,7 +64,7 @@ func (t *Terminal) Beside(text, more, colour string, indent, below int) string {
 
 // programs are those besides hlctl that messages ask people to type.
 var programs = []string{
-	"qm", "qmrestore", "vzdump", "pvesm", "pvecm", "ha-manager", "lvextend", "lvchange", "systemctl", "journalctl", "hl-agent", "hl-controller",
+	"qm", "qmrestore", "vzdump", "pvesm", "pvesh", "mv", "cat", "pvecm", "ha-manager", "lvextend", "lvchange", "systemctl", "journalctl", "hl-agent", "hl-controller",
 	"kubectl", "sudo", "ssh", "scp", "chmod", "echo", "grep", "du", "ip", "ifup",
 }
 

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// persistentVolumeDoc is one persistent volume in JSON. ListedAt is when Kubernetes last listed it.
+type persistentVolumeDoc struct {
+	Spec     string           `json:"spec,omitempty"`
+	ListedAt *string          `json:"listedAt,omitempty"`
+	Name     string           `json:"name"`
+	Claim    string           `json:"claim"`
+	Node     string           `json:"node"`
+	Guest    string           `json:"guest"`
+	Host     string           `json:"host"`
+	Disk     string           `json:"disk"`
+	Path     string           `json:"path"`
+	Lost     bool             `json:"lost"`
+	Coverage string           `json:"coverage"`
+	Reason   string           `json:"reason"`
+	Backup   *volumeBackupDoc `json:"backup"` // null unless the coverage is backed-up
+}
+
+type volumeBackupDoc struct {
+	Archive  string  `json:"archive"`
+	Storage  string  `json:"storage"`
+	At       *string `json:"at"`
+	SameHost bool    `json:"sameHost"`
+	ListedAt *string `json:"listedAt"`
+}
+
+func volumesJSON(volumes []*homelabv1.VolumeStatus) (docs []persistentVolumeDoc) {
+	for _, v := range volumes {
+		doc := persistentVolumeDoc{
+			Name: v.GetName(), Claim: v.GetClaim(), Node: v.GetNode(), Guest: v.GetGuest(), Host: v.GetHost(), Disk: v.GetSlot(), Path: v.GetPath(),
+			Lost: v.GetLost(), Coverage: human.Word(v.GetCoverage(), "COVERAGE_"), Reason: v.GetReason(),
+		}
+		if b := v.GetBackup(); v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP {
+			a := b.GetArchive()
+			doc.Backup = &volumeBackupDoc{
+				Archive: a.GetVolid(), Storage: parse.Storage(a.GetVolid()), SameHost: b.GetSameHost(),
+				At: terminal.TimeOrNull(a.GetAt().AsTime()), ListedAt: terminal.TimeOrNull(b.GetListed().AsTime()),
+			}
+		}
+		docs = append(docs, doc)
+	}
+	return docs
+}
+
+func volumesCommand(env *command.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "volumes", Short: "Show where each persistent volume is, and its newest backup", Args: cobra.NoArgs,
+		Long: `volumes lists the persistent volumes of all Specs, each with its disk and the newest
+Proxmox backup that contains it. homelab does not back up VMs itself.
+
+  none         no archive is proven to contain the volume
+  unknown      a storage did not respond, or the volume's disk is not proven
+  not checked  the volume is not on one guest's disk, as with Longhorn or NFS
+
+volumes lists the backup storages now, which can wake their disks. If a host or
+Kubernetes is down, it shows the last reading with its age.
+
+Exit code 0, whatever it shows.`,
+		Example: "  hlctl volumes\n  hlctl volumes -o json | jq -r '.[] | select(.backup == null).claim'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := env.Connect(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+
+			resp, err := client.Ask(cmd.Context(), c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true, ListArchives: true})
+			if err != nil {
+				return err
+			}
+			return printVolumes(env, resp)
+		},
+	}
+}
+
+func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
+	docs := []persistentVolumeDoc{}
+	var rows [][]terminal.Cell
+	current := true
+	for _, s := range problem.Specs(resp) {
+		c := s.GetCluster()
+		if text := words.VolumeReading(c, env.Now()); text != "" {
+			fmt.Fprintln(env.ErrOut, human.Join(": ", "warning", problem.NameAmongSeveral(s), text))
+			current = false
+		}
+		for i, doc := range volumesJSON(c.GetVolumes()) {
+			doc.Spec = s.GetSpec()
+			doc.ListedAt = terminal.TimeOrNull(terminal.Time(c.GetVolumesListed()))
+			docs = append(docs, doc)
+			rows = append(rows, volumeRow(c.GetVolumes()[i], problem.NameAmongSeveral(s), env.Now()))
+		}
+	}
+
+	return env.Print(docs, func() {
+		if len(rows) > 0 {
+			env.Table([]string{"CLAIM", "NODE", "HOST", "DISK", "BACKUP", ""}, rows)
+		} else if current {
+			fmt.Fprintln(env.Out, "There are no persistent volumes.")
+		}
+	})
+}
+
+func volumeRow(v *homelabv1.VolumeStatus, spec string, now time.Time) (row []terminal.Cell) {
+	for _, text := range []string{human.Join(": ", spec, words.VolumeName(v)), v.GetNode(), v.GetHost(), v.GetSlot(), words.Backup(v, now)} {
+		row = append(row, terminal.Plain(cmp.Or(text, "-")))
+	}
+	return append(row, terminal.Plain(words.VolumeRemarks(v, now)))
+}
+
+// volumesText counts the volumes that are backed up, for doctor. It is empty if there are none.
+func volumesText(resp *controllerv1.StatusResponse) string {
+	count := 0
+	for _, s := range problem.Specs(resp) {
+		count += len(s.GetCluster().GetVolumes())
+	}
+	if count == 0 {
+		return ""
+	}
+	return terminal.Plural(count, "volume is", "volumes are") + " in a Proxmox backup"
+}
