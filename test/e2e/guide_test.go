@@ -31,21 +31,25 @@ type guidePart struct {
 // guideParts returns the headings and code blocks of all pages, in the order of the guide's index.
 func guideParts(t *testing.T) (parts []guidePart) {
 	t.Helper()
-	read := func(page string) string {
-		text, err := os.ReadFile(guideFolder + page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(read("README.md"), -1)
-	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-2 { // takeover.md needs another cluster; see takeover_test.go
+	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(readGuidePage(t, "README.md"), -1)
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-3 { // takeover.md and volumes.md have tests of their own
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
 	for _, page := range listed {
-		for _, m := range regexp.MustCompile("(?ms)^## (.*?)$|^```(\\w+)\n(.*?)^```$").FindAllStringSubmatch(read(page[1]), -1) {
-			parts = append(parts, guidePart{heading: m[1], language: m[2], code: m[3]})
-		}
+		parts = append(parts, partsOfPage(t, page[1])...)
+	}
+	return parts
+}
+
+func readGuidePage(t *testing.T, page string) string {
+	text, err := os.ReadFile(guideFolder + page)
+	expect.NoError(t, "ReadFile", err)
+	return string(text)
+}
+
+func partsOfPage(t *testing.T, page string) (parts []guidePart) {
+	for _, m := range regexp.MustCompile("(?ms)^## (.*?)$|^```(\\w+)\n(.*?)^```$").FindAllStringSubmatch(readGuidePage(t, page), -1) {
+		parts = append(parts, guidePart{heading: m[1], language: m[2], code: m[3]})
 	}
 	return parts
 }
@@ -76,8 +80,15 @@ func TestGuideWorksFromFirstPageToLast(t *testing.T) {
 
 	begin(t)
 	g := newGuideReader(newLab(t, options{hosts: 1, unprepared: true, more: []string{"--layout", "lvm"}}))
-	scenes := g.scenes()
-	for _, part := range guideParts(t) {
+	g.followParts(guideParts(t), g.scenes())
+	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
+		t.Errorf("after leaving, only the adopted VM should exist: %v", left)
+	}
+}
+
+// followParts writes the files and types the commands. A scene runs before the section with its heading.
+func (g *guideReader) followParts(parts []guidePart, scenes map[string]func()) {
+	for _, part := range parts {
 		if scene, ok := scenes[part.heading]; ok {
 			scene()
 			delete(scenes, part.heading)
@@ -99,10 +110,7 @@ func TestGuideWorksFromFirstPageToLast(t *testing.T) {
 	}
 
 	for heading := range scenes {
-		t.Errorf("the guide has no heading %q", heading)
-	}
-	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
-		t.Errorf("after leaving, only the adopted VM should exist: %v", left)
+		g.l.t.Errorf("the guide has no heading %q", heading)
 	}
 }
 
@@ -126,7 +134,7 @@ printf '#!/bin/sh\ncat >secrets/$3\n' >path/gh; chmod +x path/gh`)
 func (g *guideReader) follow(command, promised string) {
 	g.l.t.Helper()
 	for _, s := range g.standIns() {
-		if strings.HasPrefix(command, s.command) {
+		if strings.HasPrefix(command, s.command) && !strings.Contains(command, "--no-ssh") {
 			g.l.t.Logf("left to %s: %s", s.testedBy, command)
 			s.instead()
 			return

@@ -61,7 +61,7 @@ func (c call) byHand() bool {
 // readOnly are the verbs of the simulated programs that change nothing.
 var readOnly = map[string][]string{
 	"qm":         {"list", "status", "config", "pending", "help", "showcmd", "listsnapshot", "wait", "guest"},
-	"pvesm":      {"status", "list", "path", "help"},
+	"pvesm":      {"status", "list", "path", "help", "extractconfig"},
 	"pvesh":      {"get", "ls", "usage", "help"},
 	"pveversion": {""},
 }

@@ -28,7 +28,7 @@ func (l *lab) shareStorage() {
 	config := l.host("pve1", "etc/pve/storage.cfg")
 	text, err := os.ReadFile(config)
 	must(err)
-	must(os.WriteFile(config, append(text, "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent images\n"...), 0o640))
+	must(os.WriteFile(config, append(text, "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent images,backup\n"...), 0o640))
 }
 
 func (l *lab) trouble(host string, change func(*node.Faults)) {

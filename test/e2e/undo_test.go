@@ -61,7 +61,7 @@ func undoARecreation(l *lab) {
 // The last guest is a server in a lab of three hosts, and a worker in a lab of two.
 func TestUndoFromAProxmoxBackupNeedsAnAdoption(t *testing.T) {
 	begin(t)
-	for _, hosts := range sample([]int{3, 2}, 1) {
+	for _, hosts := range sample([]int{2, 3}, 1) {
 		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) { adoptAnOlderCopy(newSteadyLab(t, options{hosts: hosts}), names(hosts)) })
 	}
 }
@@ -71,11 +71,19 @@ func adoptAnOlderCopy(l *lab, guests []string) {
 	l.mustApply(l.spec, 0)
 	l.inGuest(guest, "echo family >/root/photos")
 	l.fault("vzdump", guest)
+	l.fault("qmrestore", guest)
+	l.mustApply(l.spec, 0)
+	l.mustBeHealthy(guests...)
+	if len(guests) == 3 {
+		expect.Contains(l.t, l.shellOutput(guest, "ls /var/lib/hl /var/lib/rancher"), "k3s-held", "hl-old-server")
+	}
+
 	l.mustDo(0, "guests", "recreate", guest, "--destroy", guest)
 	l.fault("qmrestore", guest)
 	l.mustTell(l.mustApply(l.spec, 3), "hlctl guests adopt "+guest)
 
 	l.mustDo(0, "guests", "adopt", guest)
+	l.mustBeHealthy(guests...)
 	l.settles(l.spec, guests...)
 	l.mustAnswer(guest, "cat /root/photos", "family")
 

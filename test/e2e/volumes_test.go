@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -21,18 +22,74 @@ func TestVolumesAndNodeSettingsAreNeverLostSilently(t *testing.T) {
 	l.stage("a reinstallation keeps everything", reinstallationKeepsEverything)
 }
 
+// addVolume creates the claim apps/NAME, with the file data in its folder on a node.
+func (l *lab) addVolume(server, node, name, folder string) {
+	affinity := "{required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [" + node + "]}]}]}}"
+	volume := fmt.Sprintf("{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-%s}, spec: {claimRef: {namespace: apps, name: %[1]s}, local: {path: %s}, nodeAffinity: %s}}", name, folder, affinity)
+	l.inGuest(node, fmt.Sprintf("mkdir -p %s && echo rows >%[1]s/data", folder))
+	l.inGuest(server, "echo '"+volume+"' | k3s kubectl create -f -")
+}
+
+func TestVolumesComeBackFromProxmoxBackups(t *testing.T) {
+	const folder = k3s.StorageDir + "/pvc-photos"
+
+	begin(t)
+	l := newLab(t, options{more: []string{"--layout", "lvm"}})
+	l.shareStorage()
+	g := newGuideReader(l)
+	g.must("mkdir -p .config/homelab; cp ../hlctl.yaml .config/homelab")
+	g.save(`# homelab.yaml
+apiVersion: homelab/v1
+name: home
+networks: {lan: {range: 192.0.2.20-192.0.2.49}}
+guests:
+  server: {host: pve1, vmid: 201, sshKeys: &keys [.ssh/id_ed25519.pub], k3s: {role: server}}
+  worker: {host: pve3, vmid: 202, sshKeys: *keys, k3s: {role: agent}, dataDisks: [{slot: scsi1, size: 1GiB, mount: ` + k3s.StorageDir + `}]}
+`)
+	g.typeAndSee("hlctl apply -f homelab.yaml", "")
+	l.addVolume("server", "worker", "photos", folder)
+
+	const ssh = "ssh root@192.0.2.1"
+	sshInLab := "ssh -F .ssh/config root@" + l.net + "."
+	g.here = strings.NewReplacer(ssh, sshInLab)
+	g.followParts(partsOfPage(t, "volumes.md"), map[string]func(){"Get a volume back after its host is lost": func() {
+		l.fault("host-off", "pve3")
+		l.awaitState("pve3", "silent")
+		listed := decode[[]struct{ Backup struct{ Archive string } }](l, 0, l.hlctl("volumes", "-o", "json"))
+		g.here = strings.NewReplacer(ssh, sshInLab, "nas:backup/ARCHIVE", listed[0].Backup.Archive)
+	}})
+	l.mustAnswer("worker", "cat "+folder+"/data", "rows")
+
+	l.stage("the only server keeps its own data", func(l *lab) {
+		l.fault("vzdump", "server")
+		l.fault("qmrestore", "server")
+		l.mustDo(0, "apply", "-f", g.dir+"/homelab.yaml")
+		l.mustSay(l.hlctl("exec", "server", "--", "k3s", "kubectl", "get", "pv", "-o", "json"), 0, "pvc-photos")
+	})
+	l.stage("a recreation keeps the options of the guest agent", func(l *lab) {
+		l.mustDo(0, "guests", "stop", "worker")
+		l.qm("pve1", "set", "202", "--agent", "enabled=1,freeze-fs-on-backup=0")
+		l.mustDo(0, "guests", "recreate", "worker")
+		expect.Contains(l.t, l.qm("pve1", "config", "202"), "freeze-fs")
+	})
+	l.stage("the cloud-init drive follows the system disk", func(l *lab) {
+		l.qm("pve1", "disk", "move", "202", "scsi0", "nas", "--delete", "1")
+		l.mustDo(0, "guests", "restart", "worker")
+		expect.Contains(l.t, l.qm("pve1", "config", "202"), "nas:202/vm-202-cloudinit")
+	})
+	l.stage("a deleted ISO file fails doctor", func(l *lab) {
+		iso := l.host("pve1", "var/lib/vz/template/iso/a.iso")
+		mustWrite(l.t, iso, "CD001")
+		l.qm("pve1", "set", "202", "--scsi5", "local:iso/a.iso,media=cdrom")
+		expect.NoError(l.t, "Remove", os.Remove(iso))
+		l.mustSay(l.hlctl("doctor", "-o", "json"), 3, "guest-cannot-start:worker", `"check": "volumes"`)
+	})
+}
+
 func lostVolumesAreReported(l *lab) {
-
-	addVolume := func(name, folder string) {
-		const node = "{required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-2]}]}]}}"
-		volume := fmt.Sprintf("{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-%s}, spec: {claimRef: {namespace: apps, name: %[1]s}, local: {path: %s}, nodeAffinity: %s}}", name, folder, node)
-		l.inGuest("k3s-2", fmt.Sprintf("mkdir -p %s && echo rows >%[1]s/data", folder))
-		l.inGuest("k3s-1", "echo '"+volume+"' | k3s kubectl create -f -")
-	}
-
-	addVolume("early", "/var/lib/rancher/k3s/storage/pvc-early")
+	l.addVolume("k3s-1", "k3s-2", "early", "/var/lib/rancher/k3s/storage/pvc-early")
 	l.mustDo(0, "k3s", "snapshot", "--name", "between")
-	addVolume("late", "/srv/late")
+	l.addVolume("k3s-1", "k3s-2", "late", "/srv/late")
 
 	restore := l.hlctl("k3s", "restore", "between", "--yes", "--confirm", "homelab")
 	l.mustSay(restore, 0, "apps/late: the files remain in k3s-2, at /srv/late")
