@@ -9,7 +9,7 @@ var guesses = command.Suggestions{
 		"audit", "backup", "backup get", "backup ls", "backup verify", "completion", "completion bash", "completion fish", "completion powershell", "completion zsh",
 		"dashboard", "dashboard sessions", "doctor", "guests", "guests ip", "guests logs", "guests show", "help", "hosts", "images", "import",
 		"k3s", "k3s kubeconfig", "k3s logs", "k3s members", "k3s snapshot ls", "k3s status", "kubeconfig", "notify", "orphans", "plan",
-		"runs", "runs follow", "runs show", "schema", "spec", "status", "token", "token ls", "trust", "validate", "version", "why",
+		"runs", "runs follow", "runs show", "schema", "spec", "status", "token", "token ls", "trust", "validate", "version", "volumes", "why",
 	},
 	Changing: []string{
 		"apply", "backup create", "exec", "guests adopt", "guests restart", "guests start", "guests stop",
@@ -33,6 +33,7 @@ var guesses = command.Suggestions{
 		"k3s":               {"nodes", "cluster", "kubernetes", "etcd"},
 		"status":            {"ps", "top", "show", "health", "info"},
 		"ssh":               {"login", "shell", "console", "connect"},
+		"volumes":           {"pv", "pvc", "claims"},
 		"why":               {"describe", "events", "history"},
 		"trust add":         {"user", "users", "invite", "grant"},
 	},

@@ -234,7 +234,7 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 				Active: fact(no, "storage.cfg restricts it to pve2, pve3"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "off", Assignment: none, Type: "lvmthin", Provisioning: thin, Content: []string{"images", "rootdir"},
+				Name: "off", Disabled: true, Assignment: none, Type: "lvmthin", Provisioning: thin, Content: []string{"images", "rootdir"},
 				Active: fact(no, "disabled in storage.cfg"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{

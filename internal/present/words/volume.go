@@ -59,7 +59,7 @@ func VolumeReading(c *controllerv1.ClusterStatus, now time.Time) string {
 	switch {
 	case c == nil:
 	case c.GetVolumesListed() == nil:
-		return "the volumes are unknown, because Kubernetes has not listed them yet"
+		return "the volumes are unknown, because Kubernetes has not listed them yet, or the controller is too old"
 	case age > recentReading, !fact.IsYes(c.GetApi()) && len(c.GetVolumes()) > 0:
 		return "Kubernetes last listed the volumes " + human.Span(age) + " ago"
 	}
