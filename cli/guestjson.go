@@ -36,12 +36,12 @@ type guestDoc struct {
 	// Dropped means that the Spec no longer names the guest.
 	Dropped bool `json:"dropped"`
 	// CPUs, MemoryBytes and Disks are those of the VM. They are null or empty if the VM was not seen.
-	CPUs        *int32         `json:"cpus"`
-	MemoryBytes *int64         `json:"memoryBytes"`
-	Disks       []guestDiskDoc `json:"disks"`
-	User        string         `json:"user"`
-	HostKeys    []string       `json:"hostKeys"`
-	Volumes     []persistentVolumeDoc    `json:"volumes,omitempty"`
+	CPUs        *int32                `json:"cpus"`
+	MemoryBytes *int64                `json:"memoryBytes"`
+	Disks       []guestDiskDoc        `json:"disks"`
+	User        string                `json:"user"`
+	HostKeys    []string              `json:"hostKeys"`
+	Volumes     []persistentVolumeDoc `json:"volumes,omitempty"`
 	// Packages is missing until they were read.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 }

@@ -1,0 +1,72 @@
+package fleet
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/store"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// fleetWithNAS has one volume, and two hosts that share a backup storage. The function list answers for both agents.
+func fleetWithNAS(t *testing.T, list func() *agentv1.ListArchivesResponse) *Fleet {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	st, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), Fleet: fleettest.Name, Controller: "controller-1", Log: log, NoSync: true})
+	expect.NoError(t, "Open", err)
+	t.Cleanup(func() { st.Close() })
+
+	answer := func(_ context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+		proto.Merge(reply.(proto.Message), list())
+		return nil
+	}
+	conn, err := grpc.NewClient("passthrough:unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(answer))
+	expect.NoError(t, "NewClient", err)
+
+	host := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: &homelabv1.Observation{
+		PveClusterName: "home", Storages: []*homelabv1.Storage{{Name: "nas", Shared: true, Content: []string{"backup"}}},
+	}}
+	f := &Fleet{
+		Log: log, Store: st,
+		Agents:   &Agents{conns: map[string]agentConn{"pve1": {conn: conn}, "pve2": {conn: conn}}},
+		Observer: &Observer{hosts: map[string]HostState{"pve1": host, "pve2": host}},
+	}
+	t.Cleanup(f.Agents.Close)
+
+	var volume records.Volume
+	volume.Disk.VMID = 202
+	f.volumes.Store("home", trackedVolumes{current: records.Volumes{All: []records.Volume{volume}}})
+	return f
+}
+
+func TestListArchivesLetsAStorageSleep(t *testing.T) {
+	for name, failure := range map[string]string{"the storage answers": "", "the storage hangs": "no response"} {
+		t.Run(name, func(t *testing.T) {
+			listings := 0
+			f := fleetWithNAS(t, func() *agentv1.ListArchivesResponse {
+				listings++
+				return &agentv1.ListArchivesResponse{Failure: failure}
+			})
+
+			for hour := range time.Duration(24) {
+				f.Now = func() time.Time { return fleettest.Noon.Add(hour * time.Hour) }
+				_, err := f.ListArchives(t.Context(), 12*time.Hour)
+				expect.NoError(t, "ListArchives", err)
+			}
+
+			if listings != 2 {
+				t.Errorf("listings in a day = %d, want 2", listings)
+			}
+		})
+	}
+}
