@@ -178,7 +178,7 @@ var wishes = []lifeEvent{
 		for _, command := range []string{
 			"audit", "doctor", "guests ip " + guest, "guests logs " + guest, "guests show " + guest, "k3s logs", "k3s members",
 			"k3s status", "runs show", "spec", "why " + guest, "backup ls", "token ls", "import --all", "validate -f " + l.spec,
-			"k3s snapshot ls", "kubeconfig", "k3s kubeconfig", "hosts", "images",
+			"k3s snapshot ls", "kubeconfig", "k3s kubeconfig", "hosts", "images", "volumes",
 		} {
 			l.ask("%s", command)
 		}
