@@ -122,9 +122,10 @@ func (b *bench) dial(as, role, address string) rpc.Target {
 func TestBenchFiveHosts(t *testing.T) {
 	b := newBench(t, "--hosts", "5", "--qm-cost", "real")
 	b.apply()
-	b.secondApply()
+	b.secondApply("--qm-cost real")
 	b.observation()
 	b.idle()
+	b.secondApplyWhileBackupStorageHangs()
 	b.detection()
 }
 
@@ -142,7 +143,30 @@ func (b *bench) waits() time.Duration {
 	return longestChain(waits, []string{"pve1", "pve2", "pve3"}, []string{"pve4", "pve5"})
 }
 
-func (b *bench) secondApply() {
+func (b *bench) secondApplyWhileBackupStorageHangs() {
+	hosts := []string{"pve1", "pve2", "pve3", "pve4", "pve5"}
+	for _, host := range hosts {
+		if err := os.MkdirAll(filepath.Join(b.dir, "hosts", host, "root/mnt/pve/nas"), 0o755); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+
+	config := filepath.Join(b.dir, "hosts/pve1/root/etc/pve/storage.cfg")
+	text := read(b.t, config) + "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent backup\n"
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		b.t.Fatal(err)
+	}
+
+	for _, host := range hosts {
+		b.run(0, "hl-lab", "fault", "--dir", b.dir, "storage-hang", host+"/nas")
+	}
+	b.secondApply("with a backup storage that hangs")
+	for _, host := range hosts {
+		b.run(0, "hl-lab", "fault", "--dir", b.dir, "storage-hang", host+"/nas", "off")
+	}
+}
+
+func (b *bench) secondApply(condition string) {
 	const rounds = 10
 	var all []time.Duration
 	for range rounds {
@@ -150,7 +174,7 @@ func (b *bench) secondApply() {
 	}
 	slices.Sort(all)
 	median, worst := all[rounds/2], all[rounds-1]
-	b.figure(median < time.Second, "second apply, 5 hosts, --qm-cost real, %d times: median %.2f s (bound 1 s), worst %.2f s", rounds, median.Seconds(), worst.Seconds())
+	b.figure(median < time.Second, "second apply, 5 hosts, %s, %d times: median %.2f s (bound 1 s), worst %.2f s", condition, rounds, median.Seconds(), worst.Seconds())
 }
 
 // observation counts the processes that observations start: calls of simulated
