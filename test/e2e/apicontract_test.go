@@ -65,7 +65,7 @@ func kubectlCalls() []kubectlCall {
 
 	return []kubectlCall{
 		nodes("k3s-2"),
-		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "{k3s-2 db/photos /data pvc-1}"},
+		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "k3s-2 db/photos /data pvc-1, dated: true"},
 		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Server, "k3s-1", true), read: readNodes, want: "k3s-1"},
 		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Agent, "k3s-2", true), agent: true, read: readNodes, want: "k3s-2"},
 		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Agent, "k3s-2"), agent: true, read: readLease, want: "renewed"},
@@ -237,7 +237,11 @@ func nodesText(nodes []k3s.Node) string {
 
 func readNodesAndClaims(r result) string {
 	p, err := k3s.ParseProbe([]byte(r.stdout))
-	return fmt.Sprint(nodesText(p.Nodes.Value), p.Nodes.Reason, p.Volumes, err)
+	var local []string
+	for _, v := range p.Volumes.Value.Local {
+		local = append(local, fmt.Sprintf("%s %s %s %s, dated: %t", v.Node, v.Claim, v.Path, v.Name, !v.Created.IsZero()))
+	}
+	return fmt.Sprint(nodesText(p.Nodes.Value), p.Nodes.Reason, local, p.Volumes.Value.Claims, p.Volumes.Reason, err)
 }
 
 func readLease(r result) string {
