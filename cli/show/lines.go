@@ -194,6 +194,10 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 		if changed {
 			return "waiting", text
 		}
+	case homelabv1.EventKind_EVENT_KIND_NOTE:
+		if isStepWarning(e) {
+			return "warning", e.GetText()
+		}
 	case homelabv1.EventKind_EVENT_KIND_CALL:
 		if l.Printer.verbose {
 			return CallLine(e.GetCall()), ""
@@ -201,6 +205,9 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 	}
 	return "", ""
 }
+
+// isStepWarning reports whether an event is shown at once, because the user may want to stop the run. The report repeats it.
+func isStepWarning(e *homelabv1.Event) bool { return e.GetStep() != "" && e.GetNote() == "warning" }
 
 // Throttle limits the progress lines of a step. A transfer reports every second, but needs a line only now and
 // then.

@@ -184,6 +184,9 @@ func (l *liveView) Event(e *homelabv1.Event, _ bool) {
 	if l.screen == nil && worth && !l.closed {
 		l.open()
 	}
+	if len(l.bars) > 0 && isStepWarning(e) {
+		l.printer.printWarning(l.screen, e.GetGuest(), e.GetText())
+	}
 }
 
 // Close implements View.

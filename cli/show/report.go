@@ -3,6 +3,7 @@ package show
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -88,11 +89,14 @@ func (pr Printer) showRemarks(sum *homelabv1.Summary) {
 // ShowWarnings prints the warnings that the plan on the screen lacks.
 func (pr Printer) ShowWarnings(s *RunState) {
 	for _, n := range s.warnings {
-		if hasNote(s.Shown.GetNotes(), n) {
-			continue
+		if !hasNote(s.Shown.GetNotes(), n) {
+			pr.printWarning(pr.Out, n.GetGuest(), n.GetText())
 		}
-		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(human.Join(": ", n.GetGuest(), n.GetText()), 2))
 	}
+}
+
+func (pr Printer) printWarning(w io.Writer, guest, text string) {
+	fmt.Fprintf(w, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(human.Join(": ", guest, text), 2))
 }
 
 func (pr Printer) showRunNotes(s *RunState) {
