@@ -28,13 +28,12 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 
 	e.Progress("draining", "cordoning node "+name)
-	if err := api.change(ctx, "cordon", name, k3s.CordonScript(name)); err != nil {
+	if err := api.run(ctx, "cordon", name, k3s.CordonScript(name)); err != nil {
 		return nil, err
 	}
 
 	e.Progress("draining", "evicting pods from node "+name)
-	ev := &eviction{api: api, req: req, emit: e}
-	staying, why, err := ev.run(ctx)
+	staying, why, err := newEviction(api, req, e).run(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +53,7 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 
 	if action.NeedsEmptyNode(req.GetStep()) {
 		if !before.Cordoned || before.CordonedBy == k3s.FieldManager {
-			_ = api.change(ctx, "uncordon", name, k3s.UncordonScript(name)) // on failure, the controller tries once more
+			_ = api.run(ctx, "uncordon", name, k3s.UncordonScript(name)) // the controller tries once more
 		}
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep().GetGuest(), why, req.GetStep().GetRestarts()))
 	}

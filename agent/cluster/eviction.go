@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -9,25 +12,36 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
-
-// longestAttempt bounds one kubectl drain, so that the step can say in between what it waits for.
-const longestAttempt = 20 * time.Second
 
 // podAPI is Kubernetes, as far as an eviction needs it. Each call may fail, and may be repeated.
 type podAPI interface {
 	read(ctx context.Context, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error)
-	// change runs a script that changes the named Node or pod.
-	change(ctx context.Context, verb, name, script string) error
+	// change tries all changes, in any order, and returns the first error.
+	change(ctx context.Context, changes ...workload.Change) error
 }
 
 // eviction removes the pods from a Node that is cordoned.
 type eviction struct {
-	api  podAPI
-	req  *agentv1.RunRequest
-	emit step.Emit
+	workload.Drain
+	api   podAPI
+	req   *agentv1.RunRequest
+	emit  step.Emit
+	began time.Time
+
+	paced    []*homelabv1.Workload // the workloads whose pods must not stop together
+	plan     workload.EvictionPlan // the last one
+	retiring map[string]time.Time  // since when each pod has been in plan.Retire
+	current  *workload.Cluster     // the state that has ended the last wait, and begins the next one; or nil
+}
+
+func newEviction(api podAPI, req *agentv1.RunRequest, emit step.Emit) *eviction {
+	drain := workload.Drain{Node: req.GetMember().GetNode(), Outage: req.GetOutage()}
+	if drain.Node != "" && !slices.Contains(drain.Outage.GetNodes(), drain.Node) { // from an older controller
+		drain.Outage = &homelabv1.Outage{Nodes: []string{drain.Node}}
+	}
+	return &eviction{Drain: drain, api: api, req: req, emit: emit, began: time.Now(), paced: slices.Clone(req.GetWorkloads())}
 }
 
 // run returns the pods that stay, and why.
@@ -35,103 +49,126 @@ func (ev *eviction) run(ctx context.Context) (staying workload.RemainingPods, wh
 	if err := ev.moveReplicas(ctx); err != nil {
 		return staying, "", err
 	}
-	staying, why, err = ev.evictAll(ctx)
+
 	s := ev.req.GetStep()
-	pauses := s.GetPausesCluster() || s.GetThrough() == s.GetGuest()
-	if err == nil && pauses {
-		err = ev.awaitSuccessors(ctx)
+	staying, why, err = ev.evictPods(ctx, ev.PodsAhead, staying)
+	if ev.Outage.GetKeepsContainers() {
+		staying = workload.RemainingPods{} // the restart does not harm them
 	}
-	return staying, why, err
+	refused := len(staying.Pods()) > 0 && (action.NeedsEmptyNode(s) || ev.Outage.GetKeepsBudgets())
+	if err != nil || refused {
+		return staying, why, err
+	}
+
+	if s.GetPausesCluster() || s.GetThrough() == s.GetGuest() {
+		err = ev.awaitReplacements(ctx)
+	}
+	if err != nil || ev.Outage.GetKeepsContainers() {
+		return staying, why, err
+	}
+
+	ev.paced = nil
+	return ev.evictPods(ctx, ev.AllPods, staying)
 }
 
-// finding is the result of one look at the pods.
+// finding is the result of one check of the pods.
 type finding struct {
 	done     bool
 	underWay bool   // the wait gets extra time
 	text     string // what it waits for
 }
 
-// repeat calls look until that is done, or the time is over. left is the time that remains. A look that fails is repeated too,
-// and the error of the last one is returned.
-func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, look func(ctx context.Context, left time.Duration) (finding, error)) error {
+// repeat reads the cluster and calls check until that is done, or the time is over. It returns the last finding, or the error of the
+// last attempt to read.
+func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, check func(context.Context, *workload.Cluster) finding) (last finding, err error) {
 	extra := ev.req.GetExtraTime().AsDuration()
 	deadline := workload.NewDeadline(time.Now(), timeout, extra)
-	var last finding
-	return ev.emit.Wait(ctx, step.Waiting{
+	onlyWaits := sync.OnceFunc(ev.emit.OnlyWaits) // Ctrl-C must end minutes of waiting, and a drain can stop between any two pods
+
+	err = ev.emit.Wait(ctx, step.Waiting{
 		Phase: "draining", Limit: timeout + extra + action.Slack,
 		Check: func(ctx context.Context) (bool, string, error) {
-			found, err := look(ctx, deadline.Left(time.Now()))
+			c, err := ev.readCluster(ctx)
 			if err != nil {
-				found = finding{underWay: last.underWay, text: err.Error()}
-			}
-			if found.underWay {
-				deadline.Extend(time.Now())
-			}
-			if found.done || deadline.Left(time.Now()) <= 0 {
-				return true, "", err
+				last.text = err.Error()
+			} else {
+				last = check(ctx, c)
 			}
 
-			if last == (finding{}) {
-				ev.emit.OnlyWaits() // Ctrl-C must end minutes of waiting, and a drain can stop between any two pods
+			if last.underWay {
+				deadline.Extend(time.Now())
 			}
-			last = found
-			return false, found.text, nil
+			if last.done {
+				ev.current = c
+			}
+			if last.done || deadline.Left(time.Now()) <= 0 {
+				return true, "", err
+			}
+			onlyWaits()
+			return false, last.text, nil
 		},
 		Overdue: func(text string) error {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "kubectl timed out: %s", text)
 		},
 	})
+	return last, err
 }
 
-// evictAll repeats kubectl drain until the pods are gone, or the time is over. It returns those that stay, and why. It returns an
-// error if they are unknown.
-func (ev *eviction) evictAll(ctx context.Context) (staying workload.RemainingPods, why string, err error) {
-	node := ev.req.GetMember().GetNode()
-	var first *workload.Cluster // a pod that comes after it tolerates the cordon, and so would its successor
-	err = ev.repeat(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, left time.Duration) (finding, error) {
-		limit := min(left, longestAttempt).Round(time.Second)
-		failure := ev.api.change(ctx, "drain", node, k3s.DrainScript(node, limit))
-		if failure == nil {
-			staying = workload.RemainingPods{}
-			return finding{done: true}, nil
-		}
+func (ev *eviction) readCluster(ctx context.Context) (*workload.Cluster, error) {
+	if c := ev.current; c != nil {
+		ev.current = nil
+		return c, nil
+	}
 
-		c, err := ev.api.read(ctx, nil, []string{node})
-		if err != nil {
-			return finding{}, err
-		}
-		if first == nil {
-			first = c
-		}
+	c, err := ev.api.read(ctx, ev.req.GetWorkloads(), ev.Outage.GetNodes())
+	if err == nil && len(ev.paced) > 0 && !c.Cordoned(ev.Outage.GetNodes()) {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "a node that is about to go down is still schedulable")
+	}
+	return c, err
+}
 
-		staying = c.RemainingPods(node, first)
+// evictPods evicts the pods that pick returns, until only those of givenUp are left or the time is over. It returns the pods that
+// stay, and why. It returns an error if they are unknown.
+func (ev *eviction) evictPods(
+	ctx context.Context, pick func(*workload.Cluster) workload.RemainingPods, givenUp workload.RemainingPods,
+) (staying workload.RemainingPods, why string, err error) {
+	_, err = ev.repeat(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, c *workload.Cluster) finding {
+		ev.First = cmp.Or(ev.First, c)
+		paced := ev.paceReplicas(ctx, c) // a budget may have opened
+		staying = pick(c)
 		why = staying.String()
-		if len(staying.Others) > 0 {
-			why += " (" + failure.Error() + ")"
+		if !paced.done {
+			return paced
 		}
-		return finding{done: len(staying.Pods()) == 0, underWay: staying.UnderWay, text: why}, nil
+
+		own := slices.DeleteFunc(staying.Evictions, func(e workload.Change) bool { return e.Node != ev.Node })
+		if len(own) > 0 {
+			evicted := ev.changePods(ctx, c, own)
+			if evicted.underWay {
+				return evicted
+			}
+			why += " (" + evicted.text + ")"
+		}
+		return finding{done: staying.Within(givenUp), underWay: staying.UnderWay, text: staying.String()}
 	})
-	return staying, why + staying.Advice(), err
+	return staying, why + staying.Advice(), cmp.Or(err, ev.checkReplacements())
 }
 
-// awaitSuccessors waits for the pods that start on other Nodes. While Kubernetes pauses, no Service would learn of them. Those that
-// fail are left to the gate.
-func (ev *eviction) awaitSuccessors(ctx context.Context) error {
+// awaitReplacements waits for the pods that start on other Nodes. While Kubernetes pauses, no Service would learn of them. Those that
+// fail are left to the health checks between nodes.
+func (ev *eviction) awaitReplacements(ctx context.Context) error {
 	moved := ev.req.GetWorkloads()
 	if len(moved) == 0 {
 		return nil
 	}
 
-	return ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (finding, error) {
-		c, err := ev.api.read(ctx, moved, nil)
-		if err != nil {
-			return finding{}, err
-		}
+	_, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(_ context.Context, c *workload.Cluster) finding {
 		states := c.States(moved)
 		if !workload.AnyStarting(states) {
-			return finding{done: true}, nil
+			return finding{done: true}
 		}
-		// A successor may need a database that can only return with this Node, so it gets no extra time.
-		return finding{text: workload.WaitingFor(workload.Awaited(states))}, nil
+		// A replacement may need a database that can only return with this Node, so it gets no extra time.
+		return finding{text: workload.WaitingFor(workload.Awaited(states))}
 	})
+	return err
 }

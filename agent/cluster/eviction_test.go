@@ -33,20 +33,26 @@ type shop struct {
 	webhook     bool          // a webhook denies all evictions
 	surges      bool          // it has a probe and a Service
 	staleTaint  time.Duration // how long b still has the taint of its cordon
+	sliceLag    time.Duration // until the EndpointSlice drops a pod
+	photos      bool          // a pod that cannot move runs beside it
 
-	began  time.Time
-	pods   []*replica
-	lowest int // the lowest number of Ready pods
+	began         time.Time
+	pods          []*replica
+	lowest        int // the lowest number of Ready pods
+	taints        int
+	lostRequests  bool
+	photosEvicted time.Time
 }
 
 type replica struct {
 	name, node, state string
 	ready, evicted    time.Time
-	mark              string // wt.Released, or empty
+	isolated          time.Time
+	patches           []string
 }
 
 func (r *replica) serves() bool {
-	return r.state == "" && r.evicted.IsZero() && !time.Now().Before(r.ready)
+	return r.state == "" && r.evicted.IsZero() && r.isolated.IsZero() && !time.Now().Before(r.ready)
 }
 
 func (s *shop) add(node, state string, start time.Duration) {
@@ -71,14 +77,23 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 		switch {
 		case s.gone(r):
 		case !r.evicted.IsZero():
-			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, r.mark, wt.Terminating(r.evicted.Add(s.grace))))
-		case r.serves():
-			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, r.mark, wt.Probed))
+			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, append(r.patches, wt.Terminating(r.evicted.Add(s.grace)))...))
+		case r.serves(), !r.isolated.IsZero():
+			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, append(r.patches, wt.Probed)...))
+			if time.Since(r.isolated) < s.sliceLag {
+				c.Slices = append(c.Slices, wt.Object[workload.EndpointSlice]("endpoints: [{targetRef: {namespace: home, name: "+r.name+", uid: "+r.name+"}}]"))
+			}
 		default:
 			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, wt.Starting, r.state))
 		}
 	}
 
+	if s.photos && s.photosEvicted.IsZero() {
+		c.Pods = append(c.Pods, wt.Pod("photos-1", "a", "spec: {nodeSelector: {kubernetes.io/hostname: a}}"))
+	}
+	if s.taints > 0 {
+		c.Nodes[0] = wt.Node("a", wt.Cordoned, "spec: {taints: [{key: homelab/rolling}]}")
+	}
 	if time.Since(s.began) < s.staleTaint {
 		c.Nodes[1] = wt.Node("b", "spec: {taints: [{key: node.kubernetes.io/unschedulable, effect: NoSchedule}]}")
 	}
@@ -91,43 +106,58 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 	return c, nil
 }
 
-func (s *shop) change(_ context.Context, verb, name, _ string) error {
+func (s *shop) change(_ context.Context, changes ...workload.Change) (err error) {
+	for _, c := range changes {
+		err = errors.Join(err, s.apply(c))
+	}
+	return err
+}
+
+func (s *shop) apply(c workload.Change) error {
 	switch {
 	case time.Since(s.began) < s.silence:
 		return errSilent
 	case s.webhook:
 		return errors.New("admission webhook denied the request")
-	case verb == "taint":
+	case c.Verb == workload.Taint:
+		s.taints++
 		return nil
-	case verb == "release":
-		s.pods[0].mark = wt.Released
-		s.replace()
-		return nil
-	case verb == "restore":
-		s.pods[0].mark = ""
-		s.pods = s.pods[:1]
+	case c.Name == "home/photos-1":
+		s.photosEvicted = time.Now()
 		return nil
 	}
 
-	var err error
-	for _, r := range s.pods {
-		if r.node == name || "home/"+r.name == name {
-			s.evict(r)
-		}
-		if verb == "drain" && r.node == name && !s.gone(r) {
-			err = errors.New("global timeout reached")
-		}
+	r := s.pods[slices.IndexFunc(s.pods, func(r *replica) bool { return "home/"+r.name == c.Name })]
+	if _, patch, patches := strings.Cut(c.Script, " -p "); patches {
+		r.patches = append(r.patches, strings.Trim(patch, "'\n"))
 	}
-	return err
+	switch c.Verb {
+	case workload.Release:
+		s.replace()
+	case workload.Restore:
+		r.patches = nil
+		s.pods = s.pods[:len(s.pods)-1]
+	case workload.Isolate:
+		r.isolated = time.Now()
+	case workload.Reconnect:
+		r.isolated = time.Time{}
+	default:
+		s.evict(r)
+	}
+	s.lowest = min(s.lowest, s.ready())
+	return nil
 }
 
 func (s *shop) evict(r *replica) {
-	if kept := s.needs > 0 && s.ready() <= s.needs; kept || !r.evicted.IsZero() {
+	if kept := s.needs > 0 && r.serves() && s.ready() <= s.needs; kept || !r.evicted.IsZero() {
 		return
 	}
 	r.evicted = time.Now()
 	s.lowest = min(s.lowest, s.ready())
-	if r.mark == "" {
+	if r.isolated.IsZero() || time.Since(r.isolated) < s.sliceLag+workload.RoutingTime {
+		s.lostRequests = true
+	}
+	if r.patches == nil {
 		s.replace()
 	}
 }
@@ -155,17 +185,17 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 	s.lowest = s.ready()
 
 	req := &agentv1.RunRequest{
-		Step: &homelabv1.Step{Guest: "a", Through: "b"}, Member: &homelabv1.MemberRef{Node: "a"}, Outage: &homelabv1.Outage{Nodes: []string{"a"}, Surges: true},
+		Step: &homelabv1.Step{Guest: "a", Through: "b", Restarts: true}, Member: &homelabv1.MemberRef{Node: "a"}, Outage: &homelabv1.Outage{Nodes: []string{"a"}, Surges: true},
 		Workloads: []*homelabv1.Workload{wt.Moved("shop", s.ready(), "a")}, WorkloadTimeout: durationpb.New(2 * time.Minute), ExtraTime: durationpb.New(workload.ExtraTime),
 	}
 	if change != nil {
 		change(req)
 	}
-	ev := &eviction{api: s, req: req, emit: func(e *homelabv1.Event) {
+	ev := newEviction(s, req, func(e *homelabv1.Event) {
 		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE {
 			said += e.GetText()
 		}
-	}}
+	})
 
 	staying, why, err := ev.run(ctx)
 	if err != nil {
@@ -177,7 +207,7 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 	return said, nil
 }
 
-func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
+func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 	const s, minute = time.Second, time.Minute
 	olderController := func(req *agentv1.RunRequest) {
 		req.Workloads = nil
@@ -195,19 +225,19 @@ func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 		fails   error
 	}{
 		"a replica stays on another Node":         {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
-		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5 * minute, keeps: 1},
-		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 17 * s, keeps: 1},
-		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: minute, keeps: 1},
+		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 8*s, keeps: 1},
+		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 25 * s, keeps: 1},
+		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: 68 * s, keeps: 1},
 		"a surge crashes":                         {shop: shop{here: 1, surges: true, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
-		"a surge has no room":                     {shop: shop{here: 1, surges: true, successor: wt.Unschedulable}, says: "no other node has room"},
+		"a surge has no room":                     {shop: shop{here: 1, surges: true, successor: wt.Unschedulable}, says: "Insufficient memory"},
 		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
-		"a webhook denies a surge":                {shop: shop{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "before its replacement starts"},
+		"a webhook denies a surge":                {shop: shop{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "without waiting for replacements"},
 		"two replicas leave one by one":           {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
 		"three replicas keep their majority":      {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
 		"twenty replicas take two rounds":         {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
 		"a successor crashes":                     {shop: shop{here: 2, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
 		"a successor never gets Ready":            {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
-		"a successor has no room":                 {shop: shop{here: 2, successor: wt.Unschedulable}, says: "no other node has room"},
+		"a successor has no room":                 {shop: shop{here: 2, successor: wt.Unschedulable}, says: "Insufficient memory"},
 		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "is still schedulable", fails: errdefs.ErrRefused},
 		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, successor: wt.Unschedulable}},
 		"successors tolerate the cordon":          {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
@@ -243,4 +273,69 @@ func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDrainLosesNoRequestOfAStatelessApplication(t *testing.T) {
+	for name, s := range map[string]shop{
+		"one replica":                   {here: 1},
+		"two replicas apart":            {here: 1, there: 1},
+		"two replicas together":         {here: 2},
+		"seven replicas":                {here: 7},
+		"a budget that needs them all":  {here: 2, needs: 2},
+		"no room for a second replica":  {here: 1, there: 1, successor: wt.Unschedulable},
+		"a budget that opens later":     {here: 1, there: 1, needs: 2, lateStart: 20 * time.Second},
+		"an EndpointSlice that is late": {here: 1, sliceLag: time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s.surges = true
+			s.start = 10 * time.Second
+			if said, _ := s.drain(t.Context(), nil); said != "" || s.lostRequests || s.lowest == 0 {
+				t.Errorf("%s: the drain says %q, loses requests: %t, and leaves %d pods; want a clean move", name, said, s.lostRequests, s.lowest)
+			}
+			if s.taints != 1 {
+				t.Errorf("%s: the Node was tainted %d times, want once", name, s.taints)
+			}
+		})
+	}
+}
+
+func TestDrainKeepsAPodThatCannotMoveUntilTheEnd(t *testing.T) {
+	for name, tc := range map[string]struct {
+		request func(*agentv1.RunRequest)
+		evicted bool
+	}{
+		"the budget is overridden": {evicted: true},
+		"the restart is deferred":  {request: func(req *agentv1.RunRequest) { req.Outage.KeepsBudgets = true }},
+		"a recreation is refused": {request: func(req *agentv1.RunRequest) {
+			req.Step = &homelabv1.Step{Action: homelabv1.Action_ACTION_DRAIN, Guest: "a"}
+		}},
+		"only k3s restarts": {request: func(req *agentv1.RunRequest) { req.Outage.KeepsContainers = true }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &shop{here: 1, needs: 1, photos: true}
+			if _, err := s.drain(t.Context(), tc.request); err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if evicted := !s.photosEvicted.IsZero(); evicted != tc.evicted {
+				t.Errorf("%s: evicted = %t, want %t", name, evicted, tc.evicted)
+			}
+			if down := time.Since(s.photosEvicted); tc.evicted && down > time.Second {
+				t.Errorf("%s: the drain went on for %v after the eviction, want at most a second", name, down)
+			}
+		})
+	}
+}
+
+func TestAbandonedMoveReturnsThePodToItsServices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &shop{here: 1, surges: true, sliceLag: time.Hour}
+		if _, err := s.drain(t.Context(), nil); !errors.Is(err, errdefs.ErrRefused) {
+			t.Fatalf("drain: got %v, want a refusal", err)
+		}
+
+		err := newEviction(s, &agentv1.RunRequest{}, func(*homelabv1.Event) {}).finishMoves(t.Context())
+		if err != nil || !s.pods[0].serves() {
+			t.Errorf("finishMoves: %v, and the old pod is %+v; want it in its Service", err, s.pods[0])
+		}
+	})
 }

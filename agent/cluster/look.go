@@ -385,6 +385,8 @@ func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K
 		Installation: p.Installation.Description(),
 		Datastore:    p.Datastore,
 		UserFiles:    p.UserFiles,
+
+		KeepsContainers: p.Needs.KillMode == "process",
 	}
 	if !p.Version.Known {
 		k.Looked = fact.Unknown(p.Version.Reason)

@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -10,131 +10,124 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
 
-// moveReplicas moves the pods that must not end together with the others. It returns ErrRefused if a replacement does not get Ready,
+// moveReplicas moves the pods that must not stop together with the others. It returns ErrRefused if a replacement does not get Ready,
 // and the workload keeps its remaining pods.
 func (ev *eviction) moveReplicas(ctx context.Context) error {
-	moved := slices.Clone(ev.req.GetWorkloads())
-	if len(moved)+len(ev.req.GetPendingNodes()) == 0 {
+	if len(ev.paced)+len(ev.req.GetPendingNodes()) == 0 {
 		return nil
 	}
 
-	away := ev.req.GetOutage().GetNodes()
-	began := time.Now()
-	var first *workload.Cluster // before the first eviction
-	var pace workload.EvictionPlan
-	var last finding
-	err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (finding, error) {
-		c, err := ev.api.read(ctx, moved, away)
-		if err != nil {
-			return finding{}, err
-		}
-		if !c.Cordoned(away) {
-			return finding{}, errdefs.Errorf(errdefs.ErrRefused, "a node that is about to go down is still schedulable")
-		}
-		if first == nil {
-			if c.HasStaleTaints() && len(c.Evictable(away)) > 0 && time.Since(began) < workload.LongWait {
-				return finding{underWay: true, text: "waiting for the previous node to become schedulable"}, nil
+	last, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
+		if ev.First == nil && len(c.Evictable(ev.Outage.GetNodes())) > 0 {
+			if c.HasStaleTaints() && time.Since(ev.began) < workload.LongWait {
+				return finding{underWay: true, text: "waiting for the previous node to become schedulable"}
 			}
-			first = c
 			ev.steerPods(ctx, c)
 		}
-
-		moved = slices.DeleteFunc(moved, func(w *homelabv1.Workload) bool { return c.Returned(w, away, first) })
-		pace = c.PlanEvictions(moved, ev.req.GetOutage())
-		for _, s := range pace.NoRoom {
-			ev.emit.Warn("no other node has room, so this workload is evicted without a replacement: " + workload.Describe(s))
-			moved = slices.DeleteFunc(moved, func(w *homelabv1.Workload) bool { return workload.IDOf(w) == workload.IDOf(s.GetWorkload()) })
-		}
-
-		last = ev.follow(ctx, pace)
-		if len(pace.Await) > 0 && time.Since(began) > workload.LongWait {
-			last.text += "; " + workload.ToSkip("to skip the wait, press Ctrl-C and run", pace.Await).String()
-		}
-		return last, nil
+		ev.First = cmp.Or(ev.First, c)
+		return ev.paceReplicas(ctx, c)
 	})
-
-	switch {
-	case err != nil:
+	if err := cmp.Or(err, ev.checkReplacements()); err != nil || last.done {
 		return err
-	case len(pace.Await) > 0:
-		return errdefs.Errorf(errdefs.ErrRefused, "the remaining pods were not evicted, because %s", workload.NotBack(pace.Await, time.Since(began)))
-	case len(pace.Release) > 0:
-		ev.emit.Warn("pod " + pace.Release[0].Path() + " is evicted before its replacement starts: " + last.text)
 	}
+
+	ev.emit.Warn("the remaining pods are evicted without waiting for replacements: " + last.text)
+	ev.paced = nil
 	return nil
 }
 
-// steerPods makes evicted pods prefer the Nodes that are done. A drain works without that.
-func (ev *eviction) steerPods(ctx context.Context, c *workload.Cluster) {
-	o := ev.req.GetOutage()
-	if !o.GetSurges() || len(c.Evictable(o.GetNodes())) == 0 {
-		return
+// paceReplicas does what is due for the workloads whose pods must not stop together.
+func (ev *eviction) paceReplicas(ctx context.Context, c *workload.Cluster) finding {
+	ev.paced = slices.DeleteFunc(ev.paced, func(w *homelabv1.Workload) bool {
+		return slices.Contains(ev.NoRoom, workload.IDOf(w)) || c.Returned(w, ev.Outage.GetNodes(), ev.First)
+	})
+	ev.plan = c.PlanEvictions(ev.paced, ev.Outage)
+	for _, s := range ev.plan.NoRoom {
+		ev.emit.Warn("no replacement pod can start on another node for " + workload.Describe(s))
+		ev.NoRoom = append(ev.NoRoom, workload.IDOf(s.GetWorkload()))
 	}
 
-	add, remove := c.TaintChanges(ev.req.GetPendingNodes())
-	remove = slices.DeleteFunc(remove, func(node string) bool { return slices.Contains(o.GetNodes(), node) }) // another drain may release a pod there
-	if err := errors.Join(ev.taint(ctx, add...), ev.untaint(ctx, remove)); err != nil {
-		ev.emit.Progress("draining", "pods may move to a node that is drained later: "+err.Error())
-	}
-}
-
-func (ev *eviction) taint(ctx context.Context, nodes ...string) error {
-	return ev.changeTaint(ctx, nodes, k3s.Setting{To: k3s.RollingTaint})
-}
-
-func (ev *eviction) untaint(ctx context.Context, nodes []string) error {
-	return ev.changeTaint(ctx, nodes, k3s.Setting{From: k3s.RollingTaint})
-}
-
-func (ev *eviction) changeTaint(ctx context.Context, nodes []string, change k3s.Setting) (err error) {
-	for _, node := range nodes {
-		err = errors.Join(err, ev.api.change(ctx, "taint", node, k3s.LabelScript("taint", node, []k3s.Setting{change})))
-	}
-	return err
-}
-
-// follow changes the pods as a plan says. A pod that a webhook keeps is left to kubectl drain in the end, which reports it.
-func (ev *eviction) follow(ctx context.Context, pace workload.EvictionPlan) finding {
-	found := finding{done: pace.Done(), underWay: workload.AnyStarting(pace.Await)}
-	note := func(text string, err error) {
-		if err != nil {
-			found.text = err.Error()
-			return
-		}
-		found.underWay = true
-		found.text = text
-	}
-
-	for _, p := range pace.Release {
-		note("starting a replacement for pod "+p.Path(), ev.release(ctx, p))
-	}
-	for _, p := range pace.Restore {
-		note("returning pod "+p.Path()+" to its ReplicaSet", ev.renameLabel(ctx, "restore", p, workload.ReleasedLabel, workload.HashLabel))
-	}
-	for _, p := range pace.Evict {
-		note("evicting pod "+p.Path(), ev.api.change(ctx, "evict", p.Path(), k3s.EvictScript(p.Metadata.Namespace, p.Metadata.Name, p.Metadata.UID)))
-	}
-
-	if len(pace.Await) > 0 {
-		found.text = workload.WaitingFor(pace.Await)
+	found := ev.followPlan(ctx, c)
+	if len(ev.plan.Await) > 0 && time.Since(ev.began) > workload.LongWait {
+		found.text += "; " + workload.ToSkip("to skip the wait, press Ctrl-C and run", ev.plan.Await).String()
 	}
 	return found
 }
 
-// release taints the pod's Node first, because a later run looks for released pods only if it sees the taint.
-func (ev *eviction) release(ctx context.Context, p *workload.Pod) error {
-	if err := ev.taint(ctx, p.Spec.NodeName); err != nil {
-		return err
+// checkReplacements returns ErrRefused if a wait has ended while a replacement was not Ready.
+func (ev *eviction) checkReplacements() error {
+	if len(ev.plan.Await) == 0 {
+		return nil
 	}
-	return ev.renameLabel(ctx, "release", p, workload.HashLabel, workload.ReleasedLabel)
+	return errdefs.Errorf(errdefs.ErrRefused, "the remaining pods were not evicted, because %s", workload.NotBack(ev.plan.Await, time.Since(ev.began)))
 }
 
-func (ev *eviction) renameLabel(ctx context.Context, verb string, p *workload.Pod, from, to string) error {
-	return ev.api.change(ctx, verb, p.Path(), k3s.RenameLabelScript(p.Metadata.Namespace, p.Metadata.Name, from, to, p.Metadata.Labels[from]))
+// steerPods makes evicted pods prefer the Nodes that are done. A drain works without that.
+func (ev *eviction) steerPods(ctx context.Context, c *workload.Cluster) {
+	if !ev.Outage.GetSurges() {
+		return
+	}
+
+	add, remove := c.TaintChanges(ev.req.GetPendingNodes())
+	// The Nodes of this outage keep their taint, because another drain may release a pod there.
+	changes := slices.DeleteFunc(append(add, remove...), func(t workload.Change) bool { return slices.Contains(ev.Outage.GetNodes(), t.Name) })
+	if err := ev.api.change(ctx, changes...); err != nil {
+		ev.emit.Progress("draining", "pods may move to a node that is drained later: "+err.Error())
+	}
+}
+
+// followPlan makes the changes of the plan, and evicts the released pods that no proxy uses any more.
+func (ev *eviction) followPlan(ctx context.Context, c *workload.Cluster) finding {
+	found := finding{done: ev.plan.Done()}
+	retiring := map[string]time.Time{}
+	for _, p := range ev.plan.Retire {
+		since := cmp.Or(ev.retiring[p.Path()], time.Now())
+		retiring[p.Path()] = since
+		found = finding{underWay: true, text: "waiting for the last requests to pod " + p.Path()}
+		if time.Since(since) >= workload.RoutingTime {
+			ev.plan.Changes = append(ev.plan.Changes, p.Evict())
+		}
+	}
+	ev.retiring = retiring
+
+	if len(ev.plan.Changes) > 0 {
+		found = ev.changePods(ctx, c, ev.plan.Changes)
+	}
+	if len(ev.plan.Await) > 0 {
+		found.underWay = found.underWay || workload.AnyStarting(ev.plan.Await)
+		found.text = workload.WaitingFor(ev.plan.Await)
+	}
+	return found
+}
+
+// changePods makes changes together, with two exceptions. Taints go first, because a later run looks for released pods only if it
+// sees the taint. Isolations go last, so that their dry runs see what the evictions have left of a budget.
+func (ev *eviction) changePods(ctx context.Context, c *workload.Cluster, changes []workload.Change) finding {
+	var nodes []string
+	var isolations, others []workload.Change
+	for _, change := range changes {
+		if change.Verb == workload.Release {
+			nodes = append(nodes, change.Node)
+		}
+		if change.Verb == workload.Isolate {
+			isolations = append(isolations, change)
+		} else {
+			others = append(others, change)
+		}
+	}
+
+	taints, _ := c.TaintChanges(nodes)
+	err := ev.api.change(ctx, taints...)
+	if err == nil {
+		err = cmp.Or(ev.api.change(ctx, others...), ev.api.change(ctx, isolations...))
+	}
+	if err != nil {
+		return finding{text: err.Error()}
+	}
+	return finding{underWay: true, text: changes[0].String()}
 }
 
 // settle finishes what drains have left: released pods, and the taints of a rolling change.
@@ -142,33 +135,36 @@ func (s *Steps) settle(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	api := &serverAPI{guests: s.Guests, server: req.GetThrough(), emit: e}
 	defer api.close()
 
-	ev := &eviction{api: api, req: req, emit: e}
-	return step.Done(true, "finished moving pods"), ev.settle(ctx)
+	return step.Done(true, "finished moving pods"), newEviction(api, req, e).finishMoves(ctx)
 }
 
-// settle leaves a released pod running for as long as its replacement is not Ready.
-func (ev *eviction) settle(ctx context.Context) error {
-	var c *workload.Cluster
-	var last finding
-	err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, _ time.Duration) (_ finding, err error) {
-		if c, err = ev.api.read(ctx, nil, nil); err != nil {
-			return finding{}, err
+// finishMoves leaves a released pod running, and in its Services, if its move cannot be finished in time.
+func (ev *eviction) finishMoves(ctx context.Context) error {
+	last, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
+		ev.plan = c.PlanMoves()
+		found := ev.followPlan(ctx, c)
+		found.done = !ev.plan.Acts() && !found.underWay
+		if len(ev.plan.Changes) > 0 && found.underWay {
+			ev.emit.Inform("Finishing an earlier drain: " + ev.plan.Changes[0].String())
 		}
-
-		pace := c.PlanMoves()
-		last = ev.follow(ctx, pace)
-		last.done = !pace.Acts() && !last.underWay
-		if pace.Acts() && last.underWay {
-			ev.emit.Inform("Finishing an earlier drain: " + last.text)
-		}
-		return last, nil
+		return found
 	})
 	if err != nil {
 		return err
 	}
 
-	_, done := c.TaintChanges(nil)
-	err = ev.untaint(ctx, done)
+	c, err := ev.readCluster(ctx)
+	if err != nil {
+		return err
+	}
+	_, changes := c.TaintChanges(nil)
+	for _, p := range c.Pods {
+		if p.Isolated() {
+			changes = append(changes, p.Reconnect())
+		}
+	}
+
+	err = ev.api.change(ctx, changes...)
 	if !last.done && !last.underWay {
 		return errdefs.Errorf(errdefs.ErrRefused, "%s", last.text)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -62,8 +64,22 @@ func (a *serverAPI) read(ctx context.Context, moved []*homelabv1.Workload, away 
 	return c, err
 }
 
-func (a *serverAPI) change(ctx context.Context, verb, name, script string) error {
+func (a *serverAPI) run(ctx context.Context, verb, name, script string) error {
 	return a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
 		return runOnNode(ctx, sh, a.emit, verb, name, script)
+	})
+}
+
+// maxKubectls is how many kubectl commands one step runs at once. Each needs an SSH session, and memory in a small server.
+const maxKubectls = 4
+
+func (a *serverAPI) change(ctx context.Context, changes ...workload.Change) error {
+	return a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
+		var g errgroup.Group
+		g.SetLimit(maxKubectls)
+		for _, c := range changes {
+			g.Go(func() error { return runOnNode(ctx, sh, a.emit, string(c.Verb), c.Name, c.Script) })
+		}
+		return g.Wait()
 	})
 }

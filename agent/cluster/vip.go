@@ -118,7 +118,7 @@ func (s *Steps) HandOverVIP(ctx context.Context, req *agentv1.RunRequest, e step
 
 	api := &serverAPI{guests: s.Guests, server: req.GetWant(), emit: e}
 	defer api.close()
-	if err := api.change(ctx, "hand-over", vip, k3s.HandOverVIPScript(vip)); err != nil {
+	if err := api.run(ctx, "hand-over", vip, k3s.HandOverVIPScript(vip)); err != nil {
 		e.Warn("the virtual IP may be unreachable for a few seconds: " + err.Error())
 	}
 }

@@ -54,14 +54,23 @@ func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Worklo
 
 	var deployments, statefulSets []workload.Owner
 	var g errgroup.Group
-	if len(leaving) > 0 || c.PlanMoves().Acts() {
+	g.SetLimit(maxKubectls)
+	maySurge := slices.ContainsFunc(leaving, (*workload.Pod).MayRunTwice)
+	retiring := c.PlanMoves().Retire // judged without the lists that can hold them back
+	if len(leaving)+len(retiring) > 0 {
 		g.Go(listInto(ctx, sh, k3s.AllBudgets, &c.Budgets))
 	}
 	if slices.ContainsFunc(c.Pods, (*workload.Pod).HasClaim) {
 		g.Go(listInto(ctx, sh, k3s.AllVolumes, &c.Volumes))
 	}
-	if slices.ContainsFunc(leaving, (*workload.Pod).MayRunTwice) {
+	if slices.ContainsFunc(retiring, (*workload.Pod).Isolated) {
+		g.Go(listInto(ctx, sh, k3s.AllEndpointSlices, &c.Slices))
+	}
+	if maySurge || slices.ContainsFunc(retiring, func(p *workload.Pod) bool { return !p.Isolated() }) {
 		g.Go(listInto(ctx, sh, k3s.AllServices, &c.Services))
+		g.Go(listInto(ctx, sh, k3s.AllPolicies, &c.Policies))
+	}
+	if maySurge {
 		g.Go(listInto(ctx, sh, k3s.AllDeployments, &deployments))
 	}
 	if slices.ContainsFunc(leaving, (*workload.Pod).InStatefulSet) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // group is a pod's place in the order. The groups are those of the kubelet's shutdown.
@@ -19,12 +21,6 @@ func (g group) String() string {
 	return [...]string{"applications", "storage and other pods", "critical pods"}[g]
 }
 
-// The lowest priorities of the later groups.
-const (
-	storagePriority  = 1_000_000_000 // that of Longhorn
-	criticalPriority = 2_000_000_000
-)
-
 type pod struct {
 	uid, sandbox string
 	name         string // namespace/name
@@ -38,9 +34,9 @@ type pod struct {
 
 func groupByPriority(priority int) group {
 	switch {
-	case priority >= criticalPriority:
+	case priority >= k3s.CriticalPriority:
 		return critical
-	case priority >= storagePriority:
+	case priority >= k3s.StoragePriority:
 		return storage
 	}
 	return application

@@ -133,13 +133,13 @@ func (ws *Workloads) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 		return nil
 	}
 	req.ExtraTime = durationpb.New(ws.extra)
+	req.Outage = ws.outageOf(s).Message()
 	if !s.GetGuardsWorkloads() {
 		return nil
 	}
 	all, err := ws.Moved(ctx)
 	own, _ := all.Awaited(s.GetNode())
 	req.Workloads = own.Messages()
-	req.Outage = ws.outageOf(s).Message()
 	req.PendingNodes = ws.pendingNodes()
 	req.WorkloadTimeout = durationpb.New(ws.Timeout(s))
 	return err

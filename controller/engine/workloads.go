@@ -138,7 +138,7 @@ func (g *workloadGuard) settle(ctx context.Context, w fleet.State) {
 
 	timeout := spec.DefaultVerify
 	if g.req.Unattended || !g.progress.flawless() {
-		timeout = g.timing.PodLeast
+		timeout = g.timing.PodLeast + workload.RoutingTime
 	}
 	err := g.cluster.Settle(ctx, w, timeout)
 	if err == nil {

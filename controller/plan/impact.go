@@ -45,6 +45,8 @@ func (o Outage) Message() *homelabv1.Outage {
 		m.LostClaims = append(m.LostClaims, s.GetLostClaims()...)
 		if s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			m.Drained = true
+			m.KeepsContainers = s.GetKeepsContainers()
+			m.KeepsBudgets = m.GetKeepsBudgets() || s.GetKeepsBudgets()
 			m.Surges = m.GetSurges() || s.GetGuardsWorkloads()
 		}
 	}

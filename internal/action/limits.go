@@ -68,10 +68,10 @@ func DrainTimeout(req *agentv1.RunRequest) time.Duration {
 	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
 }
 
-// drainTime returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, and for their
-// successors. The first two can get extra time.
+// drainTime returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, for their
+// replacements, and for the pods that cannot move. All but the third can get extra time.
 func drainTime(req *agentv1.RunRequest) time.Duration {
-	return DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 2*req.GetExtraTime().AsDuration()
+	return 2*DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 3*req.GetExtraTime().AsDuration()
 }
 
 // NeedsEmptyNode reports whether a drain must fail if pods remain on a Ready Node. It must if the

@@ -1,9 +1,9 @@
 package k3s
 
 import (
-	"fmt"
-	"time"
+	"regexp"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -30,12 +30,19 @@ func UncordonScript(node string) string {
 	return scriptEnv + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
 }
 
-// DrainScript evicts as many pods from a Node as it can before the deadline. The deadline is needed
-// because a dead kubelet never reports that its pods have terminated.
-func DrainScript(node string, deadline time.Duration) string {
-	seconds := max(1, int(deadline/time.Second))
-	return scriptEnv + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
-		seconds+5, quote(node), seconds)
+// harmlessSetting matches the settings that do not affect a running container. The pod network, the container runtime and the
+// kubelet's arguments can affect one.
+var harmlessSetting = regexp.MustCompile(`^k3s\.(token|registries|env|images\..*|config\.(tls-san.*|disable|etcd-.*|write-kubeconfig.*|` +
+	`kube-(apiserver|controller-manager|scheduler)-arg|debug|v)\+?)$`)
+
+// NeedsNewContainers reports whether a Node must be empty for a change of its k3s. Kubernetes requires that for another minor version.
+func NeedsNewContainers(c *homelabv1.Change) bool {
+	if c.GetSetting() == "k3s.version" {
+		from, _ := ParseVersion(c.GetFrom())
+		to, err := ParseVersion(c.GetTo())
+		return err != nil || !from.SameMinor(to)
+	}
+	return c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE && !harmlessSetting.MatchString(c.GetSetting())
 }
 
 // DrainRefusal returns the message for a guest that is not removed because its Node could not be

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestEtcdMemberNameMatchesOnlyItsOwnNode(t *testing.T) {
@@ -118,7 +117,7 @@ func TestUnits(t *testing.T) {
 func TestScriptsQuoteNodeNames(t *testing.T) {
 	const evil = "a'; rm -rf /; '"
 	for _, script := range []string{
-		SecretScript(evil), DeleteSecretScript(evil), CordonScript(evil), DrainScript(evil, time.Minute),
+		SecretScript(evil), DeleteSecretScript(evil), CordonScript(evil),
 	} {
 		g := &guest{commands: map[string]reply{"k3s": {}}}
 		g.run(t, script)
@@ -127,6 +126,5 @@ func TestScriptsQuoteNodeNames(t *testing.T) {
 		}
 	}
 
-	golden(t, "drain.sh", DrainScript("k3s-2", time.Minute))
 	golden(t, "units.sh", UnitsScript)
 }

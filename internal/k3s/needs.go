@@ -27,6 +27,7 @@ type Needs struct {
 	Stopped  bool
 	Restarts int
 	Log      string
+	KillMode string // of the unit that is active
 }
 
 func readNeeds(sections map[string]Section) Needs {
@@ -55,6 +56,7 @@ func readNeeds(sections map[string]Section) Needs {
 	n.Stopped = reason == ""
 	n.Restarts, _ = strconv.Atoi(text)
 	n.Log, _ = read(sections, "log", 0)
+	n.KillMode, _ = read(sections, "kill-mode", 0)
 	return n
 }
 

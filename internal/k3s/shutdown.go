@@ -18,6 +18,12 @@ const (
 	PodShutdownTime         = 50 * time.Second
 )
 
+// The lowest priorities of the pods that stop after the applications.
+const (
+	StoragePriority  = 1_000_000_000 // that of Longhorn
+	CriticalPriority = 2_000_000_000
+)
+
 // LongestGrace limits the grace period of a pod that an agent ends without a drain.
 const LongestGrace = 5 * time.Minute
 

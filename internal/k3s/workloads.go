@@ -1,6 +1,8 @@
 package k3s
 
 import (
+	_ "embed"
+	"encoding/json"
 	"fmt"
 	"net/url"
 	"strings"
@@ -16,15 +18,26 @@ const (
 	AllVolumes Collection = "/api/v1/persistentvolumes"
 	AllBudgets Collection = "/apis/policy/v1/poddisruptionbudgets"
 
-	AllServices     Collection = "/api/v1/services"
-	AllDeployments  Collection = "/apis/apps/v1/deployments"
-	AllStatefulSets Collection = "/apis/apps/v1/statefulsets"
-	AllEvents       Collection = "/api/v1/events"
+	AllServices       Collection = "/api/v1/services"
+	AllDeployments    Collection = "/apis/apps/v1/deployments"
+	AllStatefulSets   Collection = "/apis/apps/v1/statefulsets"
+	AllEndpointSlices Collection = "/apis/discovery.k8s.io/v1/endpointslices"
+	AllEvents         Collection = "/api/v1/events"
+
+	// AllPolicies has no path. It stands for the network policies of Kubernetes, and for those of Cilium, Calico and others.
+	AllPolicies Collection = "networkpolicies"
 )
+
+//go:embed scripts/policies.sh
+var policiesSh string
 
 // PageScript prints a page of a collection. next is empty for the first. With --raw, kubectl does not decode the objects,
 // which would take a small guest seconds and hundreds of megabytes.
 func PageScript(c Collection, next string) string {
+	if c == AllPolicies {
+		return scriptEnv + policiesSh
+	}
+
 	path := string(c) + "?limit=500"
 	if next != "" {
 		path += "&continue=" + url.QueryEscape(next)
@@ -60,18 +73,36 @@ func UnknownKind(stderr []byte) bool {
 	return strings.Contains(string(stderr), "the server doesn't have a resource type")
 }
 
-// EvictScript evicts one pod, and does not wait for its end. The uid protects a successor that has the same name.
-func EvictScript(namespace, name, uid string) string {
+// ObjectRef identifies an object of a known kind. The UID protects a replacement that has the same name.
+type ObjectRef struct{ Namespace, Name, UID string }
+
+// EvictScript evicts one pod, and does not wait for its end.
+func EvictScript(p ObjectRef) string { return evictionScript(p, "") }
+
+// MayEvictScript precedes a script that must only run if the pod's budget allows an eviction.
+func MayEvictScript(p ObjectRef) string { return evictionScript(p, "?dryRun=All") }
+
+func evictionScript(p ObjectRef, query string) string {
 	eviction := fmt.Sprintf(`{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"namespace":%q,"name":%q},"deleteOptions":{"preconditions":{"uid":%q}}}`,
-		namespace, name, uid)
-	path := "/api/v1/namespaces/" + namespace + "/pods/" + name + "/eviction"
-	return scriptEnv + "printf '%s' " + quote(eviction) + " | timeout -k 1 15 k3s kubectl create --raw " + quote(path) + " -f -\n"
+		p.Namespace, p.Name, p.UID)
+	path := "/api/v1/namespaces/" + p.Namespace + "/pods/" + p.Name + "/eviction" + query
+	return scriptEnv + "printf '%s' " + quote(eviction) + " | timeout -k 1 15 k3s kubectl create --raw " + quote(path) + " -f - || exit\n"
 }
 
-// RenameLabelScript gives the value of a pod's label another key, in one change.
-func RenameLabelScript(namespace, name, from, to, value string) string {
-	patch := fmt.Sprintf(`{"metadata":{"labels":{%q:null,%q:%q}}}`, from, to, value)
-	return scriptEnv + "timeout -k 1 15 k3s kubectl patch pod " + quote(name) + " -n " + quote(namespace) + " --type=merge -p " + quote(patch) + "\n"
+// Patch changes labels or annotations. A nil value removes its key.
+type Patch map[string]*string
+
+// PodPatch changes the metadata of a pod. It fails if the pod has changed since ResourceVersion.
+type PodPatch struct {
+	ResourceVersion string `json:"resourceVersion,omitempty"`
+	Labels          Patch  `json:"labels,omitempty"`
+	Annotations     Patch  `json:"annotations,omitempty"`
+}
+
+// PatchPodScript applies a patch in one request.
+func PatchPodScript(p ObjectRef, patch PodPatch) string {
+	text, _ := json.Marshal(map[string]PodPatch{"metadata": patch}) // strings always encode
+	return scriptEnv + "timeout -k 1 15 k3s kubectl patch pod " + quote(p.Name) + " -n " + quote(p.Namespace) + " --type=merge -p " + quote(string(text)) + "\n"
 }
 
 // OwnPodsScript prints the pods of a member's own Node, which its kubelet may read; see ParsePage.

@@ -64,7 +64,7 @@ func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
 	}
 
 	c := &workload.Cluster{Pods: firstPage[*workload.Pod](t, s1.must, product.AllPods), Budgets: firstPage[workload.Budget](t, s1.must, product.AllBudgets)}
-	staying := c.RemainingPods("k3s-1", c)
+	staying := c.RemainingPods(c.Pods, nil)
 	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{staying.Kept, staying.Budgets}); diff != "" {
 		t.Errorf("remaining pods and their budgets (-want +got):\n%s", diff)
 	}

@@ -61,6 +61,8 @@ func kubectlCalls() []kubectlCall {
 	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
 	hard := []string{"gpu=yes:NoSchedule"}
 	soft := []string{"gpu=yes:PreferNoSchedule"}
+	gone := k3s.ObjectRef{Namespace: "db", Name: "gone", UID: "uid"}
+	rename := k3s.PodPatch{Labels: k3s.Patch{"app": nil, "was": new("web")}}
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
 
 	return []kubectlCall{
@@ -88,26 +90,26 @@ func kubectlCalls() []kubectlCall {
 		{of: "LabelScript", script: change("taint", soft, nil).script, fails: true},
 
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
-		{of: "DrainScript", script: k3s.DrainScript("k3s-2", time.Second), fails: true},
+		{of: "policiesSh", script: k3s.PageScript(k3s.AllPolicies, ""), read: readPage, want: "[]"},
 		{of: "PageScript", script: k3s.PageScript(k3s.AllPods, ""), read: readKeptPods, want: "[db/web-0]"},
 		{of: "PageScript", script: k3s.PageScript(k3s.AllBudgets, ""), read: readPage, want: "[web]"},
 		{of: "PageScript", script: k3s.PageScript(k3s.AllNodes, ""), read: readPage, want: "[k3s-1 k3s-2]"},
 		{of: "PageScript", script: k3s.PageScript(k3s.AllVolumes, ""), read: readPage, want: "[pvc-1]"},
 		{of: "OwnerScript", script: k3s.OwnerScript("apps", "Deployment", "db", "gone"), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: `""`},
 		{of: "OwnerScript", script: k3s.OwnerScript("example.org", "Gone", "db", "web"), fails: true, read: readUnknownKind, want: "true"},
-		{of: "RenameLabelScript", script: k3s.RenameLabelScript("kube-system", "gone", "a", "b", "c"), fails: true},
-		{of: "RenameLabelScript", script: k3s.RenameLabelScript("db", "web-0", "app", "was", "web")},
+		{of: "PatchPodScript", script: k3s.PatchPodScript(gone, rename), fails: true},
+		{of: "PatchPodScript", script: k3s.PatchPodScript(k3s.ObjectRef{Namespace: "db", Name: "web-0"}, rename)},
 		{script: "k3s kubectl -n db get pods -l 'was=web,!app' -o name", read: func(r result) string { return r.stdout }, want: "web-0"},
 		// No kube-vip runs here: internal/k3s tests the rest of the script.
 		{of: "HandOverVIPScript", script: "pgrep() { :; }\n" + k3s.HandOverVIPScript("192.0.2.50")},
-		{of: "EvictScript", script: k3s.EvictScript("db", "gone", "uid"), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
+		{of: "evictionScript", script: k3s.MayEvictScript(gone) + "exit 0", fails: true},
+		{of: "evictionScript", script: k3s.EvictScript(gone), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},
 		{of: "OthersCordonScript", script: k3s.OthersCordonScript("k3s-2")},
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
 		nodes("cordoned by another"),
 		{script: "k3s kubectl -n db delete pdb web"},
-		{of: "DrainScript", script: k3s.DrainScript("k3s-1", time.Minute)},
 		{of: "CordonScript", script: k3s.CordonScript("nobody"), fails: true},
 
 		{of: "ProtectScript", script: k3s.ProtectScript, stdin: all, fails: true, read: onlyMissing, want: "true"},
@@ -275,7 +277,7 @@ func readPods(r result) string {
 func readKeptPods(r result) string {
 	pods, _, err := k3s.ParsePage[*workload.Pod]([]byte(r.stdout))
 	c := &workload.Cluster{Pods: pods, Budgets: []workload.Budget{workloadtest.Budget("web", 1, 1, 1, "metadata: {namespace: db}")}}
-	return fmt.Sprint(c.RemainingPods("k3s-2", c).Kept, err)
+	return fmt.Sprint(c.RemainingPods(c.Pods, nil).Kept, err)
 }
 
 func readPage(r result) string {

@@ -86,6 +86,7 @@ func drainMovesTheOnlyReplica(l *lab) {
 	if fewest := l.fewestReady(); fewest != "1" {
 		l.t.Errorf("the shop had %q Ready pods; want 1 at all times", fewest)
 	}
+	expect.Absent(l.t, l.output("k3s-1", "k3s kubectl get deployment shop -o json"), "evicted-in-service")
 }
 
 // fewestReady returns the lowest number of Ready pods that labShop has had since it was complete.

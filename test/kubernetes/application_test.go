@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// application is the Deployment default/web with its Service. It has a readiness probe, and a preStop pause of 5 s.
+// application is the Deployment default/web with its Service. It has a readiness probe, and no preStop pause.
 type application struct {
 	Nodes      []string      // where each replica begins, in sorted order
 	Allowed    []string      // where replicas may run; anywhere if empty
@@ -59,7 +59,8 @@ type traffic struct {
 	took     time.Duration
 }
 
-// askDuring has the client ask the Service ten times a second: during a change, and until all replicas are back.
+// askDuring has two clients ask the Service ten times a second: during a change, and until all replicas are back. One of them keeps
+// its connections open.
 func (c *cluster) askDuring(change func()) traffic {
 	c.t.Helper()
 	return c.askDeployment("web", serviceURL, change)
@@ -68,12 +69,13 @@ func (c *cluster) askDuring(change func()) traffic {
 func (c *cluster) askDeployment(name, url string, change func()) traffic {
 	c.t.Helper()
 	stop := c.startClient(url)
+	stopKeepAlive := c.startClient(url, "-keep-alive")
 	began := time.Now()
 	change()
 	seen := traffic{took: time.Since(began)}
 	c.kubectl("rollout status deployment/" + name + " --timeout=3m")
 
-	for line := range strings.Lines(stop()) {
+	for line := range strings.Lines(stop() + stopKeepAlive()) {
 		seen.requests++
 		if line != "ok\n" {
 			seen.failures = append(seen.failures, line)

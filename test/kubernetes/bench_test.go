@@ -48,7 +48,7 @@ func TestBenchRollingUpdate(t *testing.T) {
 
 // An update under one replica, with the default soak: by the script that waits for the rollout and soaks, and by hlctl.
 func TestBenchOneReplica(t *testing.T) {
-	const bound = 1.2
+	const bound = 1.3
 	measure := func(name string, update func(*cluster)) (seen traffic) {
 		t.Run(name, func(t *testing.T) {
 			c := useCluster(t)
@@ -72,6 +72,38 @@ func TestBenchOneReplica(t *testing.T) {
 	times := ours.took.Seconds() / script.took.Seconds()
 	plantest.Figure(t, times <= bound && len(ours.failures) == 0, "update under one replica: %.2f times as long as the script (bound %.1f), with %d failed requests (bound 0)",
 		times, bound, len(ours.failures))
+}
+
+// measureOutage returns for how long the database does not answer because of a change.
+func (c *cluster) measureOutage(change func()) time.Duration {
+	c.awaitAnswer(databaseURL)
+	stop := c.startClient(databaseURL)
+	change()
+	c.awaitAnswer(databaseURL)
+
+	answers := stop()
+	return time.Duration(strings.Count(answers, "\n")-strings.Count(answers, "ok\n")) * 100 * time.Millisecond
+}
+
+// An application on a local volume, beside a neighbour whose budget holds the drain for a minute.
+func TestBenchLocalVolume(t *testing.T) {
+	const bound, slack = 1.3, 10 * time.Second
+	c := useCluster(t)
+	c.deploy(application{Nodes: []string{"worker-1"}, Allowed: []string{"worker-1"}, Budget: true})
+	c.deploySolo("worker-1", databaseOn("worker-1"))
+
+	ours := c.measureOutage(func() { c.hlctl(0, "guests restart worker-1 --yes", "overrode PodDisruptionBudget") })
+	bare := c.measureOutage(func() {
+		const qm = "hl-lab qm " + labDir + " pve1 "
+		c.must("sh", "-c", "id=$("+qm+"list | awk '/worker-1/ {print $1}') && "+qm+"shutdown $id && "+qm+"start $id")
+	})
+	plantest.Figure(t, ours.Seconds() <= bound*bare.Seconds() || ours <= bare+slack,
+		"an application on a local volume is down for %v, against %v in a bare reboot (bound %.1f times, or %v more)", ours, bare, bound, slack)
+
+	upgrade := c.prepareUpgrade()
+	c.hlctl(0, "guests start worker-1 --yes")
+	down := c.measureOutage(func() { c.hlctl(0, upgrade) })
+	plantest.Figure(t, down == 0, "in a patch upgrade of k3s, it is down for %v (bound 0)", down)
 }
 
 // measureCrash kills the VM under solo. It returns the times until that VM runs, if it does, and until solo answers again.

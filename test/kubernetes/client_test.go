@@ -13,10 +13,10 @@ func ask(url string) []string {
 }
 
 // startClient has the client ask a URL ten times a second. stop returns a line for each request.
-func (c *cluster) startClient(url string) (stop func() string) {
+func (c *cluster) startClient(url string, flags ...string) (stop func() string) {
 	c.t.Helper()
 	var out strings.Builder
-	client := inSite(c.t.Context(), ask(url)...)
+	client := inSite(c.t.Context(), append(ask(url), flags...)...)
 	client.Stdout, client.Stderr = &out, &out
 	stdin, err := client.StdinPipe()
 	if err != nil {

@@ -102,6 +102,22 @@ func TestNoRequestFailsInARecreation(t *testing.T) {
 func TestNoRequestFailsInAnUpgrade(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"server-1", "server-2"}, Start: slowStart})
+	line := c.prepareUpgrade()
+	c.deploySolo("server-1", databaseOn("server-1"))
+	c.awaitAnswer(databaseURL)
+	const getContainer = "get pods -l name=database -o jsonpath={.items[*].status.containerStatuses[*].containerID}"
+	container := c.kubectl(getContainer)
+
+	c.mustHaveNoFailure(c.askDeployment("database", databaseURL, func() {
+		c.keepSoloUp(func() { c.rollWithoutFailure(line, "kubeletVersion", guests) })
+	}))
+	if got := c.kubectl(getContainer); got != container {
+		t.Errorf("the database has the container %s; want %s as before", got, container)
+	}
+}
+
+// prepareUpgrade publishes the other patch release, and returns the command that installs it.
+func (c *cluster) prepareUpgrade() string {
 	version := other(c.setting("version"), oldVersion, newVersion)
 	c.script("release.sh", version)
 	c.set("version", version)
@@ -109,6 +125,5 @@ func TestNoRequestFailsInAnUpgrade(t *testing.T) {
 	if version == oldVersion {
 		line += " --back"
 	}
-	c.deploySolo("server-1")
-	c.keepSoloUp(func() { c.rollWithoutFailure(line, "kubeletVersion", guests) })
+	return line
 }

@@ -10,16 +10,22 @@ import (
 	"time"
 )
 
-// single is a workload with a Service, a readiness probe and a preStop pause. By default it is a Deployment with one replica.
+// single is a workload with a Service, a readiness probe and no preStop pause. By default it is a Deployment with one replica.
 type single struct {
 	Name, Kind          string
 	Setting             string // a line of its spec
 	Address             string
+	VolumeOn            string // the only Node that has the volume of its claim
 	Start               time.Duration
 	Claim, OnePerWorker bool
 }
 
-const soloURL = "http://10.43.0.81/"
+const soloURL, databaseURL = "http://10.43.0.81/", "http://10.43.0.82/"
+
+// databaseOn returns an application with a local volume.
+func databaseOn(node string) single {
+	return single{Name: "database", Address: "10.43.0.82", Setting: "strategy: {type: Recreate}", Claim: true, VolumeOn: node, Start: 5 * time.Second}
+}
 
 var (
 	solo       = single{Name: "solo", Address: "10.43.0.81", Start: 15 * time.Second}
@@ -99,13 +105,16 @@ func (c *cluster) mustHaveAwaitedDaemon(roll result) {
 
 func TestNoRequestFailsInARebootOfAHost(t *testing.T) {
 	c := useCluster(t)
+	c.deploy(application{Nodes: []string{"server-2", "worker-2"}, Start: 5 * time.Second})
 	c.deploySolo("worker-2")
 	c.applyTemplate("singles.yaml", []single{degraded})
 	c.kubectl("wait statefulset/db --timeout=2m --for=jsonpath={.status.readyReplicas}=2")
 	boots := c.nodeInfo("bootID")
 
 	c.keepSoloUp(func() {
-		c.hlctl(0, "hosts reboot pve2 --yes", "before the old pod stops: default/solo", "default/db (1 of 3 left)")
+		c.mustHaveNoFailure(c.askDuring(func() {
+			c.hlctl(0, "hosts reboot pve2 --yes", "before the old pod stops: default/solo", "default/db (1 of 3 left)")
+		}))
 	})
 	c.mustHaveChanged("bootID", boots, "worker-2", "server-2")
 }

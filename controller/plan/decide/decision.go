@@ -303,6 +303,8 @@ type Restarting struct {
 	DrainVia    *assess.Guest // nil if the Node is not drained
 	Uncordons   bool
 	Settings    bool // the VM restarts for new settings
+	// KeepsContainers is true if the pods that stay on the Node keep running.
+	KeepsContainers bool
 }
 
 // Joining describes a join.

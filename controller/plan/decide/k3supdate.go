@@ -25,6 +25,12 @@ type k3sUpdate struct {
 
 func (u k3sUpdate) restarts() bool { return u.reason != "" || u.takeover != "" }
 
+// keepsContainers reports whether containers can run on through the update. An interrupted update has lost its list of changes.
+func (u k3sUpdate) keepsContainers() bool {
+	known := len(u.changes) > 0 || u.takeover != ""
+	return known && !slices.ContainsFunc(u.changes, k3s.NeedsNewContainers)
+}
+
 // needsNewK3s reports whether a member's k3s is unhealthy and the Spec has other settings for it. They may be the
 // cure, so they come before any repair and wait for no other member. Another version is no such cure.
 func needsNewK3s(p *planner, g *assess.Guest) bool {

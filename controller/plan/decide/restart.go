@@ -86,6 +86,8 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		NewAddress: vm.reason != "" && hasOtherAddress(g),
 		DrainVia:   drainVia(p, g),
 		Settings:   d.Cause != Requested,
+
+		KeepsContainers: vm.reason == "" && g.Look.GetK3S().GetKeepsContainers() && k3s.keepsContainers(),
 	}
 	d.Restarting = r
 	d.Changes = k3s.changes

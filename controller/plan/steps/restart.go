@@ -83,7 +83,11 @@ func drainForRestart(c *chain, server *assess.Guest) {
 	s := drain(c, server)
 	s.Restarts = true
 	s.PausesCluster = c.PausesCluster
-	if !c.Pods.KeepsBudgets {
+	s.KeepsContainers = c.Restarting != nil && c.Restarting.KeepsContainers
+
+	if s.GetKeepsContainers() {
+		s.Reason += "; pods that cannot move keep running"
+	} else if !c.Pods.KeepsBudgets {
 		s.Reason += "; " + decide.DrainLimitText(c.guest)
 	}
 }

@@ -2701,9 +2701,11 @@ type K3SLook struct {
 	Datastore Datastore `protobuf:"varint,501,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
 	// The static pods, manifests and configuration files in k3s's folders that neither k3s nor homelab wrote, sorted.
 	// Empty from older agents.
-	UserFiles     []string `protobuf:"bytes,750,rep,name=user_files,json=userFiles,proto3" json:"user_files,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UserFiles []string `protobuf:"bytes,750,rep,name=user_files,json=userFiles,proto3" json:"user_files,omitempty"`
+	// Whether containers outlive a restart of k3s, because its running unit has KillMode=process. False from older agents.
+	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *K3SLook) Reset() {
@@ -2874,6 +2876,13 @@ func (x *K3SLook) GetUserFiles() []string {
 		return x.UserFiles
 	}
 	return nil
+}
+
+func (x *K3SLook) GetKeepsContainers() bool {
+	if x != nil {
+		return x.KeepsContainers
+	}
+	return false
 }
 
 // EtcdDisk says how long an etcd member waits for its disk, from etcd's own metrics.
@@ -3322,7 +3331,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xfc\x06\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xa8\a\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3349,7 +3358,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\finstallation\x18\xf4\x03 \x01(\v2\x1b.homelab.v1.K3sInstallationR\finstallation\x124\n" +
 	"\tdatastore\x18\xf5\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\x12\x1e\n" +
 	"\n" +
-	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\"V\n" +
+	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\x12*\n" +
+	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\"\xed\x01\n" +

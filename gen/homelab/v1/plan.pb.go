@@ -858,9 +858,11 @@ type Step struct {
 	// the check before it. It requires CAPABILITY_KEEPS_INSTALLATION.
 	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
 	// For a start: whether the k3s server must not start with the VM, because its data is from a backup. Older agents ignore it.
-	HoldsK3S      bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HoldsK3S bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
+	// For a drain: whether only k3s restarts, so that pods that cannot move keep running. Older agents evict them.
+	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1309,6 +1311,13 @@ func (x *Step) GetKeepsInstallation() bool {
 func (x *Step) GetHoldsK3S() bool {
 	if x != nil {
 		return x.HoldsK3S
+	}
+	return false
+}
+
+func (x *Step) GetKeepsContainers() bool {
+	if x != nil {
+		return x.KeepsContainers
 	}
 	return false
 }
@@ -2196,7 +2205,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x10\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2268,7 +2277,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\vlost_claims\x18\xc4\x04 \x03(\tR\n" +
 	"lostClaims\x12.\n" +
 	"\x12keeps_installation\x18\xee\x05 \x01(\bR\x11keepsInstallation\x12\x1c\n" +
-	"\tholds_k3s\x18\x8c\x06 \x01(\bR\bholdsK3s\x1a;\n" +
+	"\tholds_k3s\x18\x8c\x06 \x01(\bR\bholdsK3s\x12*\n" +
+	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +

@@ -329,10 +329,14 @@ type Outage struct {
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Whether they are drained. Otherwise their pods end with the VMs.
 	Drained bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
-	// Whether the drain starts the replacement of a last pod first, where that is safe. An older controller does not set it.
+	// Whether the drain starts replacement pods first, where that is safe. An older controller does not set it.
 	Surges bool `protobuf:"varint,3,opt,name=surges,proto3" json:"surges,omitempty"`
 	// The claims (namespace/name) whose volumes are on disks that these Nodes lose.
-	LostClaims    []string `protobuf:"bytes,4,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
+	LostClaims []string `protobuf:"bytes,4,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
+	// Whether only k3s restarts. Pods that cannot move then keep running.
+	KeepsContainers bool `protobuf:"varint,5,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
+	// Whether the outage is canceled if a budget keeps pods on the Nodes.
+	KeepsBudgets  bool `protobuf:"varint,6,opt,name=keeps_budgets,json=keepsBudgets,proto3" json:"keeps_budgets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -393,6 +397,20 @@ func (x *Outage) GetLostClaims() []string {
 		return x.LostClaims
 	}
 	return nil
+}
+
+func (x *Outage) GetKeepsContainers() bool {
+	if x != nil {
+		return x.KeepsContainers
+	}
+	return false
+}
+
+func (x *Outage) GetKeepsBudgets() bool {
+	if x != nil {
+		return x.KeepsBudgets
+	}
+	return false
 }
 
 // DownWorkload is a workload that an outage leaves without a Ready pod.
@@ -538,7 +556,7 @@ type Impact struct {
 	Budgets []*ClosedBudget `protobuf:"bytes,5,rep,name=budgets,proto3" json:"budgets,omitempty"`
 	// The other Nodes that are cordoned or not Ready.
 	ClosedNodes []string `protobuf:"bytes,6,rep,name=closed_nodes,json=closedNodes,proto3" json:"closed_nodes,omitempty"`
-	// The Deployments (namespace/name) whose replacement pod starts before their last pod leaves.
+	// The Deployments (namespace/name) whose replacement pod starts before the old pod leaves.
 	Surging []string `protobuf:"bytes,7,rep,name=surging,proto3" json:"surging,omitempty"`
 	// The Jobs (namespace/name) that have a running pod there.
 	Jobs []string `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`
@@ -924,13 +942,15 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\brecovery\x18\x02 \x01(\x0e2\x14.homelab.v1.RecoveryR\brecovery\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
 	"\aexcused\x18\x04 \x01(\bR\aexcused\x12\x1b\n" +
-	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"q\n" +
+	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"\xc1\x01\n" +
 	"\x06Outage\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\adrained\x18\x02 \x01(\bR\adrained\x12\x16\n" +
 	"\x06surges\x18\x03 \x01(\bR\x06surges\x12\x1f\n" +
 	"\vlost_claims\x18\x04 \x03(\tR\n" +
-	"lostClaims\"m\n" +
+	"lostClaims\x12)\n" +
+	"\x10keeps_containers\x18\x05 \x01(\bR\x0fkeepsContainers\x12#\n" +
+	"\rkeeps_budgets\x18\x06 \x01(\bR\fkeepsBudgets\"m\n" +
 	"\fDownWorkload\x120\n" +
 	"\bworkload\x18\x01 \x01(\v2\x14.homelab.v1.WorkloadR\bworkload\x12+\n" +
 	"\x05cause\x18\x02 \x01(\x0e2\x15.homelab.v1.DownCauseR\x05cause\"e\n" +

@@ -12,7 +12,9 @@ if [ -e "/etc/systemd/system/$server_unit.service" ]; then
 fi
 section certificate 2 cat "$@"
 for unit in "$server_unit" "$agent_unit"; do
-	if [ -e "/etc/systemd/system/$unit.service" ] && ! systemctl is-active -q "$unit"; then
+	if systemctl is-active -q "$unit"; then
+		section kill-mode 2 systemctl show -p KillMode --value "$unit"
+	elif [ -e "/etc/systemd/system/$unit.service" ]; then
 		section restarts 2 systemctl show -p NRestarts --value "$unit"
 		section log 5 journalctl -u "$unit" -n 100 --no-pager -o cat
 	fi

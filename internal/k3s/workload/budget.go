@@ -6,10 +6,7 @@ import "slices"
 type Budget struct {
 	Metadata metadata
 	Spec     struct {
-		Selector *struct {
-			MatchLabels      map[string]string
-			MatchExpressions []requirement
-		}
+		Selector                   *selector
 		UnhealthyPodEvictionPolicy string
 	}
 	Status struct {
@@ -18,12 +15,29 @@ type Budget struct {
 	}
 }
 
+// selector is a label selector. A nil selector matches nothing.
+type selector struct {
+	MatchLabels      map[string]string
+	MatchExpressions []requirement
+}
+
+func (s *selector) matches(labels map[string]string) bool {
+	return s != nil && hasLabels(labels, s.MatchLabels) && allMet(s.MatchExpressions, labels)
+}
+
 func (b *Budget) selects(p *Pod) bool {
-	s := b.Spec.Selector
-	if s == nil || b.Metadata.Namespace != p.Metadata.Namespace {
-		return false
-	}
-	return hasLabels(p.Metadata.Labels, s.MatchLabels) && allMet(s.MatchExpressions, p.Metadata.Labels)
+	return b.Metadata.Namespace == p.Metadata.Namespace && b.Spec.Selector.matches(p.Metadata.Labels)
+}
+
+// covered reports whether the budget selected a pod before its isolation.
+func (b *Budget) covered(p *Pod) bool {
+	return b.Metadata.Namespace == p.Metadata.Namespace && b.Spec.Selector.matches(p.labelsAfter(p.move().Labels))
+}
+
+// countsTooMany reports whether the status of a budget includes a pod that has left it.
+func (c *Cluster) countsTooMany(b *Budget) bool {
+	healthy := filter(c.Pods, func(p *Pod) bool { return b.selects(p) && p.live() && p.hasReadyCondition() })
+	return b.Status.CurrentHealthy > len(healthy)
 }
 
 func (b *Budget) outdated() bool { return b.Status.ObservedGeneration < b.Metadata.Generation }
@@ -53,13 +67,15 @@ func (c *Cluster) budgetsOf(p *Pod) (all []*Budget) {
 }
 
 // keptBy returns the budgets that prevent the eviction of a pod now. Kubernetes evicts no pod that has two, even if both are open.
+// An isolated pod reserves its budget, whose status may still count that pod.
 func (c *Cluster) keptBy(p *Pod) []*Budget {
 	all := c.budgetsOf(p)
 	if len(all) != 1 {
 		return all
 	}
 	b := all[0]
-	open := b.Status.DisruptionsAllowed > 0 && !b.outdated()
+	reserved := slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.Isolated() && b.covered(other) })
+	open := b.Status.DisruptionsAllowed > 0 && !b.outdated() && !reserved
 	if open || (!p.hasReadyCondition() && b.releasesUnready()) {
 		return nil
 	}
@@ -77,11 +93,12 @@ func (c *Cluster) canOpen(keepers []*Budget) bool {
 	return b.outdated() || b.Status.ExpectedPods-len(stuck) > b.Status.DesiredHealthy
 }
 
-// runsOut returns the pod's budget if it is open, but would close for good: it has more pods that cannot move than it lets go.
-func (c *Cluster) runsOut(p *Pod, stranded []*Pod) []*Budget {
+// keptAmong is keptBy, and also returns a budget that is open, but would close for good: it has more stranded pods than it lets go.
+func (c *Cluster) keptAmong(p *Pod, stranded []*Pod) []*Budget {
 	all := c.budgetsOf(p)
-	if len(all) != 1 || !slices.Contains(stranded, p) || len(filter(stranded, all[0].selects)) <= all[0].Status.DisruptionsAllowed {
-		return nil
+	stranded = filter(stranded, c.serves)
+	if len(all) == 1 && slices.Contains(stranded, p) && len(filter(stranded, all[0].selects)) > all[0].Status.DisruptionsAllowed {
+		return all
 	}
-	return all
+	return c.keptBy(p)
 }

@@ -1,6 +1,7 @@
 // Package workload judges what the end of a Node's pods does to applications: what it will cost (impact.go), in which
-// order replicas may leave (pace.go), which replacements start first (surge.go), what keeps a pod on its Node (staying.go),
-// and whether a workload is back (recovery.go). It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
+// order replicas may leave (pace.go), which replacements start first (surge.go), how the old pod then leaves (move.go), which pods
+// stop last (drain.go), what keeps a pod on its Node (staying.go), and whether a workload is back (recovery.go).
+// It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
 //
 // It is no scheduler. It knows cordons, taints, node affinity and the Nodes of volumes. Whether a pod fits, it learns
 // only from the pod's own status.
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // Cluster is a Kubernetes cluster at one moment.
@@ -22,6 +24,8 @@ type Cluster struct {
 	Budgets  []Budget
 	Volumes  []Volume
 	Services []Service
+	Slices   []EndpointSlice
+	Policies []Policy
 	Events   []Event
 	// Owners has the objects of the workloads, as far as they are needed. That of a deleted workload is empty.
 	Owners map[ID]Owner
@@ -67,12 +71,13 @@ func compareIDs(a, b ID) int {
 
 // metadata holds the parts of an object's metadata that we need.
 type metadata struct {
-	Namespace, Name, UID string
-	Generation           int64
-	GenerateName         string
-	Labels, Annotations  map[string]string
-	OwnerReferences      []ownerReference
-	CreationTimestamp    time.Time
+	k3s.ObjectRef
+	Generation          int64
+	ResourceVersion     string
+	GenerateName        string
+	Labels, Annotations map[string]string
+	OwnerReferences     []ownerReference
+	CreationTimestamp   time.Time
 	// DeletionTimestamp is the end of a terminating pod's grace period.
 	DeletionTimestamp time.Time
 }

@@ -11,15 +11,22 @@ import (
 // Impact returns what an outage would cost now.
 func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 	impact := &homelabv1.Impact{Outage: o}
+	var running []*Pod // throughout the outage
+	if o.GetKeepsContainers() {
+		running = (&Drain{Outage: o, First: c}).lastPods(c)
+	}
+
 	all := c.byWorkload()
 	for _, id := range slices.SortedFunc(maps.Keys(all), compareIDs) {
-		c.addWorkload(impact, id, all[id])
+		c.addWorkload(impact, id, all[id], running)
 	}
 
 	var evicted []*Pod
 	for _, p := range c.Evictable(o.GetNodes()) {
 		id, _ := p.workload()
 		switch owner := p.controller(); {
+		case slices.Contains(running, p):
+			continue
 		case id.Kind == Deployment && slices.Contains(impact.GetSurging(), id.Path()):
 			continue // its replacement opens its budget
 		case p.released():
@@ -31,7 +38,9 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 		}
 		evicted = append(evicted, p)
 	}
-	impact.Budgets = c.closedBudgets(evicted, o)
+	if !o.GetKeepsContainers() {
+		impact.Budgets = c.closedBudgets(evicted, o)
+	}
 
 	for _, n := range c.Nodes {
 		if !n.open() && !slices.Contains(o.GetNodes(), n.Metadata.Name) {
@@ -42,7 +51,7 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 }
 
 // addWorkload adds what the outage does to one workload.
-func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods []*Pod) {
+func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*Pod) {
 	o := impact.GetOutage()
 	ready := filter(pods, c.serves)
 	ending := onNodes(ready, o.GetNodes())
@@ -69,8 +78,10 @@ func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods []*Pod) {
 	case lost > 0:
 		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_LOST_VOLUME})
 	case id.Kind == DaemonSet:
-	case c.surges(ready, o):
+	case c.surges(ending[0], o):
 		impact.Surging = append(impact.Surging, id.Path())
+	case slices.Contains(running, ending[0]):
+		return
 	case down && len(ending) == len(ready):
 		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: cause})
 	}
@@ -86,7 +97,9 @@ func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Po
 	switch c.state(w, all[IDOf(w)]).GetRecovery() {
 	case Back:
 	case Failing:
-		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA})
+		if !slices.ContainsFunc(all[IDOf(w)], c.serves) {
+			impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA})
+		}
 	default:
 		impact.Workloads = append(impact.Workloads, w)
 	}
@@ -146,17 +159,12 @@ func (c *Cluster) stranded(pods []*Pod, o *homelabv1.Outage) []*Pod {
 // closedBudgets returns the budgets that would keep some of the pods. Longhorn and CloudNativePG lift their own when they see a
 // cordon, if they can.
 func (c *Cluster) closedBudgets(pods []*Pod, o *homelabv1.Outage) (all []*homelabv1.ClosedBudget) {
-	stranded := c.stranded(filter(pods, c.serves), o)
+	stranded := c.stranded(pods, o)
 	type place struct{ budget, node string }
 	byPlace := map[place]*homelabv1.ClosedBudget{}
 	for _, p := range pods {
-		keepers := c.keptBy(p)
-		mayOpen := o.GetDrained() && (c.canOpen(keepers) || p.ofOperator())
-		if len(keepers) == 0 {
-			keepers = c.runsOut(p, stranded)
-		}
-
-		for _, b := range keepers {
+		mayOpen := o.GetDrained() && (c.canOpen(c.keptBy(p)) || p.ofOperator())
+		for _, b := range c.keptAmong(p, stranded) {
 			at := place{b.Metadata.path(), p.Spec.NodeName}
 			if byPlace[at] == nil {
 				byPlace[at] = &homelabv1.ClosedBudget{Name: at.budget, Node: at.node, MayOpen: mayOpen}

@@ -31,7 +31,7 @@ func ownedBy(kind string) string { return "metadata: {ownerReferences: [{kind: "
 // twoNodes returns a cluster whose Nodes a and b are in the given states. The volume "local" is on a.
 func twoNodes(a, b string, all pods) *workload.Cluster {
 	const volume = "{spec: {accessModes: [ReadWriteOnce], claimRef: {namespace: home, name: longhorn}}, status: {phase: Bound}}"
-	const local = `spec: {claimRef: {name: local},
+	const local = `spec: {claimRef: {name: local}, hostPath: {},
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [a]}]}]}}}`
 	return &workload.Cluster{
 		Now: now, Nodes: []workload.Node{wt.Node("a", a), wt.Node("b", b)}, Pods: all,
@@ -237,7 +237,7 @@ func TestBudgetOfAnOperatorGetsExtraTime(t *testing.T) {
 	for owner, want := range map[string]bool{ofOperator: true, "": false} {
 		c := twoNodes("", "", pods{wt.Pod("db-1", "a", owner)})
 		c.Budgets = budgets{wt.Budget("db", 1, 1, 1)}
-		if got := c.RemainingPods("a", c).UnderWay; got != want {
+		if got := c.RemainingPods(c.Pods, nil).UnderWay; got != want {
 			t.Errorf("owner %q: extra time is %t; want %t", owner, got, want)
 		}
 	}

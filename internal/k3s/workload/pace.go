@@ -8,71 +8,68 @@ import (
 
 // EvictionPlan is what must happen before all pods that are left on the Nodes of an outage may end together.
 type EvictionPlan struct {
-	// Evict are the replicas that go ahead now. Drains of several Nodes choose the same ones from the same state.
-	Evict []*Pod
-	// Release are the pods whose replacements start first. Restore are released pods that return to their ReplicaSets.
-	Release, Restore []*Pod
+	// Changes are due now. Drains of several Nodes choose the same ones from the same state.
+	Changes []Change
+	// Retire are the released pods that are evicted once they have been in this list for RoutingTime.
+	Retire []*Pod
 	// Await are the workloads that keep their remaining replicas until a successor is Ready.
 	Await []*homelabv1.WorkloadState
-	// NoRoom are the workloads that lose their last Ready pods, because the scheduler has found no Node for a successor.
+	// NoRoom are the workloads that lose their last Ready pods, because no replacement can be created or scheduled.
 	NoRoom []*homelabv1.WorkloadState
 }
 
 // Acts reports whether the plan changes a pod.
-func (p EvictionPlan) Acts() bool { return len(p.Evict)+len(p.Release)+len(p.Restore) > 0 }
+func (p EvictionPlan) Acts() bool { return len(p.Changes)+len(p.Retire) > 0 }
 
 // Done reports whether the remaining pods may end.
 func (p EvictionPlan) Done() bool { return !p.Acts() && len(p.Await) == 0 }
 
-// PlanEvictions lets each workload keep a Ready pod where that is possible. All other pods stay meanwhile, because a successor may
+// PlanEvictions lets each workload keep a Ready pod where that is possible. All other pods stay meanwhile, because a replacement may
 // need them to start.
-func (c *Cluster) PlanEvictions(moved []*homelabv1.Workload, o *homelabv1.Outage) (pace EvictionPlan) {
+func (c *Cluster) PlanEvictions(moved []*homelabv1.Workload, o *homelabv1.Outage) (plan EvictionPlan) {
 	all := c.byWorkload()
-	released := map[ID]*Pod{}
-	for _, p := range onNodes(c.releasedPods(), o.GetNodes()) {
-		released[IDOf(p.releasedFrom())] = p
-	}
+	released := filter(c.releasedPods(), func(p *Pod) bool { return p.Isolated() || slices.Contains(o.GetNodes(), p.Spec.NodeName) })
 
 	for _, w := range moved {
-		pods := all[IDOf(w)]
-		ready := filter(pods, c.serves)
-
-		switch {
-		case released[IDOf(w)] != nil:
-			c.continueMove(&pace, released[IDOf(w)], pods)
-		case w.GetKind() == DaemonSet, len(onNodes(ready, o.GetNodes())) == 0:
-		case c.expected(w, pods) == 1 && c.surges(ready, o):
-			pace.Release = append(pace.Release, ready[0])
-		default:
-			c.paceReplicas(&pace, w, pods, o.GetNodes())
+		own := filter(released, func(p *Pod) bool { return IDOf(p.releasedFrom()) == IDOf(w) })
+		for _, p := range own {
+			c.continueMove(&plan, p, all[IDOf(w)])
+		}
+		if len(own) == 0 && w.GetKind() != DaemonSet {
+			c.paceReplicas(&plan, w, all[IDOf(w)], o)
 		}
 	}
-	return pace
+	return plan
 }
 
 // mostAtOnce returns how many replicas may leave together: one, or fewer than half.
 func mostAtOnce(replicas int) int { return max(1, (replicas-1)/2) }
 
 // paceReplicas lets the replicas of a workload leave one after the other.
-func (c *Cluster) paceReplicas(pace *EvictionPlan, w *homelabv1.Workload, pods []*Pod, away []string) {
+func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods []*Pod, o *homelabv1.Outage) {
 	ready := filter(pods, c.serves)
-	ending := onNodes(ready, away)
+	ending := onNodes(ready, o.GetNodes())
+	surging := filter(ending, func(p *Pod) bool { return c.surges(p, o) })
 	expected := c.expected(w, pods)
-	spare := mostAtOnce(expected) - (expected - len(ready))
-	if len(ending) <= spare {
-		return
-	}
+	spare := max(0, mostAtOnce(expected)-(expected-len(ready)))
+	state := c.state(w, pods)
+	pending := state.GetRecovery() == Starting || state.GetRecovery() == Failing
 
-	switch state := c.state(w, pods); state.GetRecovery() {
-	case Back:
-		ahead := filter(ending, func(p *Pod) bool { return c.mayGoAhead(p, away) })
-		pace.Evict = append(pace.Evict, ahead[:min(spare, len(ahead))]...)
-	case NeedsNode:
-		if len(ending) == len(ready) {
-			pace.NoRoom = append(pace.NoRoom, state)
+	switch {
+	case pending && len(ending) > spare:
+		plan.Await = append(plan.Await, state)
+	case len(surging) > 0 && expected > 0:
+		for _, p := range surging[:min(max(spare, 1), len(surging))] {
+			plan.Changes = append(plan.Changes, p.release(len(ready)))
 		}
-	default:
-		pace.Await = append(pace.Await, state)
+	case len(ending) <= spare:
+	case state.GetRecovery() == Back:
+		ahead := filter(ending, func(p *Pod) bool { return c.mayGoAhead(p, o.GetNodes()) })
+		for _, p := range ahead[:min(spare, len(ahead))] {
+			plan.Changes = append(plan.Changes, p.Evict())
+		}
+	case len(ending) == len(ready):
+		plan.NoRoom = append(plan.NoRoom, state)
 	}
 }
 
@@ -111,5 +108,5 @@ func (c *Cluster) Returned(w *homelabv1.Workload, nodes []string, earlier *Clust
 }
 
 func (p *Pod) is(other *Pod) bool {
-	return p.Metadata.UID == other.Metadata.UID && p.Path() == other.Path()
+	return p.Metadata.ObjectRef == other.Metadata.ObjectRef
 }

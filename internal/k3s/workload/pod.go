@@ -15,6 +15,7 @@ type Pod struct {
 	Metadata metadata
 	Spec     struct {
 		NodeName, RestartPolicy string
+		Priority                int
 		NodeSelector            map[string]string
 		Affinity                struct {
 			NodeAffinity struct {
@@ -44,7 +45,6 @@ type podVolume struct {
 
 type container struct {
 	ReadinessProbe  *struct{}
-	Lifecycle       struct{ PreStop *struct{} }
 	Ports           []struct{ HostPort int }
 	Resources       struct{ Limits map[string]json.RawMessage }
 	SecurityContext struct{ Privileged bool }

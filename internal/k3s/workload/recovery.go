@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // The stages of a recovery.
@@ -69,7 +70,7 @@ func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int
 
 	return filter(pods, func(p *Pod) bool {
 		return slices.ContainsFunc(w.GetNodes(), func(node string) bool {
-			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: metadata{Name: node}})
+			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: metadata{ObjectRef: k3s.ObjectRef{Name: node}}})
 			return meantForNode || p.Spec.NodeName == node
 		})
 	}), len(w.GetNodes())

@@ -14,38 +14,46 @@ const killTime = 10 * time.Second
 
 // RemainingPods are the pods that a drain has not removed yet, each as NAMESPACE/NAME.
 type RemainingPods struct {
-	// Kept are the pods whose eviction Budgets prevent. Ending are evicted. Nothing is known about the Others.
+	// Kept are the pods whose eviction Budgets prevent. Ending are evicted. The Others can be evicted.
 	Kept, Ending, Others []string
 	Budgets              []string
+	Evictions            []Change // of the Others
 	// UnderWay is true if one of them will go: its budget can open, its operator may lift that budget, or it is within its grace period.
 	UnderWay bool
 }
 
-// RemainingPods returns the pods that were on a Node in an earlier state, and still are.
-func (c *Cluster) RemainingPods(node string, earlier *Cluster) (s RemainingPods) {
-	before := onNodes(earlier.Pods, []string{node})
-	for _, p := range onNodes(c.Pods, []string{node}) {
-		keepers := c.keptBy(p)
-		switch {
-		case p.finished(), p.belongsToNode(), !slices.ContainsFunc(before, p.is):
+// RemainingPods says why pods are still there. stranded are the pods that get no replacement.
+func (c *Cluster) RemainingPods(pods, stranded []*Pod) (s RemainingPods) {
+	for _, p := range pods {
+		var underWay bool
+		switch budgets := c.keptAmong(p, stranded); {
 		case p.terminating():
 			s.Ending = append(s.Ending, p.Path())
-			s.UnderWay = s.UnderWay || c.Now.Before(p.Metadata.DeletionTimestamp.Add(killTime))
-		case len(keepers) > 0:
+			underWay = c.Now.Before(p.Metadata.DeletionTimestamp.Add(killTime))
+		case len(budgets) > 0:
 			s.Kept = append(s.Kept, p.Path())
-			s.UnderWay = s.UnderWay || c.canOpen(keepers) || p.ofOperator()
-			for _, b := range keepers {
+			underWay = c.canOpen(c.keptBy(p)) || p.ofOperator()
+			for _, b := range budgets {
 				s.Budgets = append(s.Budgets, b.Metadata.path())
 			}
 		default:
 			s.Others = append(s.Others, p.Path())
-			s.UnderWay = s.UnderWay || len(c.budgetsOf(p)) > 0 // its budget has just opened
+			s.Evictions = append(s.Evictions, p.Evict())
 		}
+		s.UnderWay = s.UnderWay || (underWay && c.node(p.Spec.NodeName).ready())
 	}
 
 	s.Budgets = distinct(s.Budgets)
-	s.UnderWay = s.UnderWay && c.node(node).ready()
 	return s
+}
+
+// Within reports whether each pod has remained before, and for the same reason.
+func (p RemainingPods) Within(before RemainingPods) bool {
+	return isSubset(p.Kept, before.Kept) && isSubset(p.Ending, before.Ending) && isSubset(p.Others, before.Others)
+}
+
+func isSubset(some, all []string) bool {
+	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
 // Pods returns all of them.

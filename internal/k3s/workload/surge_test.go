@@ -3,9 +3,7 @@ package workload_test
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
@@ -15,6 +13,7 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 	const optOut = `metadata: {annotations: {homelab/surge: "false"}}`
 	for name, tc := range map[string]struct {
 		pod, deployment, b string
+		policy             string
 		services           []string
 		budgets            budgets
 		olderController    bool
@@ -47,11 +46,14 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 		"all devices":                         {pod: "spec: {containers: [{securityContext: {privileged: true}}]}"},
 		"no Service selects it":               {services: []string{"", "spec: {selector: {app: db}}", "{metadata: {namespace: other}, spec: {selector: {app: shop}}}"}},
 		"a Service selects its hash":          {services: []string{"spec: {selector: {app: shop}}", "spec: {selector: {pod-template-hash: v1}}"}},
+		"a policy selects its hash":           {policy: "spec: {podSelector: {matchLabels: {pod-template-hash: v1}}}"},
+		"a policy selects its name":           {policy: "spec: {podSelector: {matchLabels: {app: shop}}}", want: true},
 		"no other Node":                       {b: wt.Cordoned},
 		"an older controller":                 {olderController: true},
 	} {
 		c := twoNodes(wt.Cordoned, tc.b, pods{wt.Pod("shop-1", "a", wt.Probed, tc.pod)})
 		c.Budgets = tc.budgets
+		c.Policies = policies(tc.policy)
 		wt.Expose(c, "shop", 1, tc.deployment)
 		if tc.services != nil {
 			c.Services = nil
@@ -69,45 +71,8 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 		if warns := len(impact.GetDown())+len(impact.GetBudgets()) > 0; warns == tc.want {
 			t.Errorf("%s: the plan warns: %t; want %t", name, warns, !tc.want)
 		}
-		if got := len(c.PlanEvictions(impact.GetWorkloads(), drain).Release) == 1; got != tc.want {
+		if got := nextSteps(c.PlanEvictions(impact.GetWorkloads(), drain)) == "release home/shop-1"; got != tc.want {
 			t.Errorf("%s: the drain releases the pod: %t; want %t", name, got, tc.want)
-		}
-	}
-}
-
-func TestReleasedPodServesUntilItIsReplacedOrUnwanted(t *testing.T) {
-	const quota = `status: {conditions: [{type: ReplicaFailure, status: "True"}]}`
-	justReady := pods{wt.Pod("shop-2", "b", "status: {conditions: [{lastTransitionTime: "+ago(time.Second)+"}]}")}
-	for name, tc := range map[string]struct {
-		old, deployment string
-		others          pods
-		budgets         budgets
-		want            string
-	}{
-		"no replacement exists yet": {want: "await"},
-		"the replacement starts":    {others: pods{wt.Pod("shop-2", "b", wt.Starting)}, want: "await"},
-		"the replacement crashes":   {others: pods{wt.Pod("shop-2", "b", wt.Crashing)}, want: "await"},
-		"the replacement is Ready":  {others: pods{wt.Pod("shop-2", "b")}, want: "evict"},
-		"it is only just Ready":     {others: justReady, want: "await"},
-		"a pause covers that":       {old: "spec: {containers: [{lifecycle: {preStop: {}}}]}", others: justReady, want: "evict"},
-		"a budget keeps it":         {others: pods{wt.Pod("shop-2", "b")}, budgets: budgets{wt.Budget("shop", 2, 2, 2)}},
-		"no room":                   {others: pods{wt.Pod("shop-2", "", wt.Unschedulable)}, want: "restore"},
-		"a quota":                   {deployment: quota, want: "restore"},
-		"scaled to zero":            {deployment: "spec: {replicas: 0}", want: "evict"},
-		"it ended with its Node":    {old: "status: {phase: Failed}", want: "evict"},
-		"it is evicted already":     {old: wt.Terminating(now)},
-	} {
-		c := twoNodes("", "", append(tc.others, wt.Pod("shop-1", "a", wt.Released, tc.old)))
-		c.Budgets = tc.budgets
-		wt.Expose(c, "shop", 1, tc.deployment)
-
-		pace := c.PlanMoves()
-		got := strings.Repeat("await", len(pace.Await)) + strings.Repeat("evict", len(pace.Evict)) + strings.Repeat("restore", len(pace.Restore))
-		if got != tc.want {
-			t.Errorf("%s: got %q, want %q", name, got, tc.want)
-		}
-		if bare := c.Impact(drainOfA()).GetBarePods(); len(bare) > 0 {
-			t.Errorf("%s: %v count as bare pods; want none", name, bare)
 		}
 	}
 }
@@ -118,7 +83,7 @@ func TestReleasedPodIsFoundWithoutRecords(t *testing.T) {
 	if got := c.LackingPods(nil); fmt.Sprint(got) != "[Deployment home/shop]" {
 		t.Errorf("the objects to read are %v; want the shop's, or it would count as deleted", got)
 	}
-	if _, remove := c.TaintChanges(nil); !slices.Equal(remove, []string{"b"}) {
+	if _, remove := c.TaintChanges(nil); len(remove) != 1 || remove[0].Name != "b" {
 		t.Errorf("%v lose the taint; want only b", remove)
 	}
 

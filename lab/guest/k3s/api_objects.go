@@ -53,6 +53,7 @@ func (s *server) objects(mux *http.ServeMux) {
 			}
 		})
 	}
+	mux.HandleFunc("GET "+pathIn("{ns}", "customresourcedefinitions"), empty("List"))
 	mux.HandleFunc("GET /api/v1/events", empty("EventList"))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/events", empty("EventList"))
 }

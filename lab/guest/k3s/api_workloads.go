@@ -47,6 +47,13 @@ func (s *server) workloadRoutes(mux *http.ServeMux) {
 		add:    (*workloads).addService,
 		remove: func(w *workloads, o *service, _ time.Time) { w.Services = without(w.Services, o.Meta.key()) },
 	}.register(mux)
+	workloadAPI[*networkPolicy]{
+		server: s, resource: "networkpolicies", kind: "NetworkPolicy",
+		all:    func(w *workloads) []*networkPolicy { return w.Policies },
+		add:    func(w *workloads, p *networkPolicy, _ time.Time) { w.Policies = append(w.Policies, p) },
+		remove: func(w *workloads, p *networkPolicy, _ time.Time) { w.Policies = without(w.Policies, p.Meta.key()) },
+	}.register(mux)
+	workloadAPI[*endpointSlice]{server: s, resource: "endpointslices", kind: "EndpointSlice", all: (*workloads).endpointSlices}.register(mux)
 	workloadAPI[*deployment]{server: s, resource: "replicasets", kind: "ReplicaSet", all: (*workloads).replicaSets}.register(mux)
 	workloadAPI[*deployment]{server: s, resource: "statefulsets", kind: "StatefulSet", all: (*workloads).statefulSets}.register(mux)
 
@@ -235,11 +242,9 @@ func (s *server) labelPod(r *http.Request) (any, error) {
 	return p, err
 }
 
-// deploymentPatch is what can change in a Deployment. An annotation without a value is removed.
+// deploymentPatch is what can change in a Deployment.
 type deploymentPatch struct {
-	Meta struct {
-		Annotations map[string]*string `json:"annotations"`
-	} `json:"metadata,omitzero"`
+	labelPatch
 	Spec struct {
 		Replicas *uint16 `json:"replicas"`
 	} `json:"spec"`
@@ -258,12 +263,7 @@ func (s *server) patchDeployment(r *http.Request) (any, error) {
 			return errMissing
 		}
 
-		for key, value := range patch.Meta.Annotations {
-			delete(d.Meta.Annotations, key)
-			if value != nil {
-				d.annotate(key, *value)
-			}
-		}
+		patch.applyTo(&d.Meta)
 		d.Spec.Replicas = cmp.Or(patch.Spec.Replicas, d.Spec.Replicas)
 		d.Meta.Generation++
 		patched = d

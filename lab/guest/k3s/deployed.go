@@ -196,23 +196,29 @@ func deployedPath(resource, namespace, name string) string {
 	return "/api/v1/namespaces/" + namespace + "/" + resource + "/" + name
 }
 
-// labelPatch sets labels, and removes those without a value.
+// labelPatch sets labels and annotations, and removes those without a value.
 type labelPatch struct {
 	Meta struct {
-		Labels map[string]*string `json:"labels"`
+		Labels      map[string]*string `json:"labels,omitempty"`
+		Annotations map[string]*string `json:"annotations,omitempty"`
 	} `json:"metadata"`
 }
 
 func (patch labelPatch) applyTo(m *meta) {
-	if m.Labels == nil {
-		m.Labels = map[string]string{}
-	}
-	for key, value := range patch.Meta.Labels {
-		delete(m.Labels, key)
+	m.Labels = patchMap(m.Labels, patch.Meta.Labels)
+	m.Annotations = patchMap(m.Annotations, patch.Meta.Annotations)
+}
+
+func patchMap(old map[string]string, patch map[string]*string) map[string]string {
+	patched := map[string]string{}
+	maps.Copy(patched, old)
+	for key, value := range patch {
+		delete(patched, key)
 		if value != nil {
-			m.Labels[key] = *value
+			patched[key] = *value
 		}
 	}
+	return patched
 }
 
 func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource string) {

@@ -15,6 +15,8 @@ const (
 	annoCrash = "lab.homelab/crash"
 	// annoLowestReady is the lowest number of Ready pods since a Deployment was first complete.
 	annoLowestReady = "lab.homelab/lowest-ready"
+	// annoEvictedInService names the last pod of a Deployment that was evicted while it got requests.
+	annoEvictedInService = "lab.homelab/evicted-in-service"
 
 	labelHash  = "pod-template-hash"
 	coreDNSKey = "kube-system/coredns"
@@ -59,10 +61,7 @@ func (d *deployment) asOwner() []owner {
 }
 
 func (d *deployment) annotate(key, value string) {
-	if d.Meta.Annotations == nil {
-		d.Meta.Annotations = map[string]string{}
-	}
-	d.Meta.Annotations[key] = value
+	d.Meta.Annotations = patchMap(d.Meta.Annotations, map[string]*string{key: &value})
 }
 
 func (d *deployment) replicaSet() *deployment {
@@ -139,7 +138,7 @@ func (w *workloads) replicate(d *deployment, now time.Time) {
 	}
 }
 
-// count sets the Deployment's status and annoLowestReady from its pods. Released pods still answer requests.
+// count sets the Deployment's status and annoLowestReady from its pods. Released pods count while a Service selects them.
 func (d *deployment) count(pods, released []*pod) {
 	d.Status.Generation = d.Meta.Generation
 	d.Status.Replicas = len(pods)

@@ -31,9 +31,16 @@ func (w *workloads) evict(e eviction, now time.Time) error {
 			"the UID in record (%s). The object might have been deleted and then recreated", p.Meta.Name, uid, p.Meta.UID))
 	}
 
-	if len(e.Options.DryRun) == 0 {
-		p.terminate(now)
+	if len(e.Options.DryRun) > 0 {
+		return nil
 	}
+
+	for _, d := range w.Deployments {
+		if p.Meta.GenerateName == d.podPrefix() && w.isEndpoint(p) {
+			d.annotate(annoEvictedInService, p.Meta.Name)
+		}
+	}
+	p.terminate(now)
 	return nil
 }
 

@@ -337,6 +337,26 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	return errUnsupported
 }
 
+// resourceNames has a line for each resource: its canonical name, and then its other names.
+var resourceNames = []string{
+	"nodes node no",
+	"secrets secret",
+	"pods pod po",
+	"persistentvolumes persistentvolume pv",
+	"poddisruptionbudgets poddisruptionbudget pdb",
+	"configmaps configmap cm",
+	"persistentvolumeclaims persistentvolumeclaim pvc",
+	"deployments deployment deploy deployment.apps deployments.apps",
+	"replicasets replicaset rs replicaset.apps replicasets.apps",
+	"statefulsets statefulset sts statefulset.apps statefulsets.apps",
+	"services service svc",
+	"daemonsets daemonset.apps",
+	"events event",
+	"namespaces namespace ns",
+	"networkpolicies networkpolicy netpol networkpolicies.networking.k8s.io",
+	"customresourcedefinitions crd",
+}
+
 // kind gives a resource's canonical name, and the object's name of "node/x".
 func kind(w []string) (string, []string) {
 	if len(w) == 0 {
@@ -348,35 +368,10 @@ func kind(w []string) (string, []string) {
 		names = append([]string{name}, names...)
 	}
 
-	switch first {
-	case "node", "nodes", "no":
-		return "nodes", names
-	case "secret", "secrets":
-		return "secrets", names
-	case "pod", "pods", "po":
-		return "pods", names
-	case "persistentvolume", "persistentvolumes", "pv":
-		return "persistentvolumes", names
-	case "poddisruptionbudget", "poddisruptionbudgets", "pdb":
-		return "poddisruptionbudgets", names
-	case "configmap", "configmaps", "cm":
-		return "configmaps", names
-	case "persistentvolumeclaim", "persistentvolumeclaims", "pvc":
-		return "persistentvolumeclaims", names
-	case "deployment", "deployments", "deploy", "deployment.apps", "deployments.apps":
-		return "deployments", names
-	case "replicaset", "replicasets", "rs", "replicaset.apps", "replicasets.apps":
-		return "replicasets", names
-	case "statefulset", "statefulsets", "sts", "statefulset.apps", "statefulsets.apps":
-		return "statefulsets", names
-	case "service", "services", "svc":
-		return "services", names
-	case "daemonset.apps":
-		return "daemonsets", names
-	case "event", "events":
-		return "events", names
-	case "namespace", "namespaces", "ns":
-		return "namespaces", names
+	for _, line := range resourceNames {
+		if words := strings.Fields(line); slices.Contains(words, first) {
+			return words[0], names
+		}
 	}
 	return "", names
 }
@@ -388,6 +383,10 @@ func groupPath(res string) string {
 		return "/apis/policy/v1"
 	case "deployments", "replicasets", "statefulsets":
 		return "/apis/apps/v1"
+	case "endpointslices":
+		return "/apis/discovery.k8s.io/v1"
+	case "networkpolicies":
+		return "/apis/networking.k8s.io/v1"
 	}
 	return "/api/v1"
 }
@@ -503,7 +502,7 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
-	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "persistentvolumeclaims", "persistentvolumes"}, res)
+	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "networkpolicies", "persistentvolumeclaims", "persistentvolumes"}, res)
 	if !deletable || len(names) == 0 {
 		return errUnsupported
 	}

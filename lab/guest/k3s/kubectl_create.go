@@ -48,12 +48,13 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service"}, o.Kind) {
+	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service", "NetworkPolicy"}, o.Kind) {
 		return errUnsupported
 	}
 
 	singular := strings.ToLower(o.Kind)
-	if _, err := k.call(ctx, http.MethodPost, pathIn(cmp.Or(o.Meta.Namespace, k.namespace), singular+"s"), doc); err != nil {
+	resource, _ := kind([]string{singular})
+	if _, err := k.call(ctx, http.MethodPost, pathIn(cmp.Or(o.Meta.Namespace, k.namespace), resource), doc); err != nil {
 		return err
 	}
 	k.c.Printf("%s/%s created\n", singular, o.Meta.Name)

@@ -8,11 +8,12 @@ import (
 
 // workloads are all pods, Deployments and budgets. Their rules do no I/O, and read no clock.
 type workloads struct {
-	Pods        []*pod        `json:"pods,omitempty"`
-	Deployments []*deployment `json:"deployments,omitempty"`
-	Budgets     []*budget     `json:"budgets,omitempty"`
-	Services    []*service    `json:"services,omitempty"`
-	Serial      int           `json:"serial,omitempty"` // of the next pod
+	Pods        []*pod           `json:"pods,omitempty"`
+	Deployments []*deployment    `json:"deployments,omitempty"`
+	Budgets     []*budget        `json:"budgets,omitempty"`
+	Services    []*service       `json:"services,omitempty"`
+	Policies    []*networkPolicy `json:"policies,omitempty"`
+	Serial      int              `json:"serial,omitempty"` // of the next pod
 }
 
 // cluster is the input of the workloads' rules.
@@ -89,7 +90,7 @@ func (w *workloads) runPods(c cluster) {
 		p.run(c)
 	}
 	for _, d := range w.Deployments {
-		d.count(w.podsOf(d.Meta), filter(w.Pods, d.hasReleased))
+		d.count(w.podsOf(d.Meta), filter(filter(w.Pods, d.hasReleased), w.isEndpoint))
 	}
 }
 
@@ -118,21 +119,4 @@ func (w *workloads) addPod(p *pod, now time.Time) {
 	p.Lab.Serial = w.Serial
 	w.Serial++
 	w.Pods = append(w.Pods, p)
-}
-
-// service is a Service. It only says which pods it selects.
-type service struct {
-	Kind string `json:"kind"`
-	Meta meta   `json:"metadata"`
-	Spec struct {
-		Selector map[string]string `json:"selector,omitempty"`
-	} `json:"spec"`
-}
-
-func (s *service) metadata() *meta { return &s.Meta }
-
-func (w *workloads) addService(s *service, now time.Time) {
-	s.Kind = "Service"
-	s.Meta.stamp(now)
-	w.Services = append(without(w.Services, s.Meta.key()), s)
 }

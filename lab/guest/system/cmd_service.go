@@ -341,6 +341,9 @@ func (o *OS) unitShow(c *shell.Call, name string, missing bool, props []string, 
 		{"UnitFileState", o.units.enabled(name)},
 		{"StateChangeTimestamp", timestamp(st.since)}, {"ExecMainStartTimestamp", timestamp(st.started)}, {"ActiveEnterTimestamp", timestamp(st.activeAt)},
 	}
+	if u, err := readUnit(o.FS(), name); err == nil {
+		all = append(all, [2]string{"KillMode", u.killMode})
+	}
 
 	for _, kv := range all {
 		if len(props) > 0 && !slices.Contains(props, kv[0]) {

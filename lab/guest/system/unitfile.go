@@ -26,6 +26,7 @@ type unitFile struct {
 	name, path  string
 	description string
 	kind        string // Type=
+	killMode    string
 	start       []string
 	pre         []preCommand
 	envFiles    []string
@@ -90,7 +91,7 @@ func readUnit(v *tree.View, name string) (*unitFile, error) {
 		return nil, err
 	}
 
-	u := &unitFile{name: name, path: at, kind: "simple", env: map[string]string{}, restartWait: 100 * time.Millisecond, restart: "no"}
+	u := &unitFile{name: name, path: at, kind: "simple", killMode: "control-group", env: map[string]string{}, restartWait: 100 * time.Millisecond, restart: "no"}
 	b = bytes.ReplaceAll(b, []byte("\\\n"), []byte(" "))
 	sc := bufio.NewScanner(bytes.NewReader(b))
 	for sc.Scan() {
@@ -111,6 +112,8 @@ func readUnit(v *tree.View, name string) (*unitFile, error) {
 			u.description = val
 		case "Type":
 			u.kind = val
+		case "KillMode":
+			u.killMode = val
 		case "ExecStart":
 			if u.start, err = splitWords(strings.TrimLeft(val, "-+@:!")); err != nil {
 				return nil, fmt.Errorf("%s: %w", at, err)

@@ -17,6 +17,7 @@ func main() {
 	end := flag.Duration("end", 0, "the time from the stop signal to its end")
 	crash := flag.Bool("crash", false, "fail at once")
 	url := flag.String("ask", "", "ask this URL ten times a second, until standard input ends")
+	keepAlive := flag.Bool("keep-alive", false, "keep the connections of -ask open")
 	ledger := flag.String("ledger", "", "take writes at this address, and store them at the end")
 	storage := flag.Bool("storage", false, "record the stop signal")
 	event := flag.String("record", "", "record this event")
@@ -31,7 +32,7 @@ func main() {
 	case *crash:
 		log.Fatal("crashing, as asked")
 	case *url != "":
-		ask(*url)
+		ask(*url, *keepAlive)
 	case *listen != "":
 		err = serve(ctx, *listen, *start, *end)
 	case *ledger != "":

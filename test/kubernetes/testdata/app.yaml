@@ -20,7 +20,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [{{range .}}{{.}}, {{end}}]}]}]
       {{- end}}
-      volumes: [{name: ended, hostPath: {path: /var/lib/ended, type: DirectoryOrCreate}}]
+      volumes: [{name: ended, {{if .End}}hostPath: {path: /var/lib/ended, type: DirectoryOrCreate}{{else}}emptyDir: {}{{end}}}]
       containers:
       - name: web
         image: test.invalid/app:1
@@ -29,7 +29,6 @@ spec:
         envFrom: [{configMapRef: {name: web}}]
         volumeMounts: [{name: ended, mountPath: /ended}]
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 3}
-        lifecycle: {preStop: {sleep: {seconds: 5}}}
 ---
 apiVersion: v1
 kind: Service

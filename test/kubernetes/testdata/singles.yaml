@@ -14,6 +14,9 @@ spec:
   capacity: {storage: 1Mi}
   claimRef: {namespace: default, name: {{.Name}}}
   hostPath: {path: /var/lib/ended, type: DirectoryOrCreate}
+  {{- with .VolumeOn}}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [{{.}}]}]}]}}
+  {{- end}}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -50,7 +53,6 @@ spec:
         envFrom: [{configMapRef: {name: single}}]
         volumeMounts: [{name: ended, mountPath: /ended}]
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 3}
-        lifecycle: {preStop: {sleep: {seconds: 5}}}
 ---
 apiVersion: v1
 kind: Service

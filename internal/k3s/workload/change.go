@@ -1,0 +1,99 @@
+package workload
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Verb is a kind of Change, as the call events of a run name it.
+type Verb string
+
+// The changes of a drain. Restore undoes Release, and Reconnect undoes Isolate; see move.go.
+const (
+	Release   Verb = "release"
+	Restore   Verb = "restore"
+	Isolate   Verb = "isolate"
+	Reconnect Verb = "reconnect"
+	Evict     Verb = "evict"
+	Taint     Verb = "taint"
+)
+
+var progressFormats = map[Verb]string{
+	Release:   "starting a replacement for pod %s",
+	Restore:   "returning pod %s to its ReplicaSet",
+	Isolate:   "removing pod %s from its Services",
+	Reconnect: "returning pod %s to its Services",
+	Evict:     "evicting pod %s",
+}
+
+// Change is one write to a pod or a Node.
+type Change struct {
+	Verb               Verb
+	Name, Node, Script string
+}
+
+func (c Change) String() string { return fmt.Sprintf(progressFormats[c.Verb], c.Name) }
+
+func changeTaint(node string, taint k3s.Setting) Change {
+	return Change{Taint, node, node, k3s.LabelScript("taint", node, []k3s.Setting{taint})}
+}
+
+// Evict returns the eviction of the pod.
+func (p *Pod) Evict() Change {
+	return Change{Evict, p.Path(), p.Spec.NodeName, k3s.EvictScript(p.Metadata.ObjectRef)}
+}
+
+func (p *Pod) release(ready int) Change {
+	m := move{Ready: ready}
+	if own, has := p.Metadata.Annotations[argoAnnotation]; has {
+		m.Argo = &own
+	}
+	return p.patch(Release, p.renameLabel(HashLabel, ReleasedLabel), m.annotations())
+}
+
+func (p *Pod) restore() Change {
+	return p.patch(Restore, p.renameLabel(ReleasedLabel, HashLabel), k3s.Patch{moveAnnotation: nil, argoAnnotation: p.move().Argo})
+}
+
+// isolate asks the pod's budget first, because the budget may not select the pod afterwards.
+func (p *Pod) isolate(removal k3s.Patch) Change {
+	m := p.move()
+	m.Labels = k3s.Patch{}
+	for key := range removal {
+		m.Labels[key] = new(p.Metadata.Labels[key])
+	}
+
+	change := p.patch(Isolate, removal, m.annotations())
+	change.Script = k3s.MayEvictScript(p.Metadata.ObjectRef) + change.Script
+	return change
+}
+
+// Reconnect returns the change that gives an isolated pod its labels back.
+func (p *Pod) Reconnect() Change {
+	m := p.move()
+	m.Labels = nil
+	return p.patch(Reconnect, p.move().Labels, m.annotations())
+}
+
+func (p *Pod) patch(verb Verb, labels, annotations k3s.Patch) Change {
+	patch := k3s.PodPatch{ResourceVersion: p.Metadata.ResourceVersion, Labels: labels, Annotations: annotations}
+	return Change{verb, p.Path(), p.Spec.NodeName, k3s.PatchPodScript(p.Metadata.ObjectRef, patch)}
+}
+
+func (p *Pod) renameLabel(from, to string) k3s.Patch {
+	return k3s.Patch{from: nil, to: new(p.Metadata.Labels[from])}
+}
+
+func (p *Pod) labelsAfter(patch k3s.Patch) map[string]string {
+	labels := map[string]string{}
+	maps.Copy(labels, p.Metadata.Labels)
+	for key, value := range patch {
+		delete(labels, key)
+		if value != nil {
+			labels[key] = *value
+		}
+	}
+	return labels
+}

@@ -1,0 +1,131 @@
+package workload
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// A move replaces a pod without a failed request, and without a change of its Deployment:
+//
+//  1. The pod is released: its HashLabel becomes ReleasedLabel. Its ReplicaSet creates another pod, and its Services still select it.
+//  2. When enough other replicas are Ready, the pod is isolated: it loses the labels that its Services select.
+//  3. RoutingTime after the EndpointSlices have dropped it, the pod is evicted.
+//
+// The pod carries the record of its move, so any later run can finish or undo the move.
+const (
+	HashLabel     = "pod-template-hash"
+	ReleasedLabel = "homelab/released"
+
+	moveAnnotation = "homelab/move"
+	// Argo CD would prune a pod that has its tracking label and no owner.
+	argoAnnotation = "argocd.argoproj.io/sync-options"
+)
+
+// RoutingTime is how long the proxies may need to follow an EndpointSlice. Traefik applies one change in two seconds.
+const RoutingTime = 5 * time.Second
+
+// move is the content of moveAnnotation.
+type move struct {
+	Ready  int       `json:"ready"`            // the Deployment's Ready pods at the release
+	Labels k3s.Patch `json:"labels,omitempty"` // those that the isolation has removed
+	Argo   *string   `json:"argo,omitempty"`   // the pod's own argoAnnotation
+}
+
+func (p *Pod) move() (m move) {
+	_ = json.Unmarshal([]byte(p.Metadata.Annotations[moveAnnotation]), &m) // an older agent writes none
+	return m
+}
+
+func (m move) annotations() k3s.Patch {
+	text, _ := json.Marshal(m) // numbers and strings always encode
+	return k3s.Patch{moveAnnotation: new(string(text)), argoAnnotation: new("Prune=false")}
+}
+
+func (p *Pod) released() bool { return p.Metadata.Labels[ReleasedLabel] != "" }
+
+// Isolated reports whether a released pod has left its Services, and is not evicted yet.
+func (p *Pod) Isolated() bool { return p.released() && p.live() && len(p.move().Labels) > 0 }
+
+// releasedFrom returns the Deployment of a released pod. A ReplicaSet gives its pods the generateName DEPLOYMENT-HASH-.
+func (p *Pod) releasedFrom() *homelabv1.Workload {
+	name := strings.TrimSuffix(p.Metadata.GenerateName, "-"+p.Metadata.Labels[ReleasedLabel]+"-")
+	return appsID(Deployment, p.Metadata.Namespace, name).Workload(max(1, p.move().Ready), []string{p.Spec.NodeName})
+}
+
+// releasedPods returns the released pods that are not evicted yet.
+func (c *Cluster) releasedPods() []*Pod {
+	return filter(c.Pods, func(p *Pod) bool { return p.released() && p.Metadata.GenerateName != "" && !p.terminating() })
+}
+
+// PlanMoves says what becomes of the released pods of all Nodes.
+func (c *Cluster) PlanMoves() (plan EvictionPlan) {
+	all := c.byWorkload()
+	for _, p := range c.releasedPods() {
+		c.continueMove(&plan, p, all[IDOf(p.releasedFrom())])
+	}
+	return plan
+}
+
+// continueMove adds the next step for a released pod. others are the pods that its Deployment has now.
+func (c *Cluster) continueMove(plan *EvictionPlan, p *Pod, others []*Pod) {
+	w := p.releasedFrom()
+	state := c.state(w, others)
+	unscheduled := filter(others, (*Pod).unschedulable)
+	rejected := c.Owners[IDOf(w)].Status.Conditions.get("ReplicaFailure").Status == "True" // by a quota, for example
+	noRoom := rejected || (len(unscheduled) > 0 && state.GetRecovery() != Starting)
+
+	// A drain does not wait for the replacement if enough other replicas serve.
+	replicas := int(w.GetReadyBefore())
+	spare := c.isDraining(p) && len(filter(others, c.serves)) >= max(1, replicas-mostAtOnce(replicas))
+	replaced := state.GetRecovery() == Back
+
+	switch {
+	case p.finished():
+		plan.Changes = append(plan.Changes, p.Evict())
+	case (replaced || spare) && len(c.keptBy(p)) == 0:
+		c.retirePod(plan, p)
+	case p.Isolated():
+		plan.Changes = append(plan.Changes, p.Reconnect())
+	case replaced: // its budget sets the pace
+	case noRoom:
+		plan.Changes = append(plan.Changes, p.restore())
+		plan.NoRoom = append(plan.NoRoom, state)
+	default:
+		plan.Await = append(plan.Await, state)
+	}
+}
+
+// retirePod takes a released pod that is no longer needed out of its Services. One pod of a budget goes at a time, because a dry
+// run does not use the budget up.
+func (c *Cluster) retirePod(plan *EvictionPlan, p *Pod) {
+	await := func(reason string) {
+		plan.Await = append(plan.Await, &homelabv1.WorkloadState{Workload: p.releasedFrom(), Recovery: Starting, Reason: reason})
+	}
+	isolation := c.findIsolation(p)
+
+	switch {
+	case slices.ContainsFunc(c.Budgets, func(b Budget) bool { return b.covered(p) && c.isBusy(&b, p) }):
+		await("its PodDisruptionBudget still counts a pod that is leaving")
+	case p.Isolated() && c.isEndpoint(p):
+		await("the old pod is still an endpoint of its Service")
+	case p.Isolated(), len(isolation) == 0:
+		plan.Retire = append(plan.Retire, p)
+	default:
+		plan.Changes = append(plan.Changes, p.isolate(isolation))
+	}
+}
+
+// isBusy reports whether a released pod must wait for its budget. All drains let the same pod of a budget go first.
+func (c *Cluster) isBusy(b *Budget, p *Pod) bool {
+	queue := filter(c.releasedPods(), func(other *Pod) bool { return b.covered(other) && c.isDraining(other) == c.isDraining(p) })
+	return c.countsTooMany(b) || (!p.Isolated() && queue[0] != p)
+}
+
+func (c *Cluster) isDraining(p *Pod) bool {
+	return !c.node(p.Spec.NodeName).open()
+}
