@@ -7,7 +7,6 @@ import (
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
 // Copier is a driver that makes images from templates. It sets VirtualMachine.template_disk.
@@ -36,11 +35,5 @@ func (c *client) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateReq
 }
 
 func (s *server) CopyTemplate(req *driverv1.CopyTemplateRequest, stream grpc.ServerStreamingServer[driverv1.CopyTemplateResponse]) error {
-	vm, err := CopierOf(s.driver).CopyTemplate(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.CopyTemplateResponse{Part: &driverv1.CopyTemplateResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.CopyTemplateResponse{Part: &driverv1.CopyTemplateResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, CopierOf(s.driver).CopyTemplate)
 }

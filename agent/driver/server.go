@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -33,103 +35,43 @@ func (s *server) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 }
 
 func (s *server) Create(req *driverv1.CreateRequest, stream grpc.ServerStreamingServer[driverv1.CreateResponse]) error {
-	vm, err := s.driver.Create(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.CreateResponse{Part: &driverv1.CreateResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.CreateResponse{Part: &driverv1.CreateResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, s.driver.Create)
 }
 
 func (s *server) Update(req *driverv1.UpdateRequest, stream grpc.ServerStreamingServer[driverv1.UpdateResponse]) error {
-	vm, err := s.driver.Update(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.UpdateResponse{Part: &driverv1.UpdateResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.UpdateResponse{Part: &driverv1.UpdateResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, s.driver.Update)
 }
 
 func (s *server) Start(req *driverv1.StartRequest, stream grpc.ServerStreamingServer[driverv1.StartResponse]) error {
-	vm, err := s.driver.Start(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.StartResponse{Part: &driverv1.StartResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.StartResponse{Part: &driverv1.StartResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, s.driver.Start)
 }
 
 func (s *server) Stop(req *driverv1.StopRequest, stream grpc.ServerStreamingServer[driverv1.StopResponse]) error {
-	vm, err := s.driver.Stop(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.StopResponse{Part: &driverv1.StopResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.StopResponse{Part: &driverv1.StopResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, s.driver.Stop)
 }
 
 func (s *server) Destroy(req *driverv1.DestroyRequest, stream grpc.ServerStreamingServer[driverv1.DestroyResponse]) error {
-	vm, err := s.driver.Destroy(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.DestroyResponse{Part: &driverv1.DestroyResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.DestroyResponse{Part: &driverv1.DestroyResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, s.driver.Destroy)
 }
 
 func (s *server) Reset(req *driverv1.ResetRequest, stream grpc.ServerStreamingServer[driverv1.ResetResponse]) error {
-	vm, err := optional(s.driver).Reset(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.ResetResponse{Part: &driverv1.ResetResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.ResetResponse{Part: &driverv1.ResetResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).Reset)
 }
 
 func (s *server) Adopt(req *driverv1.AdoptRequest, stream grpc.ServerStreamingServer[driverv1.AdoptResponse]) error {
-	vm, err := optional(s.driver).Adopt(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.AdoptResponse{Part: &driverv1.AdoptResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.AdoptResponse{Part: &driverv1.AdoptResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).Adopt)
 }
 
 func (s *server) Migrate(req *driverv1.MigrateRequest, stream grpc.ServerStreamingServer[driverv1.MigrateResponse]) error {
-	vm, err := optional(s.driver).Migrate(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.MigrateResponse{Part: &driverv1.MigrateResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.MigrateResponse{Part: &driverv1.MigrateResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).Migrate)
 }
 
 func (s *server) CreateHolder(req *driverv1.CreateHolderRequest, stream grpc.ServerStreamingServer[driverv1.CreateHolderResponse]) error {
-	vm, err := optional(s.driver).CreateHolder(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.CreateHolderResponse{Part: &driverv1.CreateHolderResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.CreateHolderResponse{Part: &driverv1.CreateHolderResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).CreateHolder)
 }
 
 func (s *server) MoveDisk(req *driverv1.MoveDiskRequest, stream grpc.ServerStreamingServer[driverv1.MoveDiskResponse]) error {
-	vm, err := optional(s.driver).MoveDisk(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.MoveDiskResponse{Part: &driverv1.MoveDiskResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.MoveDiskResponse{Part: &driverv1.MoveDiskResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).MoveDisk)
 }
 
 func (s *server) Orphans(ctx context.Context, _ *driverv1.OrphansRequest) (*driverv1.OrphansResponse, error) {
@@ -146,13 +88,7 @@ func (s *server) Config(ctx context.Context, req *driverv1.ConfigRequest) (*driv
 }
 
 func (s *server) CreateTemplate(req *driverv1.CreateTemplateRequest, stream grpc.ServerStreamingServer[driverv1.CreateTemplateResponse]) error {
-	vm, err := optional(s.driver).CreateTemplate(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.CreateTemplateResponse{Part: &driverv1.CreateTemplateResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.CreateTemplateResponse{Part: &driverv1.CreateTemplateResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, optional(s.driver).CreateTemplate)
 }
 
 func (s *server) Storages(ctx context.Context, _ *driverv1.StoragesRequest) (*driverv1.StoragesResponse, error) {
@@ -168,4 +104,23 @@ func (s *server) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 		return nil, rpc.ToStatus(err)
 	}
 	return &driverv1.CheckDestroyResponse{}, nil
+}
+
+// streamCall runs a mutating call, and sends its events and then the VM. Each response of such a call has the fields event and vm.
+func streamCall[Req, M any, P interface {
+	part[M]
+	proto.Message
+}](req *Req, stream grpc.ServerStreamingServer[M], call func(context.Context, *Req, Report) (*homelabv1.VirtualMachine, error)) error {
+	send := func(field protoreflect.Name, value proto.Message) error {
+		response := P(new(M))
+		m := response.ProtoReflect()
+		proto.Merge(m.Mutable(m.Descriptor().Fields().ByName(field)).Message().Interface(), value)
+		return stream.Send(response)
+	}
+
+	vm, err := call(stream.Context(), req, func(e *homelabv1.Event) { _ = send("event", e) })
+	if err != nil {
+		return rpc.ToStatus(err)
+	}
+	return send("vm", vm)
 }

@@ -42,13 +42,7 @@ func (c *client) TryStorages(ctx context.Context, req *driverv1.TryStoragesReque
 }
 
 func (s *server) TryStorages(req *driverv1.TryStoragesRequest, stream grpc.ServerStreamingServer[driverv1.TryStoragesResponse]) error {
-	vm, err := VolumesOf(s.driver).TryStorages(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.TryStoragesResponse{Part: &driverv1.TryStoragesResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.TryStoragesResponse{Part: &driverv1.TryStoragesResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, VolumesOf(s.driver).TryStorages)
 }
 
 // SetCloudInit implements Volumes.
@@ -61,13 +55,7 @@ func (c *client) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 }
 
 func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream grpc.ServerStreamingServer[driverv1.SetCloudInitResponse]) error {
-	vm, err := VolumesOf(s.driver).SetCloudInit(stream.Context(), req, func(e *homelabv1.Event) {
-		_ = stream.Send(&driverv1.SetCloudInitResponse{Part: &driverv1.SetCloudInitResponse_Event{Event: e}})
-	})
-	if err != nil {
-		return rpc.ToStatus(err)
-	}
-	return stream.Send(&driverv1.SetCloudInitResponse{Part: &driverv1.SetCloudInitResponse_Vm{Vm: vm}})
+	return streamCall(req, stream, VolumesOf(s.driver).SetCloudInit)
 }
 
 // AllowContent implements Volumes.

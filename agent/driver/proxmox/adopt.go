@@ -43,10 +43,10 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 
 	digest := c.Digest
 	var want string
-	err = s.attemptOnce(ctx, func() (args.Call, bool, error) {
+	err = s.attemptOnce(ctx, func() (*args.Call, error) {
 		c, err := s.adoptable(digest, req.GetReplaces())
 		if err != nil || c.Mark() == text {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		want = described(c.Main.Description, text)
@@ -56,9 +56,9 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 		s.progressf(ctx, "adding the ownership marker to VM %d (%s)", vmid, c.Name())
 		if req.GetName() != "" {
 			call, err := args.Rename(vmid, req.GetName(), want, digest)
-			return call, err != nil, err
+			return &call, err
 		}
-		return args.Describe(vmid, want, digest), false, nil
+		return new(args.Describe(vmid, want, digest)), nil
 	})
 	if ctx.Err() != nil && err != nil {
 		return err

@@ -89,25 +89,25 @@ func (s *session) cloned(ctx context.Context, begun bool) bool {
 func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, begun bool) error {
 	vmid := s.id.GetVmid()
 	slot := req.GetHardware().GetSystemDisk().GetSlot()
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.d.host.Config(vmid)
 		switch {
 		case errors.Is(err, errdefs.ErrNotFound):
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone reported success, but there is no VM %d", vmid)
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone reported success, but there is no VM %d", vmid)
 		case err != nil:
-			return args.Call{}, true, err
+			return nil, err
 		case ours(s.id, c) == nil:
-			return args.Call{}, true, nil
+			return nil, nil
 		case !begun || !s.isBareClone(c):
 			_, err := s.ownConfig()
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		drive, ok := c.Drive(slot)
 		if !ok || !drive.Disk() || parse.Owner(drive.Volid) != vmid {
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d was cloned but lacks disk %s of its own (qm config %d)", vmid, slot, vmid)
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was cloned but lacks disk %s of its own (qm config %d)", vmid, slot, vmid)
 		}
-		return args.Configure(req, drive.Volid, c.Digest), false, nil
+		return new(args.Configure(req, drive.Volid, c.Digest)), nil
 	})
 	if err == nil {
 		return nil

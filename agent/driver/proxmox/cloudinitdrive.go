@@ -30,18 +30,17 @@ func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 		})
 }
 
-// edit returns the call for one change of a configuration, or done if that has it.
-type edit func(vmid int32, c *parse.Config) (call args.Call, done bool)
+// edit returns the call for one change of a configuration, or nil if that has it.
+type edit func(vmid int32, c *parse.Config) *args.Call
 
 // edit makes a change, and checks that the configuration has it.
 func (s *session) edit(ctx context.Context, change edit) error {
-	next := func() (args.Call, bool, error) {
+	next := func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
-		call, done := change(s.id.GetVmid(), c)
-		return call, done, nil
+		return change(s.id.GetVmid(), c), nil
 	}
 
 	out, err := s.attempt(ctx, next)
@@ -49,31 +48,37 @@ func (s *session) edit(ctx context.Context, change edit) error {
 		return err
 	}
 
-	call, done, err := next()
-	if done {
+	call, err := next()
+	if call == nil {
 		return err
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s (qm pending %[1]d)", s.id.GetVmid(), strings.Join(call.Keys(), ", "), parse.Reason(out.Stdout, out.Stderr))
 }
 
-func ejectCloudInit(vmid int32, c *parse.Config) (args.Call, bool) {
+func ejectCloudInit(vmid int32, c *parse.Config) *args.Call {
 	for _, d := range c.Main.Drives() {
 		if d.CloudInit() {
-			return args.EjectCloudInit(vmid, d.Slot, c.Digest), false
+			return new(args.EjectCloudInit(vmid, d.Slot, c.Digest))
 		}
 	}
-	return args.Call{}, true
+	return nil
 }
 
 // unbootEjected takes the empty drive out of the boot order, to which Proxmox appends every new CD.
-func unbootEjected(vmid int32, c *parse.Config) (args.Call, bool) {
+func unbootEjected(vmid int32, c *parse.Config) *args.Call {
 	order := strings.TrimPrefix(c.AtNextStart().Main.Keys["boot"], "order=")
 	before, appended := strings.CutSuffix(order, ";"+c.EjectedCloudInit())
-	return args.BootFrom(vmid, strings.Split(before, ";"), c.Digest), !appended
+	if !appended {
+		return nil
+	}
+	return new(args.BootFrom(vmid, strings.Split(before, ";"), c.Digest))
 }
 
-func insertCloudInit(vmid int32, c *parse.Config) (args.Call, bool) {
+func insertCloudInit(vmid int32, c *parse.Config) *args.Call {
 	slot := c.EjectedCloudInit()
+	if slot == "" {
+		return nil
+	}
 	system, _ := c.Drive(diskslot.System)
-	return args.InsertCloudInit(vmid, slot, parse.Storage(system.Volid), c.Digest), slot == ""
+	return new(args.InsertCloudInit(vmid, slot, parse.Storage(system.Volid), c.Digest))
 }

@@ -13,6 +13,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -52,24 +53,24 @@ func (s *session) create(ctx context.Context, req *driverv1.CreateRequest, call 
 // the first attempt.
 func (s *session) make(ctx context.Context, call args.Call, how string, isThere func() (bool, error), check func() error) (programs.Output, error) {
 	checked := false
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		there, err := isThere()
 		if there || err != nil {
-			return call, true, err
+			return nil, err
 		}
 		if !checked {
 			if err := check(); err != nil {
-				return call, true, err
+				return nil, err
 			}
 			checked = true
 			// The check takes about a second, in which somebody may have taken the VMID.
 			if there, err := isThere(); there || err != nil {
-				return call, true, err
+				return nil, err
 			}
 		}
 
 		s.progressf(ctx, "creating VM %d %s", s.id.GetVmid(), how)
-		return call, false, nil
+		return &call, nil
 	})
 	if err == nil {
 		return out, nil // the caller verifies the result
@@ -142,7 +143,7 @@ func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*hom
 func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 	hw := req.GetHardware()
 	var missing []string
-	for _, want := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
+	for _, want := range diskslot.AllDisks(hw) {
 		if drive, ok := c.Drive(want.GetSlot()); !ok || !drive.Disk() {
 			missing = append(missing, "disk "+want.GetSlot())
 		} else if drive.SizeBytes == 0 {
@@ -172,19 +173,19 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 // reads the size again.
 func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 	var had int64
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		drive, err := s.disk(want.GetSlot())
 		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		if _, err := s.changeable(); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		had = drive.SizeBytes
 		s.report(programs.Progress("resizing", fmt.Sprintf("disk %s of VM %d: %s to %s", want.GetSlot(), s.id.GetVmid(),
 			human.Size(had), human.Size(want.GetSizeBytes())), remaining(ctx)))
-		return args.Resize(s.id.GetVmid(), want.GetSlot(), want.GetSizeBytes()), false, nil
+		return new(args.Resize(s.id.GetVmid(), want.GetSlot(), want.GetSizeBytes())), nil
 	})
 
 	why := parse.Reason(out.Stdout, out.Stderr)
@@ -213,16 +214,16 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 // remeasure corrects a size in the configuration that is below the volume's. An interrupted resize leaves that, and
 // so does a volume that somebody enlarged on the storage. A resize looks only at the volume, and then does nothing.
 func (s *session) remeasure(ctx context.Context, want *homelabv1.Disk) error {
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		drive, err := s.disk(want.GetSlot())
 		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		c, err := s.changeable()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
-		return args.Remeasure(s.id.GetVmid(), drive.Slot, c.AtNextStart().Main.Keys[drive.Slot], c.Digest), false, nil
+		return new(args.Remeasure(s.id.GetVmid(), drive.Slot, c.AtNextStart().Main.Keys[drive.Slot], c.Digest)), nil
 	})
 	return err
 }

@@ -49,13 +49,13 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 	}
 
 	var own []string
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.destroyable(req)
 		if c == nil || err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		if !slices.Equal(c.Volumes(), claimed.Volumes()) || len(c.Snapshots) != len(claimed.Snapshots) {
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d changed just before it would have been destroyed; check it and try again (qm config %d)", vmid, vmid)
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d changed just before it would have been destroyed; check it and try again (qm config %d)", vmid, vmid)
 		}
 
 		own = nil
@@ -66,12 +66,12 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 		}
 		if !req.GetPurge() && !req.GetTemplate() && !isPlaceholder(s.id, c) {
 			if err := s.saveAccessSettings(c); err != nil {
-				return args.Call{}, true, err
+				return nil, err
 			}
 		}
 
 		s.progressf(ctx, "destroying VM %d (%s)", vmid, c.Name())
-		return args.Destroy(vmid, req.GetPurge()), false, nil
+		return new(args.Destroy(vmid, req.GetPurge())), nil
 	})
 	if ctx.Err() != nil && err != nil {
 		return err
@@ -95,19 +95,19 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*par
 	vmid := s.id.GetVmid()
 	for tries := 0; ; tries++ {
 		var seen *parse.Config
-		err := s.attemptOnce(ctx, func() (args.Call, bool, error) {
+		err := s.attemptOnce(ctx, func() (*args.Call, error) {
 			c, err := s.destroyable(req)
 			seen = c
 			if c == nil || err != nil {
-				return args.Call{}, true, err
+				return nil, err
 			}
 			if err := s.checkStoragesActive(ctx, c); err != nil {
-				return args.Call{}, true, err
+				return nil, err
 			}
 			if err := s.checkZFSHolds(c); err != nil {
-				return args.Call{}, true, err
+				return nil, err
 			}
-			return args.Describe(vmid, c.Main.Description, c.Digest), false, nil
+			return new(args.Describe(vmid, c.Main.Description, c.Digest)), nil
 		})
 		if seen == nil {
 			return nil, err

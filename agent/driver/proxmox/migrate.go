@@ -39,16 +39,16 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 		return err
 	}
 
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if errors.Is(err, errdefs.ErrNotFound) {
-			return args.Call{}, true, nil
+			return nil, nil
 		}
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		s.progressf(ctx, "migrating VM %d (%s) to %s", vmid, c.Name(), to.GetNode())
-		return call, false, nil
+		return &call, nil
 	})
 	if ctx.Err() != nil && err != nil {
 		return err

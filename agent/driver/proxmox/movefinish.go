@@ -187,13 +187,16 @@ func (s *session) forgetDrive(slot, volid string) error {
 
 // attachVolume gives the VM an existing volume in a free slot. value is the volume with its options.
 func (s *session) attachVolume(ctx context.Context, slot, volid, value string) error {
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.changeable()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		_, taken := c.Drive(slot)
-		return args.AttachVolume(s.id.GetVmid(), slot, value, c.Digest), taken, nil
+		if taken {
+			return nil, nil
+		}
+		return new(args.AttachVolume(s.id.GetVmid(), slot, value, c.Digest)), nil
 	})
 	if err != nil {
 		return err

@@ -140,22 +140,22 @@ func (m *move) record(ctx context.Context, source *parse.Config) (moveRecord, er
 func (m *move) do(ctx context.Context) error {
 	var r moveRecord
 	ran := false
-	out, err := m.from.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := m.from.attempt(ctx, func() (*args.Call, error) {
 		if err := m.to.awaitIdle(ctx); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		source, target, done, err := m.ready()
 		if done || err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		if r, err = m.record(ctx, source); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		ran = true
 		m.from.report(programs.Progress("moving", fmt.Sprintf("moving disk %s (%s, %s) of VM %d to VM %d", m.slot, m.disk.Volid,
 			human.Size(m.disk.SizeBytes), m.from.id.GetVmid(), m.to.id.GetVmid()), remaining(ctx)))
-		return args.MoveDisk(m.from.id.GetVmid(), m.slot, source.Digest, m.to.id.GetVmid(), m.toSlot, target.Digest), false, nil
+		return new(args.MoveDisk(m.from.id.GetVmid(), m.slot, source.Digest, m.to.id.GetVmid(), m.toSlot, target.Digest)), nil
 	})
 	interrupted := err != nil && ctx.Err() != nil
 	if !ran || interrupted {
@@ -172,18 +172,18 @@ func (m *move) do(ctx context.Context) error {
 // bootFrom puts a disk first in the VM's boot order if it is missing there. qm removes a disk from
 // the boot order when the disk moves away, and does not add it back.
 func (s *session) bootFrom(ctx context.Context, slot string) error {
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		text, ordered := strings.CutPrefix(c.Main.Keys["boot"], "order=")
 		order := strings.FieldsFunc(text, func(r rune) bool { return r == ';' })
 		legacy := text != "" && !ordered // that format names no devices
 		if slices.Contains(order, slot) || legacy {
-			return args.Call{}, true, nil
+			return nil, nil
 		}
-		return args.BootFrom(s.id.GetVmid(), append([]string{slot}, order...), c.Digest), false, nil
+		return new(args.BootFrom(s.id.GetVmid(), append([]string{slot}, order...), c.Digest)), nil
 	})
 	return err
 }

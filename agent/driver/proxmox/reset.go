@@ -16,19 +16,19 @@ func (d *Driver) Reset(ctx context.Context, req *driverv1.ResetRequest, report d
 	return d.change(ctx, "resetting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			vmid := s.id.GetVmid()
-			if _, err := s.attempt(ctx, func() (args.Call, bool, error) {
+			if _, err := s.attempt(ctx, func() (*args.Call, error) {
 				if _, err := s.changeable(); err != nil {
-					return args.Call{}, true, err
+					return nil, err
 				}
 				pid, err := d.qemu.PID(vmid)
 				switch {
 				case err != nil:
-					return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
+					return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 				case pid == 0:
-					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is stopped, so it cannot be reset (qm start %d)", vmid, vmid)
+					return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is stopped, so it cannot be reset (qm start %d)", vmid, vmid)
 				}
 				s.progressf(ctx, "resetting VM %d", vmid)
-				return args.Reset(vmid), false, nil
+				return new(args.Reset(vmid)), nil
 			}); err != nil {
 				return nil, err
 			}

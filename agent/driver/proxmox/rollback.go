@@ -34,17 +34,23 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 
 	if c != nil && c.Lock() != "" {
 		s.progressf(ctx, "rolling back incomplete VM %d", vmid)
-		if _, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		if _, err := s.attempt(ctx, func() (*args.Call, error) {
 			c, err := s.remains(req)
-			return args.Unlock(vmid), c == nil || err != nil || c.Lock() == "", err
+			if c == nil || err != nil || c.Lock() == "" {
+				return nil, err
+			}
+			return new(args.Unlock(vmid)), nil
 		}); err != nil {
 			return err
 		}
 	}
 
-	_, err = s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err = s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.remains(req)
-		return args.Destroy(vmid, false), c == nil || err != nil, err
+		if c == nil || err != nil {
+			return nil, err
+		}
+		return new(args.Destroy(vmid, false)), nil
 	})
 	if ctx.Err() != nil && err != nil {
 		return err
@@ -169,9 +175,12 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 
 	failures := map[string]string{}
 	for _, v := range free {
-		out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		out, err := s.attempt(ctx, func() (*args.Call, error) {
 			_, err := s.remains(req)
-			return args.Free(v, vmid), err != nil, err
+			if err != nil {
+				return nil, err
+			}
+			return new(args.Free(v, vmid)), nil
 		})
 		if err != nil {
 			return err

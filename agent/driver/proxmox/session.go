@@ -169,18 +169,18 @@ func remaining(ctx context.Context) time.Duration {
 
 // attempt waits until the VM is idle, runs a mutating program, and retries if a lock was busy.
 // Before each try, next reads the VM's state and builds the call. attempt stops if next returns an
-// error, or sets done because nothing is left to do.
-func (s *session) attempt(ctx context.Context, next func() (call args.Call, done bool, err error)) (programs.Output, error) {
+// error, or no call because nothing is left to do.
+func (s *session) attempt(ctx context.Context, next func() (*args.Call, error)) (programs.Output, error) {
 	for {
 		if err := s.awaitIdle(ctx); err != nil {
 			return programs.Output{}, err
 		}
-		call, done, err := next()
-		if done || err != nil {
+		call, err := next()
+		if call == nil || err != nil {
 			return programs.Output{}, err
 		}
 
-		out, err := s.runAndBlank(ctx, call)
+		out, err := s.runAndBlank(ctx, *call)
 		if !busyText(out, err) {
 			return out, err
 		}
@@ -204,15 +204,15 @@ func busyText(out programs.Output, err error) bool {
 
 // attemptOnce is like attempt but tries only once, for callers that must read the VM again before
 // they retry.
-func (s *session) attemptOnce(ctx context.Context, next func() (args.Call, bool, error)) error {
+func (s *session) attemptOnce(ctx context.Context, next func() (*args.Call, error)) error {
 	if err := s.awaitIdle(ctx); err != nil {
 		return err
 	}
-	call, done, err := next()
-	if done || err != nil {
+	call, err := next()
+	if call == nil || err != nil {
 		return err
 	}
-	_, err = s.d.programs.Run(ctx, call, nil, s.report)
+	_, err = s.d.programs.Run(ctx, *call, nil, s.report)
 	return err
 }
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
@@ -29,22 +29,25 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	}
 
 	var keys, waited []string // the keys that the call changed, and those that were pending before it
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.changeable()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		for _, setting := range req.GetSettings() {
 			slot, _, _ := strings.Cut(setting, ".")
 			if d, ok := c.Drive(slot); ok && parse.Foreign(d.Volid, vmid) {
-				return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, parse.Owner(d.Volid))
+				return nil, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, parse.Owner(d.Volid))
 			}
 		}
 
 		call, err := set(c)
 		keys = call.Keys()
 		waited = waiting(c)
-		return call, len(call.Args) == 0, err
+		if len(call.Args) == 0 {
+			return nil, err
+		}
+		return &call, err
 	})
 	if err != nil {
 		return err
@@ -81,7 +84,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		s.renewCloudInit(ctx, c)
 	}
 
-	for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
+	for _, disk := range diskslot.AllDisks(hw) {
 		if slices.Contains(req.GetSettings(), disk.GetSlot()) {
 			if err := s.grow(ctx, disk); err != nil {
 				return err
@@ -97,10 +100,10 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 // revertPending discards the pending changes of the settings in which the running VM is already as the request wants it.
 func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest) error {
 	vmid := s.id.GetVmid()
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.changeable()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		forNext, nextErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
@@ -112,7 +115,10 @@ func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest
 		keys := slices.DeleteFunc(waiting(c), func(key string) bool {
 			return !slices.Contains(differing, key) || slices.Contains(forRunning.Keys(), key)
 		})
-		return args.Revert(vmid, keys, c.Digest), len(keys) == 0 || runningErr != nil, nextErr
+		if len(keys) == 0 || runningErr != nil {
+			return nil, nextErr
+		}
+		return new(args.Revert(vmid, keys, c.Digest)), nextErr
 	})
 	return err
 }

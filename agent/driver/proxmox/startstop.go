@@ -41,32 +41,32 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	vmid := s.id.GetVmid()
 	var ran args.Call
 	var paused string
-	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		if _, err := s.ownConfig(); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		now := s.d.qemu.State(ctx, vmid)
 		switch {
 		case now.Power == homelabv1.Power_POWER_RUNNING:
-			return args.Call{}, true, nil
+			return nil, nil
 		case now.Power == homelabv1.Power_POWER_PAUSED && !resume:
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is paused: %s (qm resume %d)", vmid, now.Reason, vmid)
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is paused: %s (qm resume %d)", vmid, now.Reason, vmid)
 		case now.Power != homelabv1.Power_POWER_STOPPED && now.Power != homelabv1.Power_POWER_PAUSED:
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %s", vmid, now.Reason)
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %s", vmid, now.Reason)
 		}
 		if _, err := s.changeable(); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		if now.Power == homelabv1.Power_POWER_PAUSED {
 			s.progressf(ctx, "resuming VM %d (%s)", vmid, now.Reason)
 			ran = args.Resume(vmid)
 			paused = now.Status
-			return ran, false, nil
+			return &ran, nil
 		}
 		s.progressf(ctx, "starting VM %d", vmid)
 		ran = args.Start(vmid)
-		return ran, false, nil
+		return &ran, nil
 	})
 	if ran.Program == "" {
 		return err
@@ -162,27 +162,27 @@ func (d *Driver) Stop(ctx context.Context, req *driverv1.StopRequest, report dri
 func (s *session) stop(ctx context.Context, force bool) error {
 	vmid := s.id.GetVmid()
 	ran := false
-	next := func() (args.Call, bool, error) {
+	next := func() (*args.Call, error) {
 		if _, err := s.ownConfig(); err != nil {
 			if errors.Is(err, errdefs.ErrNotFound) {
 				err = nil // a missing VM counts as stopped
 			}
-			return args.Call{}, true, err
+			return nil, err
 		}
 		pid, err := s.d.qemu.PID(vmid)
 		if err != nil {
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 		}
 		if pid == 0 {
-			return args.Call{}, true, nil
+			return nil, nil
 		}
 
 		if _, err := s.changeable(); err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		call, err := s.stopping(ctx, force)
 		ran = err == nil
-		return call, err != nil, err
+		return &call, err
 	}
 
 	out, err := s.attempt(ctx, next)

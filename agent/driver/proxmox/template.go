@@ -56,16 +56,19 @@ func (s *session) growTemplate(ctx context.Context, req *driverv1.CreateTemplate
 // convert turns the VM into a template, and verifies that its disk is a base volume.
 func (s *session) convert(ctx context.Context) error {
 	vmid := s.id.GetVmid()
-	out, failed := s.attempt(ctx, func() (args.Call, bool, error) {
+	out, failed := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.convertible()
 		switch {
 		case err != nil:
-			return args.Call{}, true, err
+			return nil, err
 		case !c.Template():
 			s.progressf(ctx, "converting VM %d to a template", vmid)
-			return args.Template(vmid), false, nil
+			return new(args.Template(vmid)), nil
 		}
-		return args.TemplateDisk(vmid, args.SystemSlot), hasBaseDisk(c), nil
+		if hasBaseDisk(c) {
+			return nil, nil
+		}
+		return new(args.TemplateDisk(vmid, args.SystemSlot)), nil
 	})
 	if ctx.Err() != nil && failed != nil {
 		return failed

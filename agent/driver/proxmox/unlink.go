@@ -16,23 +16,23 @@ import (
 func (s *session) unlink(ctx context.Context, slot string) error {
 	vmid := s.id.GetVmid()
 	var clone parse.Drive
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.changeable()
 		if errors.Is(err, errdefs.ErrNotFound) { // an earlier attempt has moved the VM
-			return args.Call{}, true, nil
+			return nil, nil
 		}
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 
 		d, _ := c.Drive(slot)
 		if !d.Disk() || parse.Base(d.Volid) == "" {
-			return args.Call{}, true, nil
+			return nil, nil
 		}
 		clone = d
 		s.progressf(ctx, "copying disk %s (%s) of VM %d, so that it no longer needs its template", slot, human.Size(d.SizeBytes), vmid)
 		call, err := s.copyCall(c, d)
-		return call, err != nil, err
+		return &call, err
 	})
 	if err != nil || clone.Volid == "" {
 		return err
@@ -69,21 +69,21 @@ func (s *session) copyCall(c *parse.Config, d parse.Drive) (args.Call, error) {
 // freeClone checks that a copy has taken the place of a linked clone, and frees the clone if Proxmox has only
 // detached it.
 func (s *session) freeClone(ctx context.Context, clone parse.Drive) error {
-	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
-			return args.Call{}, true, err
+			return nil, err
 		}
 		if d, _ := c.Drive(clone.Slot); !d.Disk() || parse.Base(d.Volid) != "" || d.SizeBytes < clone.SizeBytes {
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)", s.id.GetVmid(), orNone(d.Volid))
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)", s.id.GetVmid(), orNone(d.Volid))
 		}
 
 		drives := c.Main.Drives()
 		i := slices.IndexFunc(drives, func(d parse.Drive) bool { return d.Volid == clone.Volid && parse.Unused(d.Slot) })
 		if i < 0 {
-			return args.Call{}, true, nil
+			return nil, nil
 		}
-		return args.FreeDetached(s.id.GetVmid(), drives[i].Slot, c.Digest), false, nil
+		return new(args.FreeDetached(s.id.GetVmid(), drives[i].Slot, c.Digest)), nil
 	})
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -28,22 +29,25 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 			}
 
 			hw := req.GetHardware()
-			_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+			_, err := s.attempt(ctx, func() (*args.Call, error) {
 				c, err := s.changeable()
 				if err != nil {
-					return args.Call{}, true, err
+					return nil, err
 				}
 				if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
-					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d was not changed: %s", s.id.GetVmid(), cannot)
+					return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was not changed: %s", s.id.GetVmid(), cannot)
 				}
 				cpus, memory := increases(c, hw)
-				return args.Set(s.id.GetVmid(), cpus, memory, c.Digest), cpus == args.CPUs{} && memory == 0, nil
+				if cpus == (args.CPUs{}) && memory == 0 {
+					return nil, nil
+				}
+				return new(args.Set(s.id.GetVmid(), cpus, memory, c.Digest)), nil
 			})
 			if err != nil {
 				return nil, err
 			}
 
-			for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
+			for _, disk := range diskslot.AllDisks(hw) {
 				if err := s.grow(ctx, disk); err != nil {
 					return nil, err
 				}
@@ -96,7 +100,7 @@ func unchangeable(vmid int32, c *parse.Config, hw *homelabv1.Hardware) string {
 	add(hw.GetCpus() < next.CPUs(), "cores cannot be reduced from %d to %d", next.CPUs(), hw.GetCpus())
 	add(hw.GetMemoryBytes() < next.MemoryBytes(), "memory cannot be reduced from %s to %s", human.Size(next.MemoryBytes()), human.Size(hw.GetMemoryBytes()))
 
-	for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
+	for _, disk := range diskslot.AllDisks(hw) {
 		drive, ok := c.Drive(disk.GetSlot())
 		switch {
 		case !ok || !drive.Disk():

@@ -25,3 +25,8 @@ func SystemDiskOf(h *homelabv1.Hardware) *homelabv1.Disk {
 	}
 	return h.GetSystemDisk()
 }
+
+// AllDisks returns the system disk, which may be nil, and then the data disks.
+func AllDisks(hw *homelabv1.Hardware) []*homelabv1.Disk {
+	return slices.Concat([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks())
+}

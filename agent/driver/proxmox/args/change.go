@@ -10,6 +10,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // change builds one qm set call. Several settings may be properties of the same key.
@@ -264,7 +265,7 @@ func (c *change) disk(slot, part string) error {
 
 // allDisks returns the system disk, and then the data disks.
 func allDisks(hw *homelabv1.Hardware) []*homelabv1.Disk {
-	return append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...)
+	return diskslot.AllDisks(hw)
 }
 
 func (c *change) devices(key string, want []string) {
