@@ -18,7 +18,7 @@ func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 	c.nodes["k3s-2"] = "uid-k3s-2"
 	c.ready = "True"
 	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
-	c.fails = func(line string) bool { return strings.HasPrefix(line, "drain") }
+	c.fails = func(line string) bool { return strings.Contains(line, "/eviction") }
 
 	for _, tc := range []struct {
 		name              string

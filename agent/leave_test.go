@@ -40,6 +40,7 @@ type k3sCluster struct {
 	etcd   []*etcdtest.Node
 
 	mu                sync.Mutex
+	evicted           bool              // its only pod
 	nodes             map[string]string // uid by name
 	secrets           map[string]bool
 	token             string
@@ -83,7 +84,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 	}
 
 	switch {
-	case strings.HasPrefix(line, "get --raw "+string(k3s.AllPods)):
+	case strings.HasPrefix(line, "get --raw "+string(k3s.AllPods)) && !c.evicted:
 		_, _ = io.WriteString(cmd.Stdout, `{"kind":"PodList","items":[{"metadata":{"namespace":"home","name":"web"},"spec":{"nodeName":"k3s-2"}}]}`)
 	case strings.HasPrefix(line, "get --raw "):
 		_, _ = io.WriteString(cmd.Stdout, `{"kind":"List","items":[]}`)
@@ -106,7 +107,8 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 		c.cordonedBy = cmp.Or(c.cordonedBy, k3s.FieldManager)
 	case words[0] == "uncordon":
 		c.cordonedBy = ""
-	case words[0] == "drain":
+	case strings.Contains(line, "/eviction"):
+		c.evicted = true
 	default:
 		return 127
 	}
@@ -260,7 +262,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	if err != nil {
 		t.Fatalf("drain: %v", err)
 	}
-	if got, want := s.calls(), []string{"node cordon", "node drain"}; !slices.Equal(got, want) {
+	if got, want := s.calls(), []string{"node cordon", "node evict"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
 	if !s.result.GetChanged() {
@@ -269,19 +271,20 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	if got, want := s.result.GetText(), "drained node k3s-2"; got != want {
 		t.Errorf("text = %q, want %q", got, want)
 	}
-	want := []string{`patch node k3s-2 --type=merge --field-manager=homelab -p {"spec":{"unschedulable":true}}`, "drain k3s-2 --ignore-daemonsets --delete-emptydir-data --force --timeout=20s"}
+	want := []string{`patch node k3s-2 --type=merge --field-manager=homelab -p {"spec":{"unschedulable":true}}`, "create --raw /api/v1/namespaces/home/pods/web/eviction -f - || exit"}
 	if !slices.Equal(c.ran, want) {
 		t.Errorf("ran = %v, want %v", c.ran, want)
 	}
 
-	c.fails = func(line string) bool { return strings.HasPrefix(line, "drain") }
+	c.evicted = false
+	c.fails = func(line string) bool { return strings.Contains(line, "/eviction") }
 	hasty := w.through(drainStep, 2, c)
 	hasty.DrainTimeout = durationpb.New(time.Nanosecond)
 	s, err = w.do(hasty)
 	if err != nil {
 		t.Fatalf("a dead kubelet: %v", err)
 	}
-	expect.Contains(t, s.result.GetText(), "not drained completely: not evicted: home/web (drain k3s-2: exit 1: error: timed out")
+	expect.Contains(t, s.result.GetText(), "not drained completely: not evicted: home/web (evict home/web: exit 1: error: timed out")
 
 	delete(c.nodes, "k3s-2")
 	s, err = w.do(w.through(drainStep, 2, c))

@@ -40,6 +40,7 @@ type shop struct {
 	pods          []*replica
 	lowest        int // the lowest number of Ready pods
 	taints        int
+	uncounted     int // the pods that have left the budget since its last status
 	lostRequests  bool
 	photosEvicted time.Time
 }
@@ -101,7 +102,7 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 		wt.Expose(c, "shop", s.here+s.there)
 	}
 	if s.needs > 0 {
-		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.ready(), s.here+s.there)}
+		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.ready()+s.uncounted, s.here+s.there)}
 	}
 	return c, nil
 }
@@ -122,6 +123,9 @@ func (s *shop) apply(c workload.Change) error {
 	case c.Verb == workload.Taint:
 		s.taints++
 		return nil
+	case c.Verb == workload.Refresh:
+		s.uncounted = 0
+		return nil
 	case c.Name == "home/photos-1":
 		s.photosEvicted = time.Now()
 		return nil
@@ -139,6 +143,7 @@ func (s *shop) apply(c workload.Change) error {
 		s.pods = s.pods[:len(s.pods)-1]
 	case workload.Isolate:
 		r.isolated = time.Now()
+		s.uncounted++
 	case workload.Reconnect:
 		r.isolated = time.Time{}
 	default:

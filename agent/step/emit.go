@@ -31,7 +31,7 @@ var mutatingCalls = map[Program][]string{
 	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect", "download", "remove"},
 	CallHost:    {"download", "install", "remove", "reboot"},
 	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member", "compact", "defrag", "disarm"}, // a snapshot does not change etcd
-	CallNode:    {"cordon", "evict", "release", "isolate", "reconnect", "restore", "delete", "delete-password"},
+	CallNode:    {"cordon", "evict", "release", "isolate", "reconnect", "refresh", "restore", "delete", "delete-password"},
 }
 
 func mutating(p Program, verb string) bool { return slices.Contains(mutatingCalls[p], verb) }

@@ -147,7 +147,7 @@ func TestMutatingCallsCountAndOthersDoNot(t *testing.T) {
 	for _, c := range []struct {
 		p    Program
 		verb string
-	}{{CallImage, "fetch"}, {CallSnippet, "write"}, {CallGuest, "install"}, {CallEtcd, "remove-member"}, {CallNode, "drain"}, {CallEtcd, "snapshot"}, {CallGuest, "verify"}} {
+	}{{CallImage, "fetch"}, {CallSnippet, "write"}, {CallGuest, "install"}, {CallEtcd, "remove-member"}, {CallNode, "evict"}, {CallEtcd, "snapshot"}, {CallGuest, "verify"}} {
 		_ = e.Call(c.p, []string{c.verb}, func() (int, error) { return 0, errors.New("a failed attempt counts too") })
 	}
 	if want := []bool{true, true, true, true, true, false, false}; !slices.Equal(got, want) {

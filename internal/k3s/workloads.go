@@ -92,19 +92,23 @@ func evictionScript(p ObjectRef, query string) string {
 // Patch changes labels or annotations. A nil value removes its key.
 type Patch map[string]*string
 
-// PodPatch changes the metadata of a pod. It fails if the pod has changed since ResourceVersion.
-type PodPatch struct {
+// MetadataPatch changes the metadata of an object. It fails if the object has changed since ResourceVersion.
+type MetadataPatch struct {
 	ResourceVersion string `json:"resourceVersion,omitempty"`
 	Labels          Patch  `json:"labels,omitempty"`
 	Annotations     Patch  `json:"annotations,omitempty"`
 }
 
-// PatchPodScript applies a patch in one request.
-func PatchPodScript(p ObjectRef, patch PodPatch) string {
-	text, _ := json.Marshal(map[string]PodPatch{"metadata": patch}) // strings always encode
-	return scriptEnv + "timeout -k 1 15 k3s kubectl patch pod " + quote(p.Name) + " -n " + quote(p.Namespace) + " --type=merge -p " + quote(string(text)) + "\n"
+// PatchScript applies a patch in one request.
+func PatchScript(kind string, p ObjectRef, patch MetadataPatch) string {
+	text, _ := json.Marshal(map[string]MetadataPatch{"metadata": patch}) // strings always encode
+	return scriptEnv + "timeout -k 1 15 k3s kubectl patch " + kind + " " + quote(p.Name) + " -n " + quote(p.Namespace) + " --type=merge -p " + quote(string(text)) + "\n"
 }
 
 // OwnPodsScript prints the pods of a member's own Node, which its kubelet may read; see ParsePage.
-const OwnPodsScript = scriptEnv + "timeout -k 1 8 k3s kubectl --kubeconfig=" + KubeletConfig +
-	` get --raw "/api/v1/pods?fieldSelector=spec.nodeName=$(cat /proc/sys/kernel/hostname)"` + "\n"
+// The kubelet's certificate has the Node's name, which can differ from the hostname.
+const OwnPodsScript = scriptEnv +
+	`node=$(openssl x509 -noout -subject -in /var/lib/rancher/k3s/agent/client-kubelet.crt 2>/dev/null | sed -n 's/.*system:node:\([a-z0-9.-]*\).*/\1/p')
+[ -n "$node" ] || node=$(sed -n 's/^node-name: //p' /etc/rancher/k3s/config.yaml 2>/dev/null | tr -d '"')
+timeout -k 1 8 k3s kubectl --kubeconfig=` + KubeletConfig + ` get --raw "/api/v1/pods?fieldSelector=spec.nodeName=${node:-$(cat /proc/sys/kernel/hostname)}"
+`

@@ -62,7 +62,7 @@ func kubectlCalls() []kubectlCall {
 	hard := []string{"gpu=yes:NoSchedule"}
 	soft := []string{"gpu=yes:PreferNoSchedule"}
 	gone := k3s.ObjectRef{Namespace: "db", Name: "gone", UID: "uid"}
-	rename := k3s.PodPatch{Labels: k3s.Patch{"app": nil, "was": new("web")}}
+	rename := k3s.MetadataPatch{Labels: k3s.Patch{"app": nil, "was": new("web")}}
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
 
 	return []kubectlCall{
@@ -97,8 +97,8 @@ func kubectlCalls() []kubectlCall {
 		{of: "PageScript", script: k3s.PageScript(k3s.AllVolumes, ""), read: readPage, want: "[pvc-1]"},
 		{of: "OwnerScript", script: k3s.OwnerScript("apps", "Deployment", "db", "gone"), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: `""`},
 		{of: "OwnerScript", script: k3s.OwnerScript("example.org", "Gone", "db", "web"), fails: true, read: readUnknownKind, want: "true"},
-		{of: "PatchPodScript", script: k3s.PatchPodScript(gone, rename), fails: true},
-		{of: "PatchPodScript", script: k3s.PatchPodScript(k3s.ObjectRef{Namespace: "db", Name: "web-0"}, rename)},
+		{of: "PatchScript", script: k3s.PatchScript("pod", gone, rename), fails: true},
+		{of: "PatchScript", script: k3s.PatchScript("pod", k3s.ObjectRef{Namespace: "db", Name: "web-0"}, rename)},
 		{script: "k3s kubectl -n db get pods -l 'was=web,!app' -o name", read: func(r result) string { return r.stdout }, want: "web-0"},
 		// No kube-vip runs here: internal/k3s tests the rest of the script.
 		{of: "HandOverVIPScript", script: "pgrep() { :; }\n" + k3s.HandOverVIPScript("192.0.2.50")},

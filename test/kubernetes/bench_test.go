@@ -101,8 +101,9 @@ func TestBenchLocalVolume(t *testing.T) {
 		"an application on a local volume is down for %v, against %v in a bare reboot (bound %.1f times, or %v more)", ours, bare, bound, slack)
 
 	upgrade := c.prepareUpgrade()
-	c.hlctl(0, "guests start worker-1 --yes")
+	c.awaitAnswer(serviceURL)
 	down := c.measureOutage(func() { c.hlctl(0, upgrade) })
+	c.hlctl(0, apply)
 	plantest.Figure(t, down == 0, "in a patch upgrade of k3s, it is down for %v (bound 0)", down)
 }
 

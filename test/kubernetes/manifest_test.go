@@ -29,6 +29,6 @@ func (c *cluster) removeAtEnd(app string) {
 		// The garbage collector would give the pods their whole grace period.
 		c.kubectl("delete deployments,replicasets,daemonsets,statefulsets --cascade=orphan" + selector)
 		c.kubectl("delete pods --now --timeout=1m" + selector)
-		c.kubectl("delete controllerrevisions,services,configmaps,persistentvolumeclaims,persistentvolumes,priorityclasses" + selector)
+		c.kubectl("delete controllerrevisions,services,poddisruptionbudgets,configmaps,persistentvolumeclaims,persistentvolumes,priorityclasses" + selector)
 	})
 }

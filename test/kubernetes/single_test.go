@@ -18,6 +18,7 @@ type single struct {
 	VolumeOn            string // the only Node that has the volume of its claim
 	Start               time.Duration
 	Claim, OnePerWorker bool
+	Budget              bool // with minAvailable: 1
 }
 
 const soloURL, databaseURL = "http://10.43.0.81/", "http://10.43.0.82/"
@@ -106,7 +107,7 @@ func (c *cluster) mustHaveAwaitedDaemon(roll result) {
 func TestNoRequestFailsInARebootOfAHost(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"server-2", "worker-2"}, Start: 5 * time.Second})
-	c.deploySolo("worker-2")
+	c.deploySolo("worker-2", single{Name: "with-budget", Budget: true})
 	c.applyTemplate("singles.yaml", []single{degraded})
 	c.kubectl("wait statefulset/db --timeout=2m --for=jsonpath={.status.readyReplicas}=2")
 	boots := c.nodeInfo("bootID")

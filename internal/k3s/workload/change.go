@@ -17,6 +17,7 @@ const (
 	Isolate   Verb = "isolate"
 	Reconnect Verb = "reconnect"
 	Evict     Verb = "evict"
+	Refresh   Verb = "refresh"
 	Taint     Verb = "taint"
 )
 
@@ -25,10 +26,11 @@ var progressFormats = map[Verb]string{
 	Restore:   "returning pod %s to its ReplicaSet",
 	Isolate:   "removing pod %s from its Services",
 	Reconnect: "returning pod %s to its Services",
+	Refresh:   "refreshing PodDisruptionBudget %s",
 	Evict:     "evicting pod %s",
 }
 
-// Change is one write to a pod or a Node.
+// Change is one write to a pod, a budget or a Node.
 type Change struct {
 	Verb               Verb
 	Name, Node, Script string
@@ -38,6 +40,14 @@ func (c Change) String() string { return fmt.Sprintf(progressFormats[c.Verb], c.
 
 func changeTaint(node string, taint k3s.Setting) Change {
 	return Change{Taint, node, node, k3s.LabelScript("taint", node, []k3s.Setting{taint})}
+}
+
+// refresh makes Kubernetes compute the status of the budget, which it does not do when a pod loses a label (seen in 1.34).
+func (b *Budget) refresh() Change {
+	annotate := func(value *string) string {
+		return k3s.PatchScript("pdb", b.Metadata.ObjectRef, k3s.MetadataPatch{Annotations: k3s.Patch{moveAnnotation: value}})
+	}
+	return Change{Verb: Refresh, Name: b.Metadata.path(), Script: annotate(new("")) + annotate(nil)}
 }
 
 // Evict returns the eviction of the pod.
@@ -78,8 +88,8 @@ func (p *Pod) Reconnect() Change {
 }
 
 func (p *Pod) patch(verb Verb, labels, annotations k3s.Patch) Change {
-	patch := k3s.PodPatch{ResourceVersion: p.Metadata.ResourceVersion, Labels: labels, Annotations: annotations}
-	return Change{verb, p.Path(), p.Spec.NodeName, k3s.PatchPodScript(p.Metadata.ObjectRef, patch)}
+	patch := k3s.MetadataPatch{ResourceVersion: p.Metadata.ResourceVersion, Labels: labels, Annotations: annotations}
+	return Change{verb, p.Path(), p.Spec.NodeName, k3s.PatchScript("pod", p.Metadata.ObjectRef, patch)}
 }
 
 func (p *Pod) renameLabel(from, to string) k3s.Patch {

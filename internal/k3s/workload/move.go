@@ -2,7 +2,6 @@ package workload
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 	"time"
 
@@ -106,11 +105,21 @@ func (c *Cluster) retirePod(plan *EvictionPlan, p *Pod) {
 	await := func(reason string) {
 		plan.Await = append(plan.Await, &homelabv1.WorkloadState{Workload: p.releasedFrom(), Recovery: Starting, Reason: reason})
 	}
-	isolation := c.findIsolation(p)
 
-	switch {
-	case slices.ContainsFunc(c.Budgets, func(b Budget) bool { return b.covered(p) && c.isBusy(&b, p) }):
-		await("its PodDisruptionBudget still counts a pod that is leaving")
+	for _, b := range c.Budgets {
+		switch {
+		case !b.covered(p):
+		case c.countsTooMany(&b):
+			plan.Changes = append(plan.Changes, b.refresh())
+			await("its PodDisruptionBudget still counts a pod that has left")
+			return
+		case !c.isNext(&b, p):
+			await("another pod of its PodDisruptionBudget leaves first")
+			return
+		}
+	}
+
+	switch isolation := c.findIsolation(p); {
 	case p.Isolated() && c.isEndpoint(p):
 		await("the old pod is still an endpoint of its Service")
 	case p.Isolated(), len(isolation) == 0:
@@ -120,10 +129,10 @@ func (c *Cluster) retirePod(plan *EvictionPlan, p *Pod) {
 	}
 }
 
-// isBusy reports whether a released pod must wait for its budget. All drains let the same pod of a budget go first.
-func (c *Cluster) isBusy(b *Budget, p *Pod) bool {
+// isNext reports whether a released pod is the one that leaves its budget next. All drains choose the same pod.
+func (c *Cluster) isNext(b *Budget, p *Pod) bool {
 	queue := filter(c.releasedPods(), func(other *Pod) bool { return b.covered(other) && c.isDraining(other) == c.isDraining(p) })
-	return c.countsTooMany(b) || (!p.Isolated() && queue[0] != p)
+	return p.Isolated() || queue[0] == p
 }
 
 func (c *Cluster) isDraining(p *Pod) bool {

@@ -78,7 +78,7 @@ func TestMoveTakesTheNextSafeStep(t *testing.T) {
 
 		"a closed budget":             {others: ready, budgets: budgets{wt.Budget("shop", 2, 2, 2)}},
 		"an open budget":              {others: ready, budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "isolate"},
-		"the budget still counts it":  {old: isolated, others: ready, budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "await"},
+		"the budget still counts it":  {old: isolated, others: ready, budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "refresh home/shop, await"},
 		"the budget has a new status": {old: isolated, others: ready, budgets: budgets{wt.Budget("shop", 1, 1, 1)}, want: "retire"},
 		"two pods of one budget": {
 			others: pods{ready[0], wt.Pod("shop-0", "a", wt.Released)}, budgets: budgets{wt.Budget("shop", 2, 3, 3)}, want: "isolate home/shop-0, await",

@@ -4,6 +4,13 @@ kind: ConfigMap
 metadata: {name: single, labels: {app: single}}
 data: {CRASH: "false"}
 {{- range .}}
+{{- if .Budget}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: {{.Name}}, labels: {app: single}}
+spec: {minAvailable: 1, selector: {matchLabels: {name: {{.Name}}}}}
+{{- end}}
 {{- if .Claim}}
 ---
 apiVersion: v1
