@@ -4,7 +4,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // guestDoc is one guest in JSON; its fields are a contract.
@@ -56,7 +56,7 @@ type guestDiskDoc struct {
 // disksOf returns the disks of a guest's VM, the system disk first.
 func disksOf(g *controllerv1.GuestStatus) []guestDiskDoc {
 	docs := []guestDiskDoc{}
-	for _, d := range append([]*homelabv1.Disk{g.GetHardware().GetSystemDisk()}, g.GetHardware().GetDataDisks()...) {
+	for _, d := range diskslot.AllDisks(g.GetHardware()) {
 		if d != nil {
 			docs = append(docs, guestDiskDoc{d.GetSlot(), d.GetStorage(), d.GetSizeBytes()})
 		}

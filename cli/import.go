@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
@@ -50,6 +52,10 @@ hosts. Comments above the guest list settings for which the Spec has no key.
 
 Through the QEMU guest agent, it also reads the k3s in each VM: the role, the node name,
 the version and the effective settings. Secrets are never written.
+
+For a later recreation, import writes the image, the user, the SSH keys, the DNS
+servers, the mounts of data disks and the packages for Kubernetes storage. If a VM
+was off, import it again once it runs.
 
 The names of networks and storages are those of homelab.yaml (-f FILE). Without that
 file, import prints a whole Spec.
@@ -111,7 +117,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 		return err
 	}
 
-	vms, left, err := importer.Choose(resp, file.Spec, do.vmid, do.host)
+	vms, left, err := importer.Choose(resp, file.Imported(), do.vmid, do.host)
 	if err != nil {
 		return err
 	}
@@ -124,6 +130,12 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	} else if err := inspectK3s(cmd.Context(), env, vms, &file); err != nil {
 		return err
 	}
+	vms = slices.DeleteFunc(vms, func(vm importer.VM) bool { return file.GuestOf(vm) != "" && !fact.IsYes(vm.K3s.GetLooked()) })
+	if len(vms) == 0 && do.vmid != 0 {
+		_, _, err := importer.Choose(resp, file.Spec, do.vmid, do.host) // it names the entry
+		return err
+	}
+
 	if len(vms) == 0 {
 		fmt.Fprintln(env.ErrOut, "All VMs that were found are already in the Spec.")
 	} else if err := printImport(env.Terminal, resp, file, vms, do); err != nil {

@@ -82,6 +82,7 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 	switch kind {
 	case controllerv1.OperationKind_OPERATION_KIND_RECREATE:
 		cmd.Flags().BoolVar(&outdated, "outdated", false, "recreate the guests whose pending changes need a new system disk")
+		cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "recreate `GUEST` although homelab cannot mount one of its data disks again")
 		cmd.Args = func(cmd *cobra.Command, names []string) error {
 			if outdated && len(names) == 0 {
 				return nil // all of them

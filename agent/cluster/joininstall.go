@@ -81,7 +81,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	if err := j.installer.copyFiles(ctx); err != nil {
 		return err
 	}
-	if err := j.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(config)); err != nil {
+	if err := j.writeConfigFile(ctx, k3s.ConfigPath, config); err != nil {
 		return err
 	}
 	if len(j.returningTaints) > 0 {

@@ -133,7 +133,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		inK3s, nodes, outside []byte
 		etcd                  *homelabv1.EtcdView
 		names                 []string
-		kubeVIPs              map[string]string
+		daemonSets            []k3s.DaemonSet
 		atVIP                 *homelabv1.Fact
 		manifests             *homelabv1.ManifestsView
 		placed                = known.manifests
@@ -171,9 +171,9 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.need) })
 	}
 	if req.GetFindKubeVips() {
-		asked.Go(func() { kubeVIPs, _ = findKubeVIPs(ctx, sh, limit) }) // after an error, the planner judges by atVIP
+		asked.Go(func() { daemonSets, _ = listDaemonSets(ctx, sh, limit) }) // after an error, the planner judges by atVIP
 	}
-	outside = check(ctx, sh, system, limit)
+	outside = check(ctx, sh, probeFor(want, system), limit)
 	systemTook = time.Since(began)
 	asked.Wait()
 
@@ -229,7 +229,8 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 
 	if req.GetCluster() {
 		seen.K3S.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)
-		seen.K3S.Nodes.KubeVips = kubeVIPs
+		seen.K3S.Nodes.KubeVips = k3s.ForeignKubeVIPs(daemonSets)
+		seen.K3S.Nodes.KubeVipInterfaces = k3s.KubeVIPInterfaces(daemonSets)
 		seen.K3S.Etcd = etcd
 		etcd.Space = fillQuota(etcd.GetSpace(), p.Config)
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
@@ -386,6 +387,8 @@ func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K
 		Datastore:    p.Datastore,
 		UserFiles:    p.UserFiles,
 
+		System:          p.System,
+		HasSqliteFile:   p.HasSQLiteFile,
 		KeepsContainers: p.Needs.KillMode == "process",
 	}
 	if !p.Version.Known {

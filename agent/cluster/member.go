@@ -125,6 +125,8 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 		return "", nil
 	case c.updating:
 		return "the node still reports k3s " + n.Version, nil
+	case c.role == k3s.Agent && k3s.IsNewer(n.Version, c.k3s.GetVersion()): // no plan downgrades such a worker
+		return "", nil
 	default:
 		return "", errdefs.Errorf(errdefs.ErrRefused, "the node runs k3s %s and should run %s", n.Version, c.k3s.GetVersion())
 	}

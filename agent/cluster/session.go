@@ -208,3 +208,7 @@ func change(ctx context.Context, sh *guest.Shell, e step.Emit, script, what stri
 		return res.Exit, err
 	})
 }
+
+func (s *session) writeConfigFile(ctx context.Context, file string, text []byte) error {
+	return s.write(ctx, "config", file, k3s.ConfigMode(text), bytes.NewReader(text))
+}

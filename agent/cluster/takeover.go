@@ -110,7 +110,7 @@ func (s *Steps) beginTakeover(ctx context.Context, req *agentv1.RunRequest, unit
 	t.progress("saving the unit " + in.Unit + " and its settings")
 	staged := in.StagedFiles(req.GetK3S().GetFiles())
 	for _, file := range slices.Sorted(maps.Keys(staged)) {
-		if err := t.writeSecret(ctx, "config", file, staged[file]); err != nil {
+		if err := t.writeConfigFile(ctx, file, staged[file].Bytes()); err != nil {
 			return nil, err
 		}
 	}

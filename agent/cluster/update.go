@@ -165,7 +165,7 @@ func (u *k3sUpdate) relabel(ctx context.Context, changes []*homelabv1.Change) er
 		if config, err = k3s.Relabel(config, c.GetFrom(), c.GetTo()); err != nil {
 			return errdefs.Errorf(errdefs.ErrRefused, "%w", err)
 		}
-		if err := u.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(config)); err != nil {
+		if err := u.writeConfigFile(ctx, k3s.ConfigPath, config); err != nil {
 			return err
 		}
 	}
@@ -249,7 +249,7 @@ func (u *k3sUpdate) install(ctx context.Context, script []byte, start k3s.Start)
 		}
 	}
 
-	if err := u.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(u.config)); err != nil {
+	if err := u.writeConfigFile(ctx, k3s.ConfigPath, u.config); err != nil {
 		return err
 	}
 	if err := u.installer.extraFiles(ctx, nil); err != nil {
@@ -273,7 +273,7 @@ func (u *k3sUpdate) restartFull(ctx context.Context) error {
 		return err
 	}
 	u.health.restartedAt = life.Now
-	if err := u.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(u.config)); err != nil {
+	if err := u.writeConfigFile(ctx, k3s.ConfigPath, u.config); err != nil {
 		return err
 	}
 	if err := u.run(ctx, "restart", k3s.RestartScript); err != nil {

@@ -150,10 +150,14 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 
 // findKubeVIPs asks a server for the user's own kube-vips.
 func findKubeVIPs(ctx context.Context, sh *guest.Shell, limit time.Duration) (map[string]string, error) {
+	sets, err := listDaemonSets(ctx, sh, limit)
+	return k3s.ForeignKubeVIPs(sets), err
+}
+
+func listDaemonSets(ctx context.Context, sh *guest.Shell, limit time.Duration) ([]k3s.DaemonSet, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	sets, err := list[k3s.DaemonSet](ctx, sh, k3s.AllDaemonSets)
-	return k3s.ForeignKubeVIPs(sets), err
+	return list[k3s.DaemonSet](ctx, sh, k3s.AllDaemonSets)
 }
 
 // keepSharedVIPObjects counts the RBAC objects of an earlier release's kube-vip as moved, and not as gone, if the

@@ -35,7 +35,7 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	l.HostKeys = s.HostKeys
 	l.MachineId = s.MachineID
 	if want.GetTakesBack() {
-		l.NodeName = s.Name
+		l.NodeName = s.NodeName(want)
 		l.DiskUuid = s.DiskUUID
 		l.DiskGeneration = s.DiskGeneration
 	}

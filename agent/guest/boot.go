@@ -43,7 +43,7 @@ func Hostname(want *homelabv1.GuestWant) string {
 	if IsAdopted(want.GetIdentity()) || diskOfAdopted {
 		return ""
 	}
-	return want.GetNodeName()
+	return k3s.Hostname(want.GetNodeName())
 }
 
 // CheckBoot decides from a probe whether a guest has booted: cloud-init has finished, the hostname is
@@ -71,7 +71,7 @@ func CheckBoot(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	case !p.Hostname.Known:
 		return BootStatus{Waiting: "its hostname is unknown: " + p.Hostname.Reason}
 	case Hostname(want) != "" && p.Hostname.Value != Hostname(want):
-		text := fmt.Sprintf("its hostname is %s and should be %s", p.Hostname.Value, want.GetNodeName())
+		text := fmt.Sprintf("its hostname is %s and should be %s", p.Hostname.Value, Hostname(want))
 		if p.CloudInit.Value.Status == "disabled" {
 			text += ", because cloud-init is disabled in the guest"
 		}

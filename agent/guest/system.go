@@ -10,6 +10,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // System is what a guest's system disk says about itself. It is read through the guest agent, whose channel always
@@ -97,4 +98,12 @@ func (s System) Differences(want *homelabv1.GuestWant, t Target) (names []string
 		names = append(names, "hostname")
 	}
 	return names
+}
+
+// NodeName returns the name of the system's Node. The hostname lacks the domain of that name.
+func (s System) NodeName(want *homelabv1.GuestWant) string {
+	if s.Name == k3s.Hostname(want.GetNodeName()) {
+		return want.GetNodeName()
+	}
+	return s.Name
 }

@@ -12,6 +12,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // create creates the guest's VM. It checks all preconditions before it changes anything.
@@ -48,7 +49,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}
 
 	hw := withResolvers(o, want.GetHardware(), e)
-	disks := append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...)
+	disks := diskslot.AllDisks(hw)
 	intent, err := s.beginCreate(ctx, id, req.GetStep().GetId(), storagesOf(disks...), from.template)
 	if err != nil {
 		return nil, err

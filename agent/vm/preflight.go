@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/bridge"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -44,7 +45,7 @@ func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	if err := networksReady(o, hw.GetNics()); err != nil {
 		return err
 	}
-	for _, d := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
+	for _, d := range diskslot.AllDisks(hw) {
 		if _, err := host.UsableStorage(o, d.GetStorage(), "images"); err != nil {
 			return err
 		}

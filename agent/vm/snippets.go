@@ -40,7 +40,7 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 	// The record may be outdated. With a wrong hostname or instance-id, cloud-init would change the guest at its next boot.
 	if agent := s.guests.Agent(vm); agent != nil && want.GetTakesBack() {
 		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
-			want = guest.Corrected(want, &agentv1.Learned{NodeName: system.Name, DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
+			want = guest.Corrected(want, &agentv1.Learned{NodeName: system.NodeName(want), DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
 		}
 	}
 

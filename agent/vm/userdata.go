@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/durable"
@@ -131,7 +132,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 		}
 	}
 	text, err := guest.UserData{
-		Hostname: want.GetNodeName(), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom, Proxy: want.GetProxy(),
+		Hostname: k3s.Hostname(want.GetNodeName()), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom, Proxy: want.GetProxy(),
 		AuthorizedKeys: append(slices.Clone(want.GetAuthorizedKeys()), s.guests.Keys.AgentLine()), AwaitsAgent: guest.BootNeedsAgent(want),
 	}.Render()
 	if err != nil {

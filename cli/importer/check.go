@@ -41,7 +41,7 @@ func (im *Import) check() {
 }
 
 // optional matches the paths of the settings that a guest can do without.
-var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s)\b|\.(ip|mac|options\.[^.]+)$`)
+var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s|user|sshKeys|cloudInit)\b|\.(ip|mac|mount|options\.[^.]+)$`)
 
 // otherLine matches a reference to a line of the trial Spec, which the user never sees.
 var otherLine = regexp.MustCompile(strings.Replace(regexp.QuoteMeta(spec.LineReference), "%d", `\d+`, 1))

@@ -38,6 +38,7 @@ func (g *Guest) write(n *names) {
 	g.put("memory", text(spec.FormatSize(hw.GetMemoryBytes())))
 	g.disks(n)
 	g.nics(n)
+	g.writeSystem()
 
 	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
 		g.put("firmware", text(string(spec.FirmwareOVMF)))
@@ -115,6 +116,9 @@ func (g *Guest) disks(n *names) {
 		return
 	}
 	g.systemDisk(system)
+	if usual := n.diskStorage(g.VM.Host); usual != "" && usual != system.GetStorage() {
+		g.note("the system disk is on %s; if the guest is recreated, the new disk will be on %s", system.GetStorage(), usual)
+	}
 
 	data := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return d == system })
 	all := list()
@@ -137,6 +141,7 @@ func (g *Guest) disks(n *names) {
 		case d.GetBackup() == homelabv1.Backup_BACKUP_INCLUDE && excluded:
 			put(disk, "backup", text(string(spec.BackupInclude)))
 		}
+		g.writeMount(disk, d.GetSlot())
 		all.Content = append(all.Content, disk)
 	}
 
@@ -200,7 +205,9 @@ func (g *Guest) nics(n *names) {
 		}
 
 		one := flow(block())
-		put(one, "network", text(n.network(g.VM, nic)))
+		network := n.network(g.VM, nic)
+		g.network = cmp.Or(g.network, network)
+		put(one, "network", text(network))
 		put(one, "ip", text(cmp.Or(nic.GetAddress(), dhcp)))
 		if nic.GetAddress6() != "" {
 			g.note("net%d also has %s, but the Spec allows one address for each interface", i, nic.GetAddress6())

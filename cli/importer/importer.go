@@ -50,10 +50,11 @@ type Import struct {
 
 // Guest is one VM as a guest of the Spec. Notes describe what the Spec cannot express.
 type Guest struct {
-	Name  string
-	VM    VM
-	Notes []string
-	entry *yaml.Node
+	Name    string
+	VM      VM
+	Notes   []string
+	entry   *yaml.Node
+	network string // of its first interface
 }
 
 // Entry returns the guest's entry in the Spec.
@@ -65,23 +66,23 @@ func (g *Guest) Entry() any {
 
 // Make returns the additions for VMs of an inventory to a file.
 func Make(file File, from Inventory, vms []VM) (*Import, error) {
-	file.root = block()
-	if len(file.Text) > 0 {
-		root, _, err := yamlsyntax.Document(file.Text)
-		if err != nil {
-			return nil, err
-		}
-		if root != nil && root.Kind == yaml.MappingNode {
-			file.root = root
-			spellOutNulls(root)
-		}
+	if err := file.parse(); err != nil {
+		return nil, err
+	}
+	var all []*Guest
+	for _, vm := range vms {
+		name := file.GuestOf(vm)
+		all = append(all, &Guest{Name: name, VM: vm, entry: file.cutEntry(name)})
+	}
+	if err := file.parse(); err != nil {
+		return nil, err
 	}
 
-	im := &Import{file: file, adds: block()}
+	im := &Import{Guests: all, file: file, adds: block()}
 	if len(file.root.Content) == 0 {
 		im.begin(cmp.Or(from.GetFleet(), "homelab"))
 	}
-	names := newNames(file.Spec, submap(im.adds, "networks"), submap(im.adds, "hosts"))
+	names := newNames(file.Spec, submap(im.adds, "networks"), submap(im.adds, "hosts"), vms)
 	guests := submap(im.adds, "guests")
 
 	taken := map[string]bool{}
@@ -94,9 +95,9 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 		}
 	}
 
-	for _, vm := range vms {
-		g := &Guest{Name: nameOf(vm, taken), VM: vm, entry: block()}
-		if m, err := mark.Parse(vm.GetMark()); err == nil && m.Fleet != from.GetFleet() {
+	for _, g := range im.Guests {
+		g.Name = cmp.Or(g.Name, nameOf(g.VM, taken))
+		if m, err := mark.Parse(g.VM.GetMark()); err == nil && m.Fleet != from.GetFleet() {
 			g.note("the VM has the ownership marker of fleet %s", m.Fleet)
 		}
 		g.write(names)
@@ -104,8 +105,8 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 			g.blockDefaults(file.Spec.Defaults)
 		}
 		put(guests, g.Name, g.entry)
-		im.Guests = append(im.Guests, g)
 	}
+	im.writeDNS(names)
 
 	members := slices.ContainsFunc(vms, func(vm VM) bool { return vm.Role != homelabv1.Role_ROLE_UNSPECIFIED })
 	if version := from.GetCluster().GetVersion(); members && version != "" && names.spec.K3s == nil {
@@ -126,4 +127,18 @@ func (im *Import) begin(fleet string) {
 	submap(im.adds, "networks") // fixes the order of the sections
 	submap(im.adds, "hosts")
 	put(submap(im.adds, "defaults"), "image", text(spec.DefaultImage))
+}
+
+func (f *File) parse() error {
+	f.root = block()
+	if len(f.Text) == 0 {
+		return nil
+	}
+
+	root, _, err := yamlsyntax.Document(f.Text)
+	if err == nil && root != nil && root.Kind == yaml.MappingNode {
+		f.root = root
+		spellOutNulls(root)
+	}
+	return err
 }

@@ -63,7 +63,7 @@ func (im *Import) describeCluster(status *controllerv1.ClusterStatus) {
 	for _, g := range im.Guests {
 		switch in := g.installation(); {
 		case g.VM.K3s != nil && !fact.IsYes(g.VM.K3s.GetLooked()):
-			g.note("could not check the VM for k3s: %s", g.VM.K3s.GetLooked().GetReason())
+			g.note(uncheckedNote+"%s", g.VM.K3s.GetLooked().GetReason())
 			unread = append(unread, g.Name)
 		case in == nil:
 		case in.GetCaHash() == "":
@@ -136,6 +136,12 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 		name := g.installation().GetNodeName()
 		g.writeNode(shared, byName[name])
 		g.noteLimits(shared)
+		if version := g.version(byName); shared.Version != "" && version != shared.Version {
+			im.report(g, "runs k3s "+version+", but k3s.version is "+shared.Version)
+		}
+		if ignored := g.installation().GetIgnored(); len(ignored) > 0 {
+			im.report(g, "has settings that k3s ignores, and that a takeover drops: "+strings.Join(ignored, ", "))
+		}
 		delete(byName, name)
 	}
 
@@ -148,6 +154,12 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 		others := strings.Join(slices.Sorted(maps.Keys(byName)), ", ")
 		im.Findings = append(im.Findings, "These nodes are not imported and remain unmanaged: "+others+". Servers among them still count towards the etcd quorum.")
 	}
+}
+
+// report says something about a guest both in the file and on the screen.
+func (im *Import) report(g *Guest, predicate string) {
+	g.note("the node %s", predicate)
+	im.Findings = append(im.Findings, g.Name+" "+predicate+".")
 }
 
 var datastoreNames = map[homelabv1.Datastore]string{

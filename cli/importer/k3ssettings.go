@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -20,24 +19,18 @@ func (g *Guest) settings() k3s.Values { return k3s.ParseValues(g.installation().
 // share, it takes the first server's value.
 func sharedSettings(nodes []*Guest, listed map[string]*homelabv1.Node) *spec.K3s {
 	first := nodes[0].installation()
-	k := &spec.K3s{Config: map[string]any{}}
+	k := &spec.K3s{Version: clusterVersion(nodes, listed), Config: map[string]any{}}
 	k.Env = maps.Clone(first.GetEnv())
 	k.Registries = first.GetRegistriesYaml()
 	k.Servers.Config = commonConfig(nodes, k3s.Server)
 	k.Agents.Config = commonConfig(nodes, k3s.Agent)
 
-	var newest k3s.Version
 	var names []string
 	for _, g := range nodes {
 		in := g.installation()
 		maps.DeleteFunc(k.Env, func(name, value string) bool { return in.GetEnv()[name] != value })
 		if in.GetRegistriesYaml() != k.Registries {
 			k.Registries = ""
-		}
-		running := cmp.Or(listed[in.GetNodeName()].GetVersion(), g.VM.K3s.GetVersion())
-		if v, err := k3s.ParseVersion(running); err == nil && v.Compare(newest) > 0 {
-			newest = v
-			k.Version = running
 		}
 
 		for key, value := range g.settings().SpecConfig(g.role()) {
@@ -58,6 +51,20 @@ func sharedSettings(nodes []*Guest, listed map[string]*homelabv1.Node) *spec.K3s
 		k.Config["tls-san"] = slices.Compact(slices.Sorted(slices.Values(names)))
 	}
 	return k
+}
+
+// clusterVersion returns the version of the newest server, or of the first worker if no server is imported.
+func clusterVersion(nodes []*Guest, listed map[string]*homelabv1.Node) (newest string) {
+	for _, g := range nodes {
+		if g.role() == k3s.Server && (newest == "" || k3s.IsNewer(g.version(listed), newest)) {
+			newest = g.version(listed)
+		}
+	}
+	return cmp.Or(newest, nodes[0].version(listed))
+}
+
+func (g *Guest) version(listed map[string]*homelabv1.Node) string {
+	return cmp.Or(listed[g.installation().GetNodeName()].GetVersion(), g.VM.K3s.GetVersion())
 }
 
 // commonConfig returns the settings that all nodes of a role have, except those that belong to the cluster or to one Node.
@@ -126,12 +133,7 @@ func (g *Guest) writeNode(shared *spec.K3s, node *homelabv1.Node) {
 	}
 
 	labels, taints := g.settings().OnNode(node)
-	byKey := map[string]string{}
-	for _, label := range labels {
-		key, value, _ := strings.Cut(label, "=")
-		byKey[key] = value
-	}
-	putMapping(member, "labels", byKey)
+	putMapping(member, "labels", k3s.LabelMap(labels))
 	if len(taints) > 0 {
 		put(member, "taints", texts(taints))
 	}
@@ -154,6 +156,9 @@ func (g *Guest) noteLimits(shared *spec.K3s) {
 		if shared.Env[name] != value {
 			g.noteUnwritten("the variable %s is not the same on all nodes", name)
 		}
+	}
+	for _, key := range g.settings().UnknownFlags(g.role()) {
+		g.noteUnwritten("%s is not a flag that homelab knows for workers", key)
 	}
 	for _, file := range in.GetFiles() {
 		g.noteUnwritten("the file %s exists only in this VM", file)

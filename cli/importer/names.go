@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/storagerule"
 	"github.com/homeiac/homelab/internal/spec"
@@ -25,6 +26,7 @@ type names struct {
 	open            *spec.Open // empty for a complete Spec
 	networks, hosts *yaml.Node
 	links           map[link]string
+	vms             []VM
 }
 
 // link identifies a network on a host.
@@ -33,11 +35,11 @@ type link struct {
 	vlan, mtu int
 }
 
-func newNames(sp *spec.Spec, networks, hosts *yaml.Node) *names {
+func newNames(sp *spec.Spec, networks, hosts *yaml.Node, vms []VM) *names {
 	if sp == nil {
 		sp = new(spec.Spec)
 	}
-	n := &names{spec: sp, open: cmp.Or(sp.Open, new(spec.Open)), networks: networks, hosts: hosts, links: map[link]string{}}
+	n := &names{spec: sp, open: cmp.Or(sp.Open, new(spec.Open)), networks: networks, hosts: hosts, links: map[link]string{}, vms: vms}
 	if len(sp.Networks) == 0 && len(sp.Guests) > 0 { // its guests are in the default network, which stays
 		with := *sp
 		with.Networks = map[string]*spec.Network{spec.DefaultNetwork: {Name: spec.DefaultNetwork}}
@@ -192,7 +194,7 @@ func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
 		kinds = h.Storages
 		planChooses = kinds["disks"] == "" || kinds["images"] == "" || kinds["snippets"] == ""
 	} else if !n.open.AllHosts {
-		kinds = storagerule.Choose(host.GetObservation())
+		kinds = n.chooseStorages(host)
 	}
 
 	if kinds["disks"] == storage {
@@ -214,6 +216,30 @@ func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
 	return kind
 }
 
+// chooseStorages returns the storages of a host that is new in the Spec. New disks go where all its VMs have their system disks.
+func (n *names) chooseStorages(host *homelabv1.HostStatus) map[string]string {
+	var used []string
+	for _, vm := range n.vms {
+		if storage := diskslot.SystemDiskOf(vm.GetHardware()).GetStorage(); storage != "" && vm.Host.GetName() == host.GetName() {
+			used = append(used, storage)
+		}
+	}
+
+	chosen := storagerule.Choose(host.GetObservation())
+	if len(slices.Compact(used)) == 1 && !n.open.AllHosts {
+		chosen["disks"] = used[0]
+	}
+	return chosen
+}
+
+// diskStorage returns the storage of new system disks on a host.
+func (n *names) diskStorage(host *homelabv1.HostStatus) string {
+	if h := n.spec.Hosts[host.GetName()]; h != nil {
+		return cmp.Or(h.Storages["disks"], storagerule.Choose(host.GetObservation())["disks"])
+	}
+	return n.chooseStorages(host)["disks"]
+}
+
 // host returns the additions to a host's entry in the Spec. For a new host, that is the whole entry.
 func (n *names) host(host *homelabv1.HostStatus) *yaml.Node {
 	entry := submap(n.hosts, host.GetName())
@@ -224,7 +250,7 @@ func (n *names) host(host *homelabv1.HostStatus) *yaml.Node {
 		put(entry, "address", text(address))
 	}
 	kinds := flow(submap(entry, "storage"))
-	chosen := storagerule.Choose(host.GetObservation())
+	chosen := n.chooseStorages(host)
 	for _, kind := range slices.Sorted(maps.Keys(chosen)) {
 		put(kinds, kind, text(chosen[kind]))
 	}

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // vmWithK3s returns a VM, and what an agent finds in it.
@@ -91,5 +93,67 @@ func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {
 	}
 	if len(vms)+len(left) > 0 {
 		t.Errorf("want nothing to import, got %d VMs and %q", len(vms), left)
+	}
+}
+
+// importInto adds VMs to a file, and returns the new file.
+func importInto(t *testing.T, file File, vms ...VM) File {
+	t.Helper()
+	im, err := Make(file, OfFleet(status()), vms)
+	if err != nil {
+		t.Fatalf("Make: %v", err)
+	}
+	text, _ := im.Merged()
+	sp, faults := spec.Parse("homelab.yaml", []byte(text))
+	if len(faults) > 0 {
+		t.Fatalf("want a valid Spec, got %s\n%s", faults, text)
+	}
+	return File{Name: "homelab.yaml", Text: []byte(text), Spec: sp}
+}
+
+func TestImportWritesWhatARecreationNeeds(t *testing.T) {
+	server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "{}")
+	server.K3s.System = &homelabv1.GuestSystem{Os: "fedora-41", Dns: []string{"192.0.2.53"}}
+	worker := vmWithK3s(102, homelabv1.Role_ROLE_AGENT, "a", "{}")
+	worker.K3s.Version = "v1.36.0+k3s1"
+	worker.K3s.Installation.NodeName = "w1.home.test"
+	worker.K3s.System = &homelabv1.GuestSystem{
+		Os: "debian-12", Packages: []string{"open-iscsi"}, Dns: []string{"192.0.2.53"},
+		Mounts: []*homelabv1.DiskMount{{Slot: "scsi1", Path: "/srv/a", Supported: true, InFstab: true}, {Slot: "scsi2", Path: "/srv/b", InFstab: true}},
+	}
+	for _, vm := range []VM{server, worker} {
+		vm.Hardware.SystemDisk = &homelabv1.Disk{Slot: "scsi0", Storage: "fast", SizeBytes: 8 * spec.GiB}
+	}
+	worker.Hardware.DataDisks = []*homelabv1.Disk{{Slot: "scsi1", Storage: "fast", SizeBytes: spec.GiB}, {Slot: "scsi2", Storage: "fast", SizeBytes: spec.GiB}}
+
+	file := importInto(t, File{}, server, worker)
+	g := file.Spec.Guests[file.GuestOf(worker)]
+	got := []any{g.Image, g.NodeName(), g.Packages.Names, g.DataDisks[0].Mount, g.DataDisks[1].Mount, file.Spec.Networks["lan"].DNS, file.Spec.Hosts[g.Host].Storages["disks"], file.Spec.K3s.Version}
+	expect.DeepEqual(t, "the Spec", fmt.Sprint(got), "[debian-12 w1.home.test [open-iscsi] /srv/a  [192.0.2.53] fast v1.35.0+k3s1]")
+	expect.Contains(t, string(file.Text), "fedora-41", "scsi2 is mounted at /srv/b", "runs k3s v1.36.0+k3s1")
+
+	server.K3s.System.Dns = []string{"192.0.2.1"}
+	server.Hardware.SystemDisk.Storage = "slow"
+	text := string(importInto(t, File{}, server, worker).Text)
+	expect.Absent(t, text, "dns:", "disks: fast", "disks: slow")
+	expect.Contains(t, text, "DNS servers 192.0.2.1", "the system disk is on slow")
+}
+
+func TestImportReplacesTheEntryOfAVMThatWasOff(t *testing.T) {
+	off := vmWithK3s(101, homelabv1.Role_ROLE_AGENT, "", "")
+	off.Power = homelabv1.Power_POWER_STOPPED
+	off.K3s = &homelabv1.K3SLook{Looked: fact.Unknown("the VM is not running")}
+	file := importInto(t, File{}, off, vmWithK3s(102, homelabv1.Role_ROLE_SERVER, "a", "{}"))
+	expect.DeepEqual(t, "the guests that are not imported again", len(file.Imported().Guests), 1)
+
+	file.Text = bytes.Replace(file.Text, []byte("vmid: 101\n"), []byte("vmid: 101\n\n    verify: [own-check]\n"), 1)
+	file.clusters = []string{"a"}
+	running := vmWithK3s(101, homelabv1.Role_ROLE_AGENT, "a", "{}")
+	running.Power = homelabv1.Power_POWER_RUNNING
+	again := importInto(t, file, running)
+
+	g := again.Spec.Guests[file.GuestOf(off)]
+	if len(again.Imported().Guests) != 2 || !g.IsMember() || len(g.Verify) != 1 {
+		t.Errorf("want both guests, and the first as a worker with its own verify command; got:\n%s", again.Text)
 	}
 }

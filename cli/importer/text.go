@@ -1,13 +1,13 @@
 package importer
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 )
 
 // Text returns the additions to the file: the guests, and what they need. It omits the key guests if the file has
@@ -80,15 +80,8 @@ func (im *Import) section(key string, indent int) (string, error) {
 	}
 	one := block()
 	put(one, key, value)
-	return encode(one, indent)
-}
-
-func encode(n *yaml.Node, indent int) (string, error) {
-	var b bytes.Buffer
-	e := yaml.NewEncoder(&b)
-	e.SetIndent(indent)
-	err := e.Encode(n)
-	return b.String(), errors.Join(err, e.Close())
+	text, err := yamlnode.Encode(one, indent)
+	return string(text), err
 }
 
 // indent returns the indentation of the file's guests.

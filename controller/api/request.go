@@ -158,7 +158,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 		err = s.checkSnapshotName(ctx, req.Spec, op.Snapshot.GetName())
 	}
 
-	if err == nil && op != nil && len(op.Despite) > 0 {
+	if err == nil && op != nil && len(op.Despite) > 0 && !op.Recreates() {
 		err = s.checkDespite(ctx, op.Despite)
 	}
 	if err == nil && op.Is(assess.OpDrain) && req.Spec.Hosts[op.Host] != nil {

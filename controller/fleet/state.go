@@ -146,7 +146,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 		t := targetOf(sp.Hosts[name], w.Others)
 		t.ofOthers = w.Specs.OfAnother
 		t.inside = true
-		t.looks = f.lookRequests(sp, w.Stored, there[name])
+		t.looks = f.lookRequests(sp, w.Stored, w.Request.Op, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
@@ -162,7 +162,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	var more []Target
 	for _, t := range targets {
 		if again[t.Name] {
-			t.looks = f.lookRequests(sp, w.Stored, there[t.Name])
+			t.looks = f.lookRequests(sp, w.Stored, w.Request.Op, there[t.Name])
 			more = append(more, t)
 		}
 	}
@@ -214,7 +214,7 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 }
 
 // lookRequests returns a request to look into each guest that has a VM and is in the Spec.
-func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) []*agentv1.LookRequest {
+func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, op *assess.Operation, guests []records.Guest) []*agentv1.LookRequest {
 	var looks []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
@@ -228,6 +228,7 @@ func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) 
 		}
 
 		look := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
+		look.FindKubeVips = look.GetCluster() && op.Recreates()
 		look.VolumeFolders = mem.histories[name].FoldersToCheck()
 		for _, d := range sp.Guests[name].DataDisks {
 			if d.Mount != "" {
@@ -238,7 +239,7 @@ func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) 
 		hasVIP := sp.K3s != nil && sp.K3s.VIP.IsValid()
 		if look.GetCluster() && rec.Lifecycle().Membership == records.Member && hasVIP && !mem.Cluster.GetStale() {
 			look.Vip = sp.K3s.VIP.String()
-			look.FindKubeVips = records.IsVIPPending(sp, mem.Guests)
+			look.FindKubeVips = op.Recreates() || records.IsVIPPending(sp, mem.Guests)
 			look.CaHash = mem.Cluster.GetCaHash()
 		}
 		looks = append(looks, look)

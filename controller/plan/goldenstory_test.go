@@ -168,6 +168,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 			Failures       int
 			Tried          []string // ACTION or ACTION 13:58
 			Resting        bool
+			SQLite         bool
 			Recreating     bool
 			Cordoned       bool
 			OldNode        *records.NodeSettings `yaml:"oldNode"`
@@ -226,7 +227,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 		s.want.Guests[name] = records.Guest{
 			Name: name, Host: g.Host, VMID: g.VMID, UUID: uuidOf(g.VMID), Generation: max(g.Generation, 1), MachineID: g.Machine,
 			Joined: g.Joined, Made: g.Made, Unverified: g.Unverified, Mounts: g.Mounts, MemoryBytes: g.Memory,
-			ReadyAt: s.at(t, g.Ready), Began: s.at(t, g.Began), Failures: g.Failures, Resting: g.Resting, Recreating: g.Recreating, Cordoned: g.Cordoned, OldNode: g.OldNode,
+			ReadyAt: s.at(t, g.Ready), Began: s.at(t, g.Began), Failures: g.Failures, Resting: g.Resting, SQLite: g.SQLite, Recreating: g.Recreating, Cordoned: g.Cordoned, OldNode: g.OldNode,
 			BackAt: s.at(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), GivenUp: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd,
 			Deleted: g.Deleted, LastSettings: g.Last, Restarting: g.Restarting,
 			VerifyFailure: g.Failed, ClusterUnverified: g.K3sVerify.Unverified, ClusterVerifyFailure: g.K3sVerify.Failed,

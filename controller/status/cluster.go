@@ -35,6 +35,9 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	if cluster.Lost != "" {
 		s.Lost = st.Advise(cluster.WhyLost().Worded()).Words
 	}
+	if cluster.FailedConversion.Blocks() {
+		s.FailedConversion = cluster.FailedConversion.Note("", "")
+	}
 	s.EtcdSpace = cluster.Space
 	s.EtcdAlarms = cluster.Alarms
 	if sp.K3s.VIP.IsValid() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,33 +17,6 @@ import (
 
 // Values holds settings of k3s by the name of their flag. Only a flag that can be repeated has several values.
 type Values map[string][]string
-
-var shortFlags = map[string]string{
-	"c": "config", "d": "data-dir", "i": "node-ip", "l": "log", "o": "write-kubeconfig", "s": "server", "t": "token",
-}
-
-// variableFlags maps the variables that k3s reads to their flags.
-var variableFlags = map[string]string{
-	"K3S_URL": "server", "K3S_TOKEN": "token", "K3S_TOKEN_FILE": "token-file", "K3S_CLUSTER_INIT": "cluster-init",
-	"K3S_AGENT_TOKEN": "agent-token", "K3S_AGENT_TOKEN_FILE": "agent-token-file", "K3S_NODE_NAME": "node-name",
-	"K3S_CONFIG_FILE": "config", "K3S_DATA_DIR": "data-dir", "K3S_DATASTORE_ENDPOINT": "datastore-endpoint",
-	"K3S_KUBECONFIG_MODE": "write-kubeconfig-mode", "K3S_KUBECONFIG_OUTPUT": "write-kubeconfig",
-	"K3S_RESOLV_CONF": "resolv-conf", "K3S_SELINUX": "selinux", "K3S_VPN_AUTH": "vpn-auth",
-}
-
-// k3s splits the values of these repeatable flags at commas. The order of addressFlags matters, and people write them on one line.
-var (
-	setFlags     = []string{"disable", "tls-san", NodeLabel, "node-taint"}
-	addressFlags = []string{"node-ip", "node-external-ip", "node-internal-dns", "node-external-dns", "cluster-cidr", "service-cidr", "cluster-dns"}
-)
-
-func splitsAtCommas(key string) bool {
-	return slices.Contains(setFlags, key) || slices.Contains(addressFlags, key)
-}
-
-func repeatable(key string) bool {
-	return splitsAtCommas(key) || strings.HasSuffix(key, "-arg") || key == "airgap-extra-registry"
-}
 
 // add appends to a repeatable flag, and replaces the value of any other.
 func (v Values) add(key string, values ...string) {
@@ -65,28 +39,32 @@ func (v Values) add(key string, values ...string) {
 // Get returns the values of a flag, separated by commas.
 func (v Values) Get(key string) string { return strings.Join(v[key], ",") }
 
-// parseFlags reads the arguments that follow "k3s server" or "k3s agent". Its error quotes no argument, because that may be a secret.
-func parseFlags(args []string) (Values, error) {
-	v := Values{}
+// parseFlags reads the arguments that follow "k3s server" or "k3s agent". k3s stops at the first word that is no flag, such as the
+// true in "--etcd-expose-metrics true" (k3s issue 6207). ignored has the flags after that word.
+func parseFlags(args []string) (flags, ignored Values) {
+	flags = Values{}
+	ignored = Values{}
+	into := flags
 	for i := 0; i < len(args); i++ {
-		if !strings.HasPrefix(args[i], "-") {
-			return v, fmt.Errorf("argument %d of k3s is not a flag", i+2)
+		key, value, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
+		if !strings.HasPrefix(args[i], "-") || key == "" {
+			into = ignored
+			continue
 		}
 
-		key, value, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
-		key = cmp.Or(shortFlags[key], key)
-		needsValue := repeatable(key) || secretKey(key)
+		key = cmp.Or(flagAliases["-"+key], key)
+		needsValue := flagTable[key].kind != "" || secretKey(key)
 		switch {
 		case hasValue:
-		case i+1 < len(args) && (needsValue || !strings.HasPrefix(args[i+1], "-")):
+		case !IsBoolean(key) && i+1 < len(args) && (needsValue || !strings.HasPrefix(args[i+1], "-")):
 			i++
 			value = args[i]
 		default:
 			value = "true"
 		}
-		v.add(key, value)
+		into.add(key, value)
 	}
-	return v, nil
+	return flags, ignored
 }
 
 // oldBooleans are the further booleans of YAML 1.1, which k3s reads.
@@ -127,8 +105,9 @@ func ParseValues(text string) Values {
 func (v Values) Config() map[string]any {
 	config := map[string]any{}
 	for key, values := range v {
+		kind := flagTable[key].kind
 		switch text := v.Get(key); {
-		case repeatable(key) && !slices.Contains(addressFlags, key):
+		case kind == listFlag, kind == setFlag, kind == "" && len(values) > 1:
 			config[key] = values
 		case text == "true" || text == "false":
 			config[key] = text == "true"
@@ -160,17 +139,18 @@ func (v Values) withoutSecrets() (public Values, secrets []string) {
 	return public, secrets
 }
 
+// splitBoolean matches a --flag=true that the annotation has split into two words.
+var splitBoolean = regexp.MustCompile(`("--[\w-]+)", *"(?i:(true|false|[01tf]))"`)
+
 // settingsOfNode returns the settings in the annotation k3s.io/node-args without their secrets, or "" if it cannot be read.
 func settingsOfNode(annotation string) string {
 	var args []string
+	annotation = splitBoolean.ReplaceAllString(annotation, `$1=$2"`)
 	if json.Unmarshal([]byte(annotation), &args) != nil || len(args) == 0 {
 		return ""
 	}
 
-	v, err := parseFlags(args[1:])
-	if err != nil {
-		return ""
-	}
+	v, _ := parseFlags(args[1:])
 	public, _ := v.withoutSecrets()
 	return public.YAML()
 }

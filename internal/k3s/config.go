@@ -144,7 +144,7 @@ func OfRole(r Role, user map[string]any) map[string]any {
 		return user
 	}
 	known := maps.Clone(user)
-	maps.DeleteFunc(known, func(key string, _ any) bool { return !agentKeys[key] })
+	maps.DeleteFunc(known, func(key string, _ any) bool { return !isForAgents(key) })
 	return known
 }
 
@@ -276,26 +276,6 @@ func IsPerNode(key string) bool {
 	return false
 }
 
-// agentKeys are the flags of `k3s agent` (docs.k3s.io/cli/agent). Other keys are omitted in an
-// agent's config.yaml.
-var agentKeys = func() map[string]bool {
-	keys := map[string]bool{}
-	for _, key := range []string{
-		"debug", "v", "vmodule", "log", "alsologtostderr", "bind-address",
-		"node-taint", "image-credential-provider-bin-dir", "image-credential-provider-config",
-		"selinux", "lb-server-port", "protect-kernel-defaults", "container-runtime-endpoint",
-		"default-runtime", "disable-default-registry-endpoint", "nonroot-devices", "image-service-endpoint",
-		"docker", "pause-image", "snapshotter", "private-registry", "node-external-ip",
-		"node-internal-dns", "node-external-dns", "resolv-conf", "flannel-iface", "flannel-conf",
-		"flannel-cni-conf", "vpn-auth-file", "kubelet-arg", "kube-proxy-arg", "enable-pprof",
-		"rootless", "prefer-bundled-bin", "disable-apiserver-lb", "airgap-extra-registry",
-	} {
-		keys[key] = true
-		keys[key+"+"] = true
-	}
-	return keys
-}()
-
 // kubeletLabels are the labels in kubernetes.io that a kubelet can set for itself.
 var kubeletLabels = map[string]bool{
 	"kubernetes.io/hostname": true, "kubernetes.io/os": true, "kubernetes.io/arch": true,
@@ -322,4 +302,16 @@ func KubeletRefusesLabel(key string) bool {
 		return false
 	}
 	return within("kubernetes.io") || within("k8s.io")
+}
+
+// ConfigMode returns the permissions of a config.yaml. The kubectl of k3s warns if it cannot read that file, so the file is public if
+// other users may run kubectl and it holds no secret.
+func ConfigMode(config []byte) uint32 {
+	v := ParseValues(string(config))
+	_, secrets := v.withoutSecrets()
+	hasSecret := len(secrets) > 0 || v.Get("token")+v.Get("agent-token") != ""
+	if hasSecret || v.Get("write-kubeconfig-mode")+v.Get("write-kubeconfig-group") == "" {
+		return 0o600
+	}
+	return 0o644
 }

@@ -46,6 +46,12 @@ func CopySQLite(unit string) string {
 // PrepareConversion is CopySQLite, and makes the next start convert the database. k3s would prefer the etcd data of an
 // earlier attempt, so only the copy keeps that.
 func PrepareConversion(unit string) string {
-	const dropIns = ConfigPath + ".d"
-	return CopySQLite(unit) + "; rm -rf db/etcd; mkdir -p " + dropIns + "; echo cluster-init: true >" + dropIns + "/zz-etcd.yaml"
+	return CopySQLite(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
 }
+
+// UndoConversion is CopySQLite, and makes the next start use the database again.
+func UndoConversion(unit string) string {
+	return CopySQLite(unit) + "; rm -rf db/etcd " + conversionDropIn
+}
+
+const conversionDropIn = ConfigPath + ".d/zz-etcd.yaml"

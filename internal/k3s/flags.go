@@ -1,28 +1,67 @@
 package k3s
 
 import (
+	_ "embed"
 	"maps"
 	"slices"
 	"strings"
 )
 
-// otherFlags are the flags of k3s server (pkg/cli/cmds in its source) that no other table of this package has.
-const otherFlags = `advertise-port apiserver-bind-address apiserver-port datastore-cafile datastore-certfile datastore-keyfile
-	advertise-address default-local-storage-path disable-agent disable-controller-manager disable-scheduler etcd-arg
-	etcd-disable-snapshots etcd-expose-metrics etcd-s3 etcd-s3-bucket etcd-s3-bucket-lookup-type etcd-s3-config-secret
-	etcd-s3-endpoint etcd-s3-endpoint-ca etcd-s3-folder etcd-s3-insecure etcd-s3-proxy etcd-s3-region etcd-s3-retention
-	etcd-s3-skip-ssl-verify etcd-s3-timeout etcd-snapshot-compress etcd-snapshot-dir etcd-snapshot-name
-	etcd-snapshot-reconcile-interval etcd-snapshot-retention etcd-snapshot-schedule-cron helm-controller-arg helm-job-image
-	kine-tls kube-apiserver-arg kube-cloud-controller-arg kube-cloud-controller-manager-arg kube-controller-arg
-	kube-controller-manager-arg kube-scheduler-arg service-node-port-range servicelb-namespace supervisor-metrics
-	system-default-registry tls-san-security write-kubeconfig write-kubeconfig-group write-kubeconfig-mode`
+//go:embed flags.txt
+var flagsText string
 
-// Flags returns the keys of config.yaml that we know, sorted. A newer k3s may have more.
-func Flags() []string {
-	all := strings.Fields(otherFlags)
-	all = slices.AppendSeq(all, maps.Keys(owned))
-	all = slices.AppendSeq(all, maps.Keys(shared))
-	all = slices.AppendSeq(all, maps.Keys(agentKeys))
-	slices.Sort(all)
-	return slices.DeleteFunc(all, func(key string) bool { return strings.HasSuffix(key, "+") })
+// flagType says how a flag takes its values. It is empty for a flag that we do not know.
+type flagType string
+
+const (
+	boolFlag    flagType = "bool"      // takes a value only after an equals sign
+	valueFlag   flagType = "value"     // the last value counts
+	listFlag    flagType = "list"      // can be repeated
+	setFlag     flagType = "set"       // also splits at commas
+	addressFlag flagType = "addresses" // a set whose order matters, and which people write on one line
+)
+
+// flagInfo is a row of flags.txt.
+type flagInfo struct {
+	serverOnly bool
+	kind       flagType
+}
+
+// flagTable has the flags by name. flagAliases maps their variables and their short names to those names.
+var flagTable, flagAliases = parseFlagTable()
+
+func parseFlagTable() (map[string]flagInfo, map[string]string) {
+	table := map[string]flagInfo{}
+	aliases := map[string]string{}
+	for line := range strings.Lines(flagsText) {
+		if row := strings.Fields(line); row[0] != "#" {
+			table[row[0]] = flagInfo{serverOnly: Role(row[1]) == Server, kind: flagType(row[2])}
+			aliases[row[3]] = row[0]
+			aliases["-"+row[4]] = row[0]
+		}
+	}
+	delete(aliases, "-")
+	return table, aliases
+}
+
+// Flags returns the keys of config.yaml that we know, sorted.
+func Flags() []string { return slices.Sorted(maps.Keys(flagTable)) }
+
+// IsBoolean reports whether a flag takes true or false.
+func IsBoolean(key string) bool { return flagTable[key].kind == boolFlag }
+
+func splitsAtCommas(key string) bool {
+	return flagTable[key].kind == setFlag || flagTable[key].kind == addressFlag
+}
+
+// repeatable is true for an unknown flag, so that none of its values is lost.
+func repeatable(key string) bool {
+	return flagTable[key].kind != boolFlag && flagTable[key].kind != valueFlag
+}
+
+// isForAgents reports whether a Spec can give a setting to an agent, which exits on a key that it does not know.
+func isForAgents(key string) bool {
+	flag, known := flagTable[strings.TrimSuffix(key, "+")]
+	_, owned := OwnedKey(key)
+	return known && !flag.serverOnly && !owned
 }

@@ -39,6 +39,7 @@ type Installation struct {
 	flags     Values // those on the command line
 	settings  Values
 	env       map[string]string // without the variables that are settings
+	ignored   []string          // the flags and variables that have no effect
 	obstacles []string
 }
 
@@ -107,14 +108,18 @@ func (in *Installation) readCommand() Values {
 	// A variable that only carries arguments has no effect of its own.
 	command := strings.Join(in.unit.values(in.Unit, "ExecStart"), " ")
 	for _, name := range strings.FieldsFunc(command, func(r rune) bool { return strings.ContainsRune(" =${}\"'", r) }) {
-		if variableFlags[name] == "" {
+		if flagAliases[name] == "" {
 			delete(in.env, name)
 		}
 	}
 
-	flags, err := parseFlags(argv[2:])
-	if err != nil {
-		in.refuse("in the unit %s, %v", in.Unit, err)
+	flags, ignored := parseFlags(argv[2:])
+	for key, values := range ignored {
+		if key == "config" { // k3s searches all arguments for this flag
+			flags.add(key, values...)
+		} else {
+			in.ignored = append(in.ignored, "--"+key)
+		}
 	}
 	return flags
 }
@@ -141,12 +146,7 @@ func (in *Installation) readSettings(flags Values) {
 	for key, values := range flags {
 		in.settings.add(key, values...)
 	}
-	for name, key := range variableFlags {
-		if value := in.env[name]; value != "" && in.settings[key] == nil {
-			in.settings.add(key, value)
-		}
-		delete(in.env, name)
-	}
+	in.readVariables()
 
 	name := strings.ToLower(cmp.Or(in.settings.Get("node-name"), strings.TrimSpace(in.files["/proc/sys/kernel/hostname"])))
 	if in.settings.Get("with-node-id") == "true" {
@@ -160,6 +160,22 @@ func (in *Installation) readSettings(flags Values) {
 		if value := in.settings.Get(key); value != "" && !Redundant(key, value) {
 			in.refuse("%s is %s, which homelab does not support", key, value)
 		}
+	}
+}
+
+// readVariables turns the variables of flags into settings. The install script saves every K3S_ variable, and an agent ignores those
+// of servers.
+func (in *Installation) readVariables() {
+	for name, value := range in.env {
+		switch key := flagAliases[name]; {
+		case key == "":
+			continue
+		case in.Role == Agent && flagTable[key].serverOnly:
+			in.ignored = append(in.ignored, name)
+		case value != "" && in.settings[key] == nil:
+			in.settings.add(key, value)
+		}
+		delete(in.env, name)
 	}
 }
 
@@ -185,7 +201,7 @@ func (in *Installation) Description() *homelabv1.K3SInstallation {
 	settings, secrets := in.settings.withoutSecrets()
 	d := &homelabv1.K3SInstallation{
 		Layout: in.Layout, Unit: in.Unit, Role: homelabv1.Role_ROLE_SERVER, NodeName: settings.Get("node-name"),
-		SettingsYaml: settings.YAML(), Env: map[string]string{}, Obstacles: in.obstacles,
+		SettingsYaml: settings.YAML(), Env: map[string]string{}, Obstacles: in.obstacles, Ignored: slices.Sorted(slices.Values(in.ignored)),
 	}
 	ca := in.files[CACerts]
 	if in.Role == Agent {

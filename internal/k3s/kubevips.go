@@ -57,6 +57,20 @@ func ForeignKubeVIPs(sets []DaemonSet) map[string]string {
 	return found
 }
 
+// KubeVIPInterfaces returns the interfaces that kube-vips name.
+func KubeVIPInterfaces(sets []DaemonSet) (names []string) {
+	for _, d := range sets {
+		for _, c := range d.Spec.Template.Spec.Containers {
+			for _, e := range c.Env {
+				if e.Name == "vip_interface" && e.Value != "" {
+					names = append(names, e.Value)
+				}
+			}
+		}
+	}
+	return names
+}
+
 // KubeVIPs is ForeignKubeVIPs for k3s.manifests.
 func (x Extras) KubeVIPs() map[string]string {
 	var sets []DaemonSet

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // installed returns the installation in a guest with that output of systemctl cat, and those files.
@@ -129,6 +131,28 @@ func TestALayoutIsManagedOnlyWhileItIsAsTheTakeoverLeftIt(t *testing.T) {
 	} {
 		if got := installed(t, "server k3s", serverUnit+c.command, c.files).Foreign(); got != c.foreign {
 			t.Errorf("%s: foreign is %t, want %t", c.name, got, c.foreign)
+		}
+	}
+}
+
+func TestTakeoverDropsOnlyWhatK3sIgnores(t *testing.T) {
+	const unit = "agent --new-flag a --new-flag b --debug false --kubelet-arg x=1\nLimitNOFILE=99\nEnvironment=K3S_KUBECONFIG_MODE=644"
+	in := installed(t, "agent k3s", serverUnit+unit, nil)
+	expect.DeepEqual(t, "settings", in.settings, Values{"new-flag": {"a", "b"}, "debug": {"true"}, "node-name": {"box"}})
+	expect.DeepEqual(t, "ignored", in.Description().GetIgnored(), []string{"--kubelet-arg", "K3S_KUBECONFIG_MODE"})
+	expect.DeepEqual(t, "unknown", in.settings.UnknownFlags(Agent), []string{"new-flag"})
+	expect.Contains(t, in.unit.additions(), "LimitNOFILE=99")
+}
+
+func TestConfigModeHidesSecrets(t *testing.T) {
+	for config, want := range map[string]uint32{
+		"debug: true": 0o600,
+		"{write-kubeconfig-mode: '644', token-file: /a}":        0o644,
+		"{write-kubeconfig-mode: '644', agent-token: a}":        0o600,
+		"{write-kubeconfig-mode: '644', etcd-s3-secret-key: a}": 0o600,
+	} {
+		if got := ConfigMode([]byte(config)); got != want {
+			t.Errorf("ConfigMode(%s) = %o, want %o", config, got, want)
 		}
 	}
 }

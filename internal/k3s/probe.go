@@ -36,7 +36,7 @@ fi
 section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr
 read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@hl end boot 0\n' "$boot"
-` + mountsCheck + guestAgentCheck
+` + mountsCheck + systemCheck + guestAgentCheck
 
 	// K3sScript checks k3s itself: its units, files, version, configuration and Needs.
 	K3sScript = prologue + k3sChecks + needChecks + "exit 0\n"
@@ -46,7 +46,7 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	// NodesCheckScript lists the Nodes, if a server is active.
 	NodesCheckScript = prologue + FindUnits + nodesCheck + "exit 0\n"
 	// ImportScript checks k3s and lists the Nodes, in a VM that may have no k3s and need not be a guest.
-	ImportScript = InAdopted + prologue + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
+	ImportScript = InAdopted + prologue + systemCheck + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.
@@ -96,6 +96,8 @@ type Probe struct {
 	ServerUninstall Reading[bool]
 	AgentUninstall  Reading[bool]
 	Datastore       homelabv1.Datastore
+	HasSQLiteFile   bool
+	System          *homelabv1.GuestSystem // nil if unknown
 	GuestAgent      GuestAgentInstall
 	// Needs is filled only by K3sScript and K3sIfAnyScript.
 	Needs Needs
@@ -137,6 +139,7 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.CloudInit = readCloudInit(sections)
 	p.Addresses = readAddresses(sections)
 	p.Mounts = readMounts(sections)
+	p.System = readSystem(sections)
 	p.GuestAgent = readGuestAgent(sections)
 
 	found := readFiles(sections)
@@ -152,6 +155,7 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.AgentUnit = readUnit(sections, "unit-agent")
 	p.ServerData = either(found[EtcdMember], found[SQLite])
 	p.Datastore = readDatastore(found, installation)
+	p.HasSQLiteFile = found[SQLite].Value
 	p.AgentData = found[AgentData]
 	p.ServerUninstall = found[Server.Uninstall()]
 	p.AgentUninstall = found[Agent.Uninstall()]

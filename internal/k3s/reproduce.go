@@ -23,6 +23,11 @@ func (v Values) SpecConfig(r Role) map[string]any {
 	return config
 }
 
+// UnknownFlags returns the settings that a Spec cannot give to a node of the role, because we do not know them.
+func (v Values) UnknownFlags(r Role) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v)), func(key string) bool { return r == Server || flagTable[key].kind != "" })
+}
+
 // OnNode returns the labels and taints of the settings that the Node still has. k3s sets a taint only when the Node
 // registers, so somebody may have removed it since.
 func (v Values) OnNode(n *homelabv1.Node) (labels, taints []string) {
@@ -30,6 +35,16 @@ func (v Values) OnNode(n *homelabv1.Node) (labels, taints []string) {
 		return slices.DeleteFunc(slices.Clone(configured), func(one string) bool { return !slices.Contains(present, one) })
 	}
 	return among(v[NodeLabel], n.GetLabels()), among(v["node-taint"], n.GetTaints())
+}
+
+// LabelMap returns labels (key=value) as a Spec has them.
+func LabelMap(labels []string) map[string]string {
+	byKey := map[string]string{}
+	for _, label := range labels {
+		key, value, _ := strings.Cut(label, "=")
+		byKey[key] = value
+	}
+	return byKey
 }
 
 // FlowYAML returns the value of a setting as people write it on one line of a Spec.

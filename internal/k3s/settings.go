@@ -68,7 +68,7 @@ func SameValue(key, a, b string) bool {
 // ListItems returns the items of a list from Comparable.
 func ListItems(key, value string) []string {
 	items := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune("[], ", r) })
-	if slices.Contains(setFlags, key) {
+	if flagTable[key].kind == setFlag {
 		slices.Sort(items)
 	}
 	return items

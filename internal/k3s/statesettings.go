@@ -17,7 +17,7 @@ var stateKeys = []string{"server", "cluster-init", "token", "token-file", "agent
 // stateEntry matches one of those settings in a configuration file, with its continuation lines.
 var stateEntry = regexp.MustCompile(`(?m)^["']?(` + strings.Join(stateKeys, "|") + `)\+?["']? *:.*\n( +[^#\s].*\n)*`)
 
-func isStateVariable(name string) bool { return slices.Contains(stateKeys, variableFlags[name]) }
+func isStateVariable(name string) bool { return slices.Contains(stateKeys, flagAliases[name]) }
 
 // HasSettingsInUnit reports whether the unit itself has flags, or variables that are state, and a takeover can move them to
 // config.yaml. They would override that file, and a reset would lack the flags.

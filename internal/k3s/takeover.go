@@ -76,6 +76,10 @@ func (in *Installation) StagedFiles(ofSpec []*homelabv1.K3SFile) map[string]Secr
 	settings := maps.Clone(in.settings)
 	settings.add("token-file", TokenPath)
 	delete(settings, "token")
+	token := in.settings.Get("token")
+	if in.settings.Get("token-file") != "" { // k3s prefers the file, which SaveScript copies
+		token = ""
+	}
 
 	envPath := "/etc/default/" + in.Role.Unit()
 	managedEnv := map[string]string{}
@@ -100,7 +104,7 @@ func (in *Installation) StagedFiles(ofSpec []*homelabv1.K3SFile) map[string]Secr
 	dropIn := in.unit.additions() + "[Service]\nEnvironmentFile=-" + carriedEnvPath + "\nEnvironmentFile=-" + envPath + "\n"
 	return map[string]Secret{
 		stagedDir + ConfigPath:               NewSecret(header + settings.YAML()),
-		stagedDir + TokenPath:                NewSecret(in.settings.Get("token")),
+		stagedDir + TokenPath:                NewSecret(token),
 		stagedDir + envPath:                  NewSecret(envText(managedEnv)),
 		stagedDir + carriedEnvPath:           NewSecret(envText(carriedEnv)),
 		stagedDir + carriedUnitPath(in.Role): NewSecret(dropIn),

@@ -132,7 +132,8 @@ func splitWords(line string) []string {
 
 // standardDirective matches what the install script's unit has too, or what a takeover moves into other files.
 var standardDirective = regexp.MustCompile(`^(Description|Documentation|Type|ExecStart|Environment|EnvironmentFile|KillMode|Delegate|User|` +
-	`Limit(NOFILE|NPROC|CORE)|TasksMax|TimeoutStartSec|Restart|RestartSec|WantedBy)=|=network-online.target$|modprobe (br_netfilter|overlay)$|nm-cloud-setup`)
+	`TimeoutStartSec|Restart|RestartSec|WantedBy)=|^LimitNOFILE=1048576$|^(LimitNPROC|LimitCORE|TasksMax)=infinity$|` +
+	`=network-online.target$|modprobe (br_netfilter|overlay)$|nm-cloud-setup`)
 
 // additions returns the other directives, such as a dependency on a mount, as the text of a drop-in.
 func (u unitFile) additions() string {

@@ -108,3 +108,13 @@ func (v Version) HasEtcd37() bool {
 // ReadyForEtcd37 reports whether a server on this release can be upgraded to a release with etcd 3.7.
 // Earlier minor versions never are, because k3s cannot skip v1.36.
 func (v Version) ReadyForEtcd37() bool { return v.Compare(Etcd37Bridge) >= 0 }
+
+// IsNewer reports whether a and b are both releases, and a is the later one.
+func IsNewer(a, b string) bool {
+	if a == b {
+		return false
+	}
+	x, errA := ParseVersion(a)
+	y, errB := ParseVersion(b)
+	return errA == nil && errB == nil && x.Compare(y) > 0
+}

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // guestChecker checks each guest against the rest of the Spec, and against the guests before it.
@@ -303,7 +304,7 @@ func (c *guestChecker) checkStorages(h *Host) {
 	path := "hosts." + h.Name + ".storage"
 	var at yaml.Node
 	at.Line, at.Column = c.spec.Line(path)
-	c.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
+	c.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", human.Either(lacks))
 }
 
 // StorageKind returns the key in the host's storage section for a key, or for a storage's name in

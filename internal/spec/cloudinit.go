@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
 	cloudschema "github.com/homeiac/homelab/internal/guestos/cloudinit/schema"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -90,7 +91,7 @@ func (r *guestReader) fitCloudInit(e guestEntry) {
 	}
 
 	data.login = g.User
-	faults := data.config.CheckHostname(g.NodeName())
+	faults := data.config.CheckHostname(k3s.Hostname(g.NodeName()))
 	if first := r.fitted[data]; first != nil {
 		g.CloudInit = first.CloudInit
 		g.CloudInitDigest = first.CloudInitDigest

@@ -124,6 +124,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 	p.open.Counts = s.counts()
 	p.spec.LeftDisks = c.LeftDisks
 	p.spec.choices = c.Guests
+	p.spec.assignedImages = c.Images
 	p.spec.Misread = s.Misread
 	if len(c.Guests) < len(s.Guests) {
 		for _, name := range s.GuestNames() {
@@ -272,4 +273,10 @@ func bare(n *yaml.Node) *yaml.Node {
 		out.Content = append(out.Content, bare(item))
 	}
 	return out
+}
+
+// UsesRemovedImage reports whether a guest keeps an image that was assigned to it, and that the Spec no longer names.
+func (s *Spec) UsesRemovedImage(g *Guest) bool {
+	_, assigned := s.assignedImages[g.Image]
+	return s.choices[g.Name].Image != "" && g.Image != DefaultImage && assigned
 }

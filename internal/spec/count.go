@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 )
 
 // maxCount is the highest count of one entry.
@@ -59,7 +61,7 @@ func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 		}
 		put(guests, name, entry)
 	}
-	return encode(with(mappingAt(guests), "guests", guests))
+	return yamlnode.Encode(with(mappingAt(guests), "guests", guests), 2)
 }
 
 // countExpander replaces the entries of the guests section that have a count with their members.

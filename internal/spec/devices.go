@@ -80,7 +80,7 @@ func readMember(r *reader, n *yaml.Node, path string) *Member {
 		m.missing(n, "role", " (server or agent)")
 	}
 	if n := m.value("name"); n != nil {
-		if s, ok := r.text(n, m.at("name")); ok && checkName(r, n, m.at("name"), s) {
+		if s, ok := r.text(n, m.at("name")); ok && (isNodeName(s) || checkName(r, n, m.at("name"), s)) {
 			member.Name = s
 		}
 	}
@@ -170,3 +170,8 @@ func isLabelKey(key string) bool {
 }
 
 func isLabelValue(value string) bool { return value == "" || labelName.MatchString(value) }
+
+// isNodeName reports whether name is a DNS subdomain.
+func isNodeName(name string) bool {
+	return len(name) <= 253 && !slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !IsName(label) })
+}

@@ -192,7 +192,7 @@ func (s *Spec) Renamed(name string) bool {
 	return false
 }
 
-// NodeName returns the guest's Kubernetes Node name, which is also its hostname.
+// NodeName returns the guest's Kubernetes Node name, whose first label is its hostname.
 func (g *Guest) NodeName() string {
 	if g.K3s != nil && g.K3s.Name != "" {
 		return g.K3s.Name

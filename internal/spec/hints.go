@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // A keyHint says what to write for a key that belongs elsewhere, or has several readings. People paste it, so it has
@@ -258,7 +259,7 @@ func imageHint(name string, known []string) string {
 	if near := hint(name, known); near != "" || len(same) == 0 {
 		return near
 	}
-	return "; write " + either(same)
+	return "; write " + human.Either(same)
 }
 
 // namesTemplate matches a VMID, or the volume of a template.
@@ -324,7 +325,7 @@ func keysHere(known []string) string {
 	if len(known) == 0 || len(known) > 8 {
 		return "; docs/reference/spec.md lists all keys"
 	}
-	return "; use " + either(known)
+	return "; use " + human.Either(known)
 }
 
 var notInNames = regexp.MustCompile(`[^a-z0-9]+`)

@@ -54,14 +54,6 @@ func TestParseWarnsOfSettingsThatWillNotWork(t *testing.T) {
 	}
 }
 
-func TestEverySwitchOfK3sIsAKnownFlag(t *testing.T) {
-	for _, name := range k3sSwitches {
-		if !slices.Contains(k3sFlags, name) {
-			t.Errorf("k3sFlags lacks the switch %s", name)
-		}
-	}
-}
-
 func TestDiscardTakesABoolean(t *testing.T) {
 	for value, want := range map[string]string{"true": "on", "1": "on", "on": "on", "false": "ignore", "off": "ignore", "ignore": "ignore"} {
 		s := mustParse(t, smallWith("GUEST", "disk: {size: 8G, options: {discard: "+value+"}}"))

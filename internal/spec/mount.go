@@ -79,3 +79,6 @@ func cloudInitClash(disk DataDisk, userData *cloudinit.Config) string {
 	}
 	return ""
 }
+
+// MayMountAt reports whether the key mount accepts a folder, in a guest with that user.
+func MayMountAt(folder, user string) bool { return badFolder(folder, user) == "" }

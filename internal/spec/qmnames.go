@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // An optionSet describes the options of a VM, a disk or a NIC.
@@ -55,7 +57,7 @@ func qmValue(r *reader, set optionSet, key, n *yaml.Node, at string) string {
 		r.warn(key, at, "is not a known qm option, so apply fails unless your Proxmox version supports it%s", cmp.Or(hint(near, set.known), hint(name, set.known)))
 	}
 	if words := set.words[name]; words != nil && !slices.Contains(words, value) {
-		r.warn(n, at, "qm refuses %s: write %s", show(n.Value), either(words))
+		r.warn(n, at, "qm refuses %s: write %s", show(n.Value), human.Either(words))
 	}
 	return value
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // reader collects faults while it reads the YAML tree. It never stops at a fault.
@@ -299,16 +301,8 @@ func word[T ~string](m *mapping, key string) (T, bool) {
 	if w := wordOf(s, names); w != "" {
 		return T(w), true
 	}
-	m.r.fault(n, m.at(key), "%s is not %s%s", show(s), either(names), hint(s, names))
+	m.r.fault(n, m.at(key), "%s is not %s%s", show(s), human.Either(names), hint(s, names))
 	return "", false
-}
-
-// either joins words as "a, b or c".
-func either(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }
 
 func (m *mapping) size(key string, parse func(string) (int64, error), least int64) (int64, bool) {

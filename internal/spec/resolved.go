@@ -1,13 +1,14 @@
 package spec
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 )
 
 // Assigned holds the values that a guest got when its VM was created.
@@ -36,7 +37,7 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 	}
 
 	frame.Content[0] = filled(root, complete)
-	return encode(&frame)
+	return yamlnode.Encode(&frame, 2)
 }
 
 func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.Node {
@@ -94,14 +95,3 @@ func filled(written, complete *yaml.Node) *yaml.Node {
 
 // commentsOf returns the comments above and beside a node. All go above it, because a line may become a block.
 func commentsOf(n *yaml.Node) string { return strings.TrimSpace(n.HeadComment + "\n" + n.LineComment) }
-
-func encode(n *yaml.Node) ([]byte, error) {
-	var text bytes.Buffer
-	enc := yaml.NewEncoder(&text)
-	enc.SetIndent(2)
-	if err := enc.Encode(n); err != nil {
-		return nil, err
-	}
-	err := enc.Close()
-	return text.Bytes(), err
-}

@@ -59,6 +59,8 @@ type Spec struct {
 	root *yaml.Node // the document with its aliases resolved, for Line
 	// choices has the automatically assigned values of the guests. root lacks their hosts and addresses.
 	choices map[string]GuestChoice
+	// assignedImages are the images that the file does not define.
+	assignedImages map[string]ImageChoice
 }
 
 // Heal selects whether the controller repairs guests automatically.

@@ -49,7 +49,7 @@ func TestK3sUpgradeKeepsTheQuorum(t *testing.T) {
 		l.mustTell(l.mustApply(l.edited(l.spec, withK3sKeys(doc{"version": "v1.37.0+k3s1"})), 3), "v1.36")
 	})
 	l.stage("a broken setting is rolled back", func(l *lab) {
-		l.mustTell(l.apply(l.edited(l.spec, withK3sKeys(doc{"config": doc{"no-such-flag": "x"}}))), "rolled back", "node is healthy")
+		l.mustTell(l.apply(l.edited(l.spec, withK3sKeys(doc{"config": doc{"kubelet-arg": "no-such-flag=x"}}))), "rolled back", "node is healthy")
 		l.converge(l.spec)
 		l.mustBeHealthy(names(3)...)
 	})

@@ -17,7 +17,7 @@ import (
 )
 
 // k3sByHand creates the VM 200+n at the address 30+n without homelab. install gets k3s's install script as its input.
-func (l *lab) k3sByHand(name string, n int, install string) {
+func (l *lab) k3sByHand(name string, n int, install string, options ...string) {
 	l.t.Helper()
 	if _, err := exec.LookPath("ssh"); err != nil {
 		lacks(l.t, "ssh")
@@ -36,6 +36,9 @@ func (l *lab) k3sByHand(name string, n int, install string) {
 	l.qm("pve1", strings.Fields(fmt.Sprintf(`create %s --name %s --memory 2048 --cores 2 --cpu host --agent 1 --onboot 1
 		--scsi0 local:0,import-from=/root/lab.img --ide2 local:cloudinit --boot order=scsi0 --net0 virtio,bridge=vmbr0
 		--ipconfig0 ip=%s/24,gw=%s.254 --ciuser ubuntu --sshkeys /root/id_ed25519.pub`, vmid, name, address, l.net))...)
+	if len(options) > 0 {
+		l.qm("pve1", append([]string{"set", vmid}, options...)...)
+	}
 	l.qm("pve1", "resize", vmid, "scsi0", "8G")
 	l.qm("pve1", "start", vmid)
 
@@ -165,4 +168,40 @@ func TestTakeoverDoesNotFollowAnUpgradeOfHomelab(t *testing.T) {
 		l.mustChangeNothing(spec)
 	}
 	l.inGuest("control", `[ "$(systemctl show -p MainPID k3s)" = "$(cat /root/before)" ]`)
+}
+
+func TestTakeoverGuideLeadsInAndOut(t *testing.T) {
+	const prepareWorker = `sh -ec 'printf "ID=debian\nVERSION_ID=12\n" >/etc/os-release; apt-get install -y open-iscsi
+		mkfs.ext4 -q /dev/sdb; mkdir -p /srv/media; echo "/dev/sdb /srv/media ext4 defaults 0 2" >>/etc/fstab; mount /srv/media; echo photos >/srv/media/file
+		printf "[Service]\nExecStart=/usr/local/bin/k3s kubectl uncordon server\n[Install]\nWantedBy=multi-user.target\n" >/etc/systemd/system/own.service
+		systemctl enable own'`
+
+	begin(t)
+	l := newSteadyLab(t, options{hosts: 1})
+	token := " --token " + rand.Text()
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init"+token)
+	l.k3sByHand("worker", 2, prepareWorker+" && sudo K3S_KUBECONFIG_MODE=644 sh -s - agent --node-name w1.home.test --server https://"+l.net+".31:6443"+token,
+		"--scsi1", "local:1", "--nameserver", l.net+".254")
+
+	g := newGuideReader(l)
+	g.must("mkdir -p .config/homelab; cp ../hlctl.yaml ../hlctl.ssh_config .config/homelab")
+	l.spec = g.dir + "/homelab.yaml"
+	g.followParts(partsOfPage(t, "takeover.md"), map[string]func(){
+		"2. Adopt the nodes": func() { g.must(`sed -i 's/^defaults:$/&\n  timeouts: {soak: 1s}/' homelab.yaml`) },
+		"3. Switch off the old tool": func() {
+			l.mustChangeNothing(l.spec)
+			l.inGuest("worker", "! grep x-homelab /etc/fstab")
+		},
+		"Leave homelab": func() {
+			g.must("sed -i s/v1.35.0/v1.35.1/ homelab.yaml")
+			l.mustApply(l.spec, 0)
+			l.mustSay(l.hlctl("guests", "recreate", "worker", "--yes", "--destroy", "worker"), 0, "debian-12")
+			l.mustAnswer("worker", "cat /srv/media/file", "photos")
+			l.inGuest("worker", "dpkg-query -s open-iscsi")
+			l.inGuest("control", "k3s kubectl wait --for=condition=Ready node/w1.home.test")
+		},
+	})
+
+	expect.Contains(t, l.qm("pve1", "guest", "exec", "201", "--", "k3s", "kubectl", "wait", "--for=condition=Ready", "node/w1.home.test"), "condition met")
+	expect.Absent(t, l.qm("pve1", "guest", "exec", "201", "--", "cat", "/home/ubuntu/.ssh/authorized_keys"), "hl-agent")
 }

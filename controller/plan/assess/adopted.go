@@ -114,7 +114,7 @@ func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) 
 
 	for setting := range now {
 		ofVM := slices.Contains([]string{"firmware", "machine", "hookscript", "startup", "tags", "options", "backup"}, setting)
-		applied := setting == change.SSHKeys && want.Own[setting]
+		applied := (setting == change.SSHKeys && want.Own[setting]) || (setting == "user" && want.User == dr.g.VM.GetUser())
 		if ofVM || applied {
 			continue
 		}

@@ -2,7 +2,6 @@ package assess
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -23,6 +22,9 @@ func (g *Guest) Installation() *homelabv1.K3SInstallation {
 	}
 	return g.Record.Installation
 }
+
+// System returns what runs in the guest, or nil if that is unknown.
+func (g *Guest) System() *homelabv1.GuestSystem { return g.Look.GetK3S().GetSystem() }
 
 // ForeignK3s reports whether the guest's k3s must be taken over before homelab changes it.
 func (g *Guest) ForeignK3s() bool {
@@ -147,9 +149,8 @@ func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
 	}
 
 	labels, taints := settings.OnNode(st.Node(g))
-	for _, label := range without(labels, m.LabelList()) {
-		key, value, _ := strings.Cut(label, "=")
-		lines = append(lines, fmt.Sprintf("guests.%s.k3s.labels: {%s: %q}", g.Name, key, value))
+	if missing := without(labels, m.LabelList()); len(missing) > 0 {
+		lines = append(lines, "guests."+g.Name+".k3s.labels: "+k3s.FlowYAML(k3s.LabelMap(missing)))
 	}
 	if missing := without(taints, m.Taints); len(missing) > 0 {
 		lines = append(lines, "guests."+g.Name+".k3s.taints: "+k3s.FlowYAML(missing))
@@ -211,6 +212,11 @@ func (st *State) inexpressible(g *Guest, settings k3s.Values, how Reinstallation
 	for _, name := range in.GetSecrets() {
 		if stated := config[name] != nil || st.Spec.K3s.Env[name] != ""; !stated && !comesBack(name) {
 			all = append(all, name+" holds a secret")
+		}
+	}
+	for _, key := range settings.UnknownFlags(g.Stated.K3s.Role) {
+		if !comesBack(key) {
+			all = append(all, key+" is not a flag that homelab knows for workers")
 		}
 	}
 	for _, file := range in.GetFiles() {

@@ -26,12 +26,20 @@ func (ds Disks) WantedMounts() (all Mounts) {
 	return all
 }
 
-// Mounts returns what the guest mounts at its boot: as it was seen, else as it was recorded.
+// Mounts returns what the guest mounts at its boot: as it was seen, else as it was recorded. The owner's mounts in an
+// adopted guest count if the Spec has them too.
 func (ds Disks) Mounts() Mounts {
 	if !ds.g.Look.GetMountsKnown() {
 		return ds.g.Record.Mounts
 	}
-	return MountsIn(ds.g.Look)
+
+	all := MountsIn(ds.g.Look)
+	for _, m := range ds.g.System().GetMounts() {
+		if ds.g.Adopted() && m.GetInFstab() && ds.WantedMounts()[m.GetSlot()] == m.GetPath() {
+			all[m.GetSlot()] = m.GetPath()
+		}
+	}
+	return all
 }
 
 // MountsIn returns the mounts that a look has found in a guest's /etc/fstab.

@@ -125,6 +125,11 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.Unmanaged = findUnmanaged(st)
 	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
 	st.Cluster.Datastore = cmp.Or(st.Cluster.Datastore, st.Quorum.recordedDatastore())
+	for _, g := range st.Quorum.Voters {
+		if g.Record.SQLite {
+			st.Cluster.CheckConversion(g.Name, g.Look.GetK3S())
+		}
+	}
 	st.InRecreation = serverInRecreation(st)
 	if !st.dataOnlyInSnapshot() {
 		st.Cluster.Lost = st.Quorum.clusterLost()

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -15,7 +16,7 @@ func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
 	if h.GetSystemDisk() == nil {
 		return h.GetDataDisks()
 	}
-	return append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...)
+	return diskslot.AllDisks(h)
 }
 
 // setBackups sets Backup of all disks if any of them has the key in the Spec.

@@ -156,7 +156,7 @@ func describeAdoption(g *assess.Guest) string {
 
 // takesOver reports whether a person has confirmed the takeover of a node, for this plan or for one that was interrupted.
 func takesOver(p *planner, g *assess.Guest) bool {
-	if !g.ForeignK3s() || !g.Want.IsMember() || !g.HasJoined() {
+	if !g.ForeignK3s() || g.Want.K3s == nil || !g.HasJoined() {
 		return false
 	}
 	return g.InTakeover() || slices.Contains(p.Desired.TakeOver, g.Name) || slices.Contains(p.Desired.TakeOver, p.Spec.Name)
@@ -192,7 +192,11 @@ func takeoverText(g *assess.Guest) string {
 	if g.InTakeover() {
 		return "finish the interrupted takeover"
 	}
-	return fmt.Sprintf("save and replace the k3s unit %s.service, and restart k3s with the same version, settings and data", g.Installation().GetUnit())
+	text := fmt.Sprintf("save and replace the k3s unit %s.service, and restart k3s with the same version, settings and data", g.Installation().GetUnit())
+	if g.Want.IsAgent() {
+		text += "; its join token becomes the cluster's agent token, or the server token if there is none"
+	}
+	return text
 }
 
 // warnOfPendingSettings warns if somebody has changed k3s's files since its last start. The takeover puts them into effect.
@@ -201,6 +205,9 @@ func warnOfPendingSettings(p *planner, g *assess.Guest) {
 	running := k3s.Comparable(k3s.ParseValues(p.Node(g).GetSettingsYaml()).SpecConfig(role))
 	inFiles := k3s.Comparable(k3s.ParseValues(g.Installation().GetSettingsYaml()).SpecConfig(role))
 	for _, s := range k3s.Differ(inFiles, running, nil) {
+		if slices.Contains(g.Installation().GetIgnored(), "--"+s.Key) {
+			continue // the Node records that flag all the same
+		}
 		p.note(g, blocker.Warning(fmt.Sprintf("k3s was started with %s %s, but its files have changed since; the restart applies the files", s.Key, s.To)))
 	}
 }

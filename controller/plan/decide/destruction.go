@@ -82,6 +82,7 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 	checkNewVM(p, g, f)
 	f.Add(p.CheckReproducible(g, assess.NewDisk))
+	f.Add(checkMountsReturn(p, g))
 	if p.InCluster(g) {
 		f.Add(checkJoin(p, g))
 		if g.Want.IsServer() {

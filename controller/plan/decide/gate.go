@@ -101,7 +101,8 @@ func needsGate(p *planner, d *Decision, afterGate bool) bool {
 		return false
 	}
 	health := d.Guest.Condition.Health
-	return health == assess.Healthy || (health == assess.Unknown && d.Cause == SpecChanged)
+	mayWork := health == assess.Unknown || (health == assess.Standby && d.Disrupts == RestartsK3s)
+	return health == assess.Healthy || (mayWork && d.Cause == SpecChanged)
 }
 
 // checkGate returns why a guest that works must not be interrupted in this plan, whatever its checks would find.
@@ -356,7 +357,7 @@ func stopsUndrained(p *planner, d *Decision) bool {
 }
 
 func awaitWorkloads(p *planner, g *assess.Guest, cause Cause) {
-	if g.Want.IsMember() && !g.Want.Standby() && !p.has(g, AwaitWorkloads) {
+	if (g.Want.IsMember() || p.updatesK3s(g)) && !p.has(g, AwaitWorkloads) {
 		p.add(Decision{Guest: g, Kind: AwaitWorkloads, Cause: cause})
 	}
 }

@@ -38,6 +38,9 @@ func joinMembers(p *planner, needs needs) {
 	if p.Cluster.Split != "" {
 		p.noteFleet(p.Cluster.WhySplit())
 	}
+	if p.Cluster.FailedConversion.Blocks() {
+		p.noteFleet(p.Cluster.FailedConversion)
+	}
 	if p.Cluster.Full() {
 		awaitWrites(p, members)
 		return

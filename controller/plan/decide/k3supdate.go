@@ -58,15 +58,25 @@ func k3sRestart(g *assess.Guest) Decision {
 // notes why there is none.
 func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	covered := !p.policy.omits(SpecChanged) && p.policy.shows(g.Name)
-	if !covered || g.Want.Standby() || g.Situation != assess.Booted || p.started(g) {
+	if !covered || p.started(g) {
 		return k3sUpdate{}
+	}
+	if g.Situation != assess.Booted {
+		warnOfOldStandby(p, g)
+		return k3sUpdate{}
+	}
+
+	drift := p.Drift(g).K3s()
+	if isAheadOfServers(p, g) { // every update installs the Spec's version
+		p.note(g, blocker.Warning("this worker runs k3s "+p.Node(g).GetVersion()+", so its k3s is not changed until the servers have that version"))
+		drift = nil
 	}
 
 	takeover := ""
 	switch {
 	case !g.ForeignK3s():
 	case !takesOver(p, g):
-		noteUnconfirmed(p, g, p.Drift(g).K3s())
+		noteUnconfirmed(p, g, drift)
 		return k3sUpdate{}
 	case checkTakeover(p, g).Blocks():
 		p.block(g, Restart, checkTakeover(p, g))
@@ -79,7 +89,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	}
 
 	var changes []*homelabv1.Change
-	for _, c := range p.Drift(g).K3s() {
+	for _, c := range drift {
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
 			p.noteFleet(blocker.Refused("this change is not possible (" + action.ChangeText(c) + "): " + k3s.WhyFixed(strings.TrimPrefix(c.GetSetting(), assess.ConfigPrefix))))
 		} else {
@@ -141,99 +151,6 @@ func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, ne
 	return blocker.Reason{}
 }
 
-// RefusedVersion returns why a member cannot go to the Spec's version of k3s.
-func RefusedVersion(st *assess.State) blocker.Reason {
-	p := newPlanner(st)
-	for _, g := range p.guests {
-		if reason := checkVersionChange(p, p.Drift(g).K3s()); reason.Blocks() && (!g.ForeignK3s() || takesOver(p, g)) {
-			return reason
-		}
-	}
-	return blocker.Reason{}
-}
-
-// checkVersionChange is checkUpgrade for the version among a member's changes.
-func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason {
-	for _, c := range changes {
-		if c.GetSetting() == "k3s.version" {
-			return checkUpgrade(p, c.GetFrom())
-		}
-	}
-	return blocker.Reason{}
-}
-
-// upgradeStep returns the way to a version or channel in between: the same command for an upgrade, else the edit.
-func upgradeStep(p *planner, to, releases string) remediation.Way {
-	if p.Desired.Operation.Is(assess.OpUpgrade) {
-		return remediation.Upgrade.To("first run", to)
-	}
-	return p.Edit("k3s.version", "first set k3s.version to a release %s", releases).Then(remediation.Apply)
-}
-
-// checkUpgrade returns why the cluster cannot go from a version of k3s to the Spec's.
-func checkUpgrade(p *planner, from string) blocker.Reason {
-	want, err := k3s.ParseVersion(p.Spec.K3s.Version)
-	have, err2 := k3s.ParseVersion(from)
-	if err != nil || err2 != nil {
-		return blocker.Refused(fmt.Sprintf("%q is not a k3s release", from))
-	}
-
-	stay := p.Set("", "k3s.version", from)
-	restore := remediation.Snapshots.To("to downgrade, restore a snapshot from before the upgrade; to list the snapshots").Then(remediation.Restore, "SNAPSHOT")
-	back := p.Desired.Operation != nil && p.Desired.Operation.Back
-	switch {
-	case want.Compare(have) < 0 && !want.SameMinor(have):
-		return blocker.Refused("k3s cannot be downgraded to an earlier minor version, because the cluster's data was written by "+from).With(stay, restore)
-	case want.Compare(have) < 0 && !want.SameData(have):
-		return blocker.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s", want, from)).With(stay, restore)
-	case want.Compare(have) < 0 && !back:
-		return blocker.Refused("the cluster runs a newer k3s version, and apply never downgrades").With(stay, remediation.Upgrade.To("or, to downgrade", want.String(), "--back"))
-	}
-
-	for _, n := range p.Cluster.Servers() {
-		switch v, err := k3s.ParseVersion(n.GetVersion()); {
-		case err != nil:
-		case want.Major != v.Major || want.Minor > v.Minor+1:
-			next := k3s.Version{Major: v.Major, Minor: v.Minor + 1}.Channel()
-			return blocker.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version", n.GetName(), v)).With(upgradeStep(p, string(next), "of "+string(next)))
-		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0 && !foreignPatch(p, n):
-			return blocker.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec", n.GetName(), v)).With(remediation.Manual("upgrade that server first, because no node may be newer than a server"))
-		}
-	}
-	return checkEtcdUpgrade(p, want)
-}
-
-// checkEtcdUpgrade returns why the servers need a release in between before they get the etcd of want.
-func checkEtcdUpgrade(p *planner, want k3s.Version) blocker.Reason {
-	if n := unreadyServer(p, want, k3s.Version.HasEtcd36, k3s.Version.ReadyForEtcd36); n != nil {
-		text := fmt.Sprintf("%s has etcd 3.6, which requires etcd 3.5.26 first (otherwise removed etcd members can reappear and break the quorum); server %s runs %s", want, n.GetName(), n.GetVersion())
-		return blocker.Refused(text).With(upgradeStep(p, k3s.LastEtcd35.String(), fmt.Sprintf("from %s to %s", k3s.EtcdBridge, k3s.LastEtcd35)))
-	}
-	if n := unreadyServer(p, want, k3s.Version.HasEtcd37, k3s.Version.ReadyForEtcd37); n != nil {
-		text := fmt.Sprintf("%s has etcd 3.7, which needs etcd 3.6.11 on all servers first, as in %s or later; server %s runs %s", want, k3s.Etcd37Bridge, n.GetName(), n.GetVersion())
-		return blocker.Refused(text).With(upgradeStep(p, k3s.Etcd37Bridge.String(), "such as "+k3s.Etcd37Bridge.String()))
-	}
-	return blocker.Reason{}
-}
-
-// unreadyServer returns the first server that is not ready for the newer etcd of want, or nil. Once a server has that
-// etcd, it returns nil too: k3s cannot go back, so the upgrade must continue.
-func unreadyServer(p *planner, want k3s.Version, hasNewer, ready func(k3s.Version) bool) (first *homelabv1.Node) {
-	if !hasNewer(want) || p.Cluster.UsesSQLite() {
-		return nil
-	}
-	for _, n := range p.Cluster.Servers() {
-		switch v, err := k3s.ParseVersion(n.GetVersion()); {
-		case err != nil:
-		case hasNewer(v):
-			return nil
-		case !ready(v) && first == nil:
-			first = n
-		}
-	}
-	return first
-}
-
 // warnOfVIP warns of a host or guest that has the API's shared address as its own.
 func warnOfVIP(p *planner) {
 	warnOfSharedVIPRole(p)
@@ -281,7 +198,10 @@ func versionAfterUpgrade(p *planner, g *assess.Guest) blocker.Reason {
 		fails := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED
 		return fails && (n.GetGuest() == g.Name || n.GetGuest() == "")
 	})
-	if has == p.Spec.K3s.Version || explained || g.Situation == assess.HostDisabled || g.Situation == assess.Absent {
+	if has == p.Spec.K3s.Version || isAheadOfServers(p, g) {
+		explained = true
+	}
+	if explained || g.Situation == assess.HostDisabled || g.Situation == assess.Absent {
 		return blocker.Unchanged("runs k3s " + has)
 	}
 	why := cmp.Or(g.Blocked, blocker.Skipped(cmp.Or(g.Condition.Text(p.Now), "the node cannot be checked")).With(toSeeWhy(g)))

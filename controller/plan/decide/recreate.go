@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // recreateGuests recreates the guests that need it, as far as that is safe.
@@ -81,7 +82,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Gu
 	p.capacity.ReserveRecreation(g, memory)
 	c.Slots = next.Disks().Returning()
 	noteNewDisks(p, next)
-	warnOfInterfaceNames(p, next)
+	warnOfNewSystem(p, g, next)
 
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
 	d.Needs = needs
@@ -340,10 +341,10 @@ func outdatedText(p *planner, g *assess.Guest, o assess.Outdated) string {
 	}
 	image := p.Spec.Images[g.Want.Image]
 	if p.Images.Rebuilt(image) {
-		return joinNonEmpty(fmt.Sprintf("created before template %d was rebuilt", image.Template), changesText(o))
+		return human.Join(", ", fmt.Sprintf("created before template %d was rebuilt", image.Template), changesText(o))
 	}
 	now := p.Images.Current(image).SHA256
-	return joinNonEmpty(fmt.Sprintf("created from an older image (sha256 %s…); %s is now %s…", assess.ShortDigest(g.Record.ImageSHA256), g.Want.Image, assess.ShortDigest(now)), changesText(o))
+	return human.Join(", ", fmt.Sprintf("created from an older image (sha256 %s…); %s is now %s…", assess.ShortDigest(g.Record.ImageSHA256), g.Want.Image, assess.ShortDigest(now)), changesText(o))
 }
 
 // explainNotOutdated explains why a guest is not recreated: it is not known to be outdated, or cannot be changed now.

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // restartGuests restarts the guests whose VM or k3s has new settings. Before an upgrade of k3s, every member that
@@ -32,7 +33,7 @@ func restartGuests(p *planner, needs needs) {
 			continue
 		}
 		if reason := checkRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {
-			p.block(g, Restart, reason.After("the restart is postponed ("+joinNonEmpty(n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
+			p.block(g, Restart, reason.After("the restart is postponed ("+human.Join(", ", n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
 			continue
 		}
 
@@ -42,6 +43,7 @@ func restartGuests(p *planner, needs needs) {
 		soaking = nil
 		if action.Upgrades(u.changes) {
 			upgrades = true
+			warnOfKnownBreaks(p, g)
 		}
 		restart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // restartNeed is the restart that a running guest needs for its settings.
@@ -55,7 +56,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 	if len(now) > 0 {
 		p.add(d)
 	}
-	return restartNeed{reason: joinNonEmpty(append(restarts, pending)...), offline: offline}
+	return restartNeed{reason: human.Join(", ", append(restarts, pending)...), offline: offline}
 }
 
 // warnOfChanges warns of the bridges and USB devices that the changes are about.
@@ -84,10 +85,6 @@ func reserveChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
 // setsKey reports whether one of the changes gives a value to a key of the Spec.
 func setsKey(changes []*homelabv1.Change, key string) bool {
 	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == key && c.GetTo() != "" })
-}
-
-func joinNonEmpty(texts ...string) string {
-	return strings.Join(slices.DeleteFunc(texts, func(s string) bool { return s == "" }), ", ")
 }
 
 // sortChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes

@@ -111,15 +111,6 @@ func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// warnOfInterfaceNames warns if a recreation replaces Proxmox's network data with ours. g is the next generation.
-func warnOfInterfaceNames(p *planner, g *assess.Guest) {
-	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Owner.Generation) != ""
-	getsOurs := p.Desired.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
-	if g.VM != nil && g.Want.IsMember() && getsOurs && !hasOurs {
-		p.note(g, blocker.Warning("interface eth0 gets the image's default name, such as ens18\nif anything in the cluster needs eth0, first set flannel-iface: eth0 in k3s.config"))
-	}
-}
-
 // allowSnippets adds that content to a host's storage for snippets, if it lacks it. A PVE cluster has one storage.cfg, so
 // one step serves all its hosts.
 func allowSnippets(p *planner, h *inventory.Host) []*Decision {

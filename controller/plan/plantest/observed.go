@@ -205,8 +205,8 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 
 	active := vm.Active && !vm.K3sRuined && quorum // the systemd unit becomes active only with a quorum
 	k := &homelabv1.K3SLook{
-		KeepsContainers: true,
-		Looked:          Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
+		KeepsContainers: true, System: &homelabv1.GuestSystem{Disks: []string{"scsi1", "scsi2"}},
+		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
 		Installation: vm.Installation, ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
 	}
 	if vm.Data && !vm.Active && !vm.K3sRuined {

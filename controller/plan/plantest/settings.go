@@ -155,7 +155,7 @@ func WithBackups(hw *homelabv1.Hardware) *homelabv1.Hardware {
 }
 
 func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
-	return append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...)
+	return diskslot.AllDisks(h)
 }
 
 func diskAt(disks []*homelabv1.Disk, slot string) int {

@@ -42,7 +42,8 @@ func (tu *turns) enter(q *queue, t *Task) {
 func needsSoak(st *assess.State, t *Task) bool {
 	unwatched := t.Disrupts == decide.StopsVM && !t.Boots // no command can run in it
 	neverWorked := !st.ClusterExists && !t.Guest.WasHealthy() && t.Kind == decide.Recreate
-	if unwatched || neverWorked || t.Outcome().Want.Standby() || t.EtcdFull {
+	mayBeOff := t.Outcome().Want.Standby() && t.Disrupts != decide.RestartsK3s
+	if unwatched || neverWorked || mayBeOff || t.EtcdFull {
 		return false
 	}
 	return t.Kind == decide.Recreate || t.Kind == decide.Install || t.Restarting != nil

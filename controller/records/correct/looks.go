@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // Looks corrects and completes want.Guests, in place, by the settings of the VMs and the looks into the guests. It returns
@@ -165,9 +167,27 @@ func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) 
 	}
 
 	g.installation(look.GetK3S())
+	g.recordPresentKeys(look.GetK3S().GetSystem())
 	if inside := correctedInside(g.sp, g.stated, *rec, vm); inside != nil {
 		rec.Inside = inside
 		g.changed = true
+	}
+}
+
+// recordPresentKeys counts the Spec's SSH keys that an adopted guest already has as added.
+func (g *guest) recordPresentKeys(system *homelabv1.GuestSystem) {
+	rec := &g.rec
+	if rec.Generation > 0 || rec.Inside == nil || !g.stated.Own[change.SSHKeys] {
+		return
+	}
+
+	for _, key := range g.stated.SSHKeys {
+		added := rec.Inside[change.SSHKeys]
+		if strings.Contains(system.GetSshKeys()[cmp.Or(rec.User, g.stated.User)], key) && !strings.Contains(added, key) {
+			rec.Inside = maps.Clone(rec.Inside)
+			rec.Inside[change.SSHKeys] = human.Join("\n", added, key)
+			g.changed = true
+		}
 	}
 }
 
@@ -195,7 +215,8 @@ func (g *guest) membership(look *homelabv1.GuestLook) {
 	listed := g.cluster.Lists(name)
 	empty := fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
 
-	if sqlite := k3s.UsesSQLite(k); sqlite != rec.SQLite && (empty || fact.IsYes(k.GetServerData())) {
+	sqlite := k3s.UsesSQLite(k) || (rec.SQLite && k.GetHasSqliteFile()) // until the conversion has finished
+	if sqlite != rec.SQLite && (empty || fact.IsYes(k.GetServerData())) {
 		rec.SQLite = sqlite
 		g.changed = true
 	}

@@ -505,8 +505,10 @@ type NodesView struct {
 	KubeVips map[string]string `protobuf:"bytes,520,rep,name=kube_vips,json=kubeVips,proto3" json:"kube_vips,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The persistent volumes that are released, or have no claim yet. Empty from older agents.
 	UnboundVolumes []*LocalVolume `protobuf:"bytes,780,rep,name=unbound_volumes,json=unboundVolumes,proto3" json:"unbound_volumes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The network interfaces that the kube_vips are configured to use.
+	KubeVipInterfaces []string `protobuf:"bytes,800,rep,name=kube_vip_interfaces,json=kubeVipInterfaces,proto3" json:"kube_vip_interfaces,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodesView) Reset() {
@@ -591,6 +593,13 @@ func (x *NodesView) GetKubeVips() map[string]string {
 func (x *NodesView) GetUnboundVolumes() []*LocalVolume {
 	if x != nil {
 		return x.UnboundVolumes
+	}
+	return nil
+}
+
+func (x *NodesView) GetKubeVipInterfaces() []string {
+	if x != nil {
+		return x.KubeVipInterfaces
 	}
 	return nil
 }
@@ -1769,7 +1778,9 @@ type K3SInstallation struct {
 	// The files of the guest that the settings refer to, and the user's files in k3s's data directory, sorted.
 	Files []string `protobuf:"bytes,11,rep,name=files,proto3" json:"files,omitempty"`
 	// Why the installation cannot be taken over; empty when it can.
-	Obstacles     []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The flags (--NAME) and variables that the unit sets and k3s ignores, sorted. A takeover drops them.
+	Ignored       []string `protobuf:"bytes,13,rep,name=ignored,proto3" json:"ignored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1888,6 +1899,13 @@ func (x *K3SInstallation) GetObstacles() []string {
 	return nil
 }
 
+func (x *K3SInstallation) GetIgnored() []string {
+	if x != nil {
+		return x.Ignored
+	}
+	return nil
+}
+
 var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_cluster_proto_rawDesc = "" +
@@ -1919,7 +1937,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
 	"\rManifestsView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
-	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xba\x04\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xeb\x04\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
@@ -1928,7 +1946,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\x12:\n" +
 	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x12A\n" +
 	"\tkube_vips\x18\x88\x04 \x03(\v2#.homelab.v1.NodesView.KubeVipsEntryR\bkubeVips\x12A\n" +
-	"\x0funbound_volumes\x18\x8c\x06 \x03(\v2\x17.homelab.v1.LocalVolumeR\x0eunboundVolumes\x1a9\n" +
+	"\x0funbound_volumes\x18\x8c\x06 \x03(\v2\x17.homelab.v1.LocalVolumeR\x0eunboundVolumes\x12/\n" +
+	"\x13kube_vip_interfaces\x18\xa0\x06 \x03(\tR\x11kubeVipInterfaces\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -2038,7 +2057,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aK3sFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
-	"\x06source\x18\x03 \x01(\tR\x06source\"\xef\x03\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\"\x89\x04\n" +
 	"\x0fK3sInstallation\x12-\n" +
 	"\x06layout\x18\x01 \x01(\x0e2\x15.homelab.v1.K3sLayoutR\x06layout\x12\x12\n" +
 	"\x04unit\x18\x02 \x01(\tR\x04unit\x12$\n" +
@@ -2052,7 +2071,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\asecrets\x18\n" +
 	" \x03(\tR\asecrets\x12\x14\n" +
 	"\x05files\x18\v \x03(\tR\x05files\x12\x1c\n" +
-	"\tobstacles\x18\f \x03(\tR\tobstacles\x1a6\n" +
+	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
+	"\aignored\x18\r \x03(\tR\aignored\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*=\n" +

@@ -2704,8 +2704,12 @@ type K3SLook struct {
 	UserFiles []string `protobuf:"bytes,750,rep,name=user_files,json=userFiles,proto3" json:"user_files,omitempty"`
 	// Whether containers outlive a restart of k3s, because its running unit has KillMode=process. False from older agents.
 	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The system around k3s. Unset if it was not read, and from older agents.
+	System *GuestSystem `protobuf:"bytes,800,opt,name=system,proto3" json:"system,omitempty"`
+	// Whether the server has an SQLite database, even if it does not use it. A conversion to etcd renames that file when it finishes.
+	HasSqliteFile bool `protobuf:"varint,801,opt,name=has_sqlite_file,json=hasSqliteFile,proto3" json:"has_sqlite_file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *K3SLook) Reset() {
@@ -2881,6 +2885,20 @@ func (x *K3SLook) GetUserFiles() []string {
 func (x *K3SLook) GetKeepsContainers() bool {
 	if x != nil {
 		return x.KeepsContainers
+	}
+	return false
+}
+
+func (x *K3SLook) GetSystem() *GuestSystem {
+	if x != nil {
+		return x.System
+	}
+	return nil
+}
+
+func (x *K3SLook) GetHasSqliteFile() bool {
+	if x != nil {
+		return x.HasSqliteFile
 	}
 	return false
 }
@@ -3075,6 +3093,179 @@ func (x *FolderDisk) GetCreated() *timestamppb.Timestamp {
 		return x.Created
 	}
 	return nil
+}
+
+// GuestSystem is what a recreation must reproduce of a guest's operating system.
+type GuestSystem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The distribution and its version, named like a built-in image (debian-12). Only read in an adopted guest, and for an import.
+	Os string `protobuf:"bytes,1,opt,name=os,proto3" json:"os,omitempty"`
+	// The installed packages that Kubernetes storage needs. Read like os.
+	Packages []string `protobuf:"bytes,2,rep,name=packages,proto3" json:"packages,omitempty"`
+	// The slots of the data disks whose mounts are known.
+	Disks []string `protobuf:"bytes,3,rep,name=disks,proto3" json:"disks,omitempty"`
+	// The mounts of those disks.
+	Mounts []*DiskMount `protobuf:"bytes,4,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// Whether the system uses cgroup v1.
+	CgroupV1 bool `protobuf:"varint,5,opt,name=cgroup_v1,json=cgroupV1,proto3" json:"cgroup_v1,omitempty"`
+	// The DNS servers. Read like os.
+	Dns []string `protobuf:"bytes,6,rep,name=dns,proto3" json:"dns,omitempty"`
+	// The lines of each user's authorized_keys, by the user's name. Read like os.
+	SshKeys       map[string]string `protobuf:"bytes,7,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GuestSystem) Reset() {
+	*x = GuestSystem{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GuestSystem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GuestSystem) ProtoMessage() {}
+
+func (x *GuestSystem) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GuestSystem.ProtoReflect.Descriptor instead.
+func (*GuestSystem) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *GuestSystem) GetOs() string {
+	if x != nil {
+		return x.Os
+	}
+	return ""
+}
+
+func (x *GuestSystem) GetPackages() []string {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
+func (x *GuestSystem) GetDisks() []string {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *GuestSystem) GetMounts() []*DiskMount {
+	if x != nil {
+		return x.Mounts
+	}
+	return nil
+}
+
+func (x *GuestSystem) GetCgroupV1() bool {
+	if x != nil {
+		return x.CgroupV1
+	}
+	return false
+}
+
+func (x *GuestSystem) GetDns() []string {
+	if x != nil {
+		return x.Dns
+	}
+	return nil
+}
+
+func (x *GuestSystem) GetSshKeys() map[string]string {
+	if x != nil {
+		return x.SshKeys
+	}
+	return nil
+}
+
+// DiskMount is a file system of a data disk that is mounted now.
+type DiskMount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The disk's slot.
+	Slot string `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The folder.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// Whether the key mount supports the disk: it has no partitions, and a file system that homelab knows.
+	Supported bool `protobuf:"varint,3,opt,name=supported,proto3" json:"supported,omitempty"`
+	// Whether /etc/fstab has the folder.
+	InFstab       bool `protobuf:"varint,4,opt,name=in_fstab,json=inFstab,proto3" json:"in_fstab,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskMount) Reset() {
+	*x = DiskMount{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskMount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskMount) ProtoMessage() {}
+
+func (x *DiskMount) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskMount.ProtoReflect.Descriptor instead.
+func (*DiskMount) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DiskMount) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *DiskMount) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *DiskMount) GetSupported() bool {
+	if x != nil {
+		return x.Supported
+	}
+	return false
+}
+
+func (x *DiskMount) GetInFstab() bool {
+	if x != nil {
+		return x.InFstab
+	}
+	return false
 }
 
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
@@ -3331,7 +3522,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xa8\a\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\x83\b\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3359,7 +3550,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\tdatastore\x18\xf5\x03 \x01(\x0e2\x15.homelab.v1.DatastoreR\tdatastore\x12\x1e\n" +
 	"\n" +
 	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\x12*\n" +
-	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\"V\n" +
+	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x120\n" +
+	"\x06system\x18\xa0\x06 \x01(\v2\x17.homelab.v1.GuestSystemR\x06system\x12'\n" +
+	"\x0fhas_sqlite_file\x18\xa1\x06 \x01(\bR\rhasSqliteFile\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\"\xed\x01\n" +
@@ -3377,7 +3570,23 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"FolderDisk\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x124\n" +
-	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated*M\n" +
+	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xaa\x02\n" +
+	"\vGuestSystem\x12\x0e\n" +
+	"\x02os\x18\x01 \x01(\tR\x02os\x12\x1a\n" +
+	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x14\n" +
+	"\x05disks\x18\x03 \x03(\tR\x05disks\x12-\n" +
+	"\x06mounts\x18\x04 \x03(\v2\x15.homelab.v1.DiskMountR\x06mounts\x12\x1b\n" +
+	"\tcgroup_v1\x18\x05 \x01(\bR\bcgroupV1\x12\x10\n" +
+	"\x03dns\x18\x06 \x03(\tR\x03dns\x12?\n" +
+	"\bssh_keys\x18\a \x03(\v2$.homelab.v1.GuestSystem.SshKeysEntryR\asshKeys\x1a:\n" +
+	"\fSshKeysEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +
+	"\tDiskMount\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1c\n" +
+	"\tsupported\x18\x03 \x01(\bR\tsupported\x12\x19\n" +
+	"\bin_fstab\x18\x04 \x01(\bR\ainFstab*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -3421,7 +3630,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3450,57 +3659,60 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*EtcdDisk)(nil),              // 24: homelab.v1.EtcdDisk
 	(*VolumeFolders)(nil),         // 25: homelab.v1.VolumeFolders
 	(*FolderDisk)(nil),            // 26: homelab.v1.FolderDisk
-	nil,                           // 27: homelab.v1.Disk.OptionsEntry
-	nil,                           // 28: homelab.v1.Nic.OptionsEntry
-	nil,                           // 29: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 30: homelab.v1.Hardware.AgentOptionsEntry
-	nil,                           // 31: homelab.v1.Destination.StoragesEntry
-	nil,                           // 32: homelab.v1.GuestLook.MovingFoldersEntry
-	nil,                           // 33: homelab.v1.VolumeFolders.DisksEntry
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 36: homelab.v1.Fact
-	(*Packages)(nil),              // 37: homelab.v1.Packages
-	(*NodesView)(nil),             // 38: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 39: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 40: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 41: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 42: homelab.v1.Datastore
+	(*GuestSystem)(nil),           // 27: homelab.v1.GuestSystem
+	(*DiskMount)(nil),             // 28: homelab.v1.DiskMount
+	nil,                           // 29: homelab.v1.Disk.OptionsEntry
+	nil,                           // 30: homelab.v1.Nic.OptionsEntry
+	nil,                           // 31: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 32: homelab.v1.Hardware.AgentOptionsEntry
+	nil,                           // 33: homelab.v1.Destination.StoragesEntry
+	nil,                           // 34: homelab.v1.GuestLook.MovingFoldersEntry
+	nil,                           // 35: homelab.v1.VolumeFolders.DisksEntry
+	nil,                           // 36: homelab.v1.GuestSystem.SshKeysEntry
+	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 39: homelab.v1.Fact
+	(*Packages)(nil),              // 40: homelab.v1.Packages
+	(*NodesView)(nil),             // 41: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 42: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 43: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 44: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 45: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	27, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	29, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	28, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	30, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	29, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
-	30, // 9: homelab.v1.Hardware.agent_options:type_name -> homelab.v1.Hardware.AgentOptionsEntry
+	31, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	32, // 9: homelab.v1.Hardware.agent_options:type_name -> homelab.v1.Hardware.AgentOptionsEntry
 	2,  // 10: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	3,  // 11: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	6,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	10, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	11, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	34, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	34, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	34, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	37, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	37, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	37, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	6,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	11, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	34, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	35, // 22: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	37, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	38, // 22: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	14, // 23: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	7,  // 24: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	31, // 25: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	33, // 25: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 26: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	14, // 27: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	36, // 28: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	36, // 29: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	39, // 28: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	39, // 29: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	7,  // 30: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	36, // 31: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	35, // 32: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	39, // 31: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	38, // 32: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	13, // 33: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	10, // 34: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	17, // 35: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
@@ -3508,39 +3720,42 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	20, // 37: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
 	10, // 38: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
 	6,  // 39: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	35, // 40: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	36, // 41: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	36, // 42: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	36, // 43: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	36, // 44: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	38, // 40: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	39, // 41: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	39, // 42: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	39, // 43: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	39, // 44: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
 	23, // 45: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	34, // 46: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	37, // 46: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
 	22, // 47: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	32, // 48: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	37, // 49: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	34, // 48: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	40, // 49: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
 	25, // 50: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	36, // 51: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	36, // 52: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	36, // 53: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	36, // 54: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	36, // 55: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	38, // 56: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	39, // 57: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	36, // 58: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	40, // 59: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	36, // 60: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	39, // 51: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	39, // 52: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	39, // 53: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	39, // 54: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	39, // 55: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	41, // 56: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	42, // 57: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	39, // 58: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	43, // 59: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	39, // 60: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
 	24, // 61: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	41, // 62: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	42, // 63: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	34, // 64: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	33, // 65: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
-	35, // 66: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
-	26, // 67: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	44, // 62: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	45, // 63: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	27, // 64: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
+	37, // 65: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	35, // 66: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	38, // 67: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	28, // 68: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
+	36, // 69: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
+	26, // 70: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3557,7 +3772,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

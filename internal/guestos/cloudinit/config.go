@@ -23,7 +23,6 @@
 package cloudinit
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -171,7 +170,7 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	if len(root.Content) == 0 {
 		return c, nil
 	}
-	text, err := encode(encodable(root))
+	text, err := yamlnode.Encode(encodable(root), 2)
 	if err == nil && len(text) > MaxBytes {
 		err = errTooLarge
 	}
@@ -204,19 +203,9 @@ func digest(root *yaml.Node) string {
 	if len(root.Content) == 0 {
 		return ""
 	}
-	text, _ := encode(root) // not encodable: records hold digests of this text; newConfig has seen any error
+	text, _ := yamlnode.Encode(root, 2) // not encodable: records hold digests of this text; newConfig has seen any error
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:8])
-}
-
-func encode(root *yaml.Node) ([]byte, error) {
-	var b bytes.Buffer
-	enc := yaml.NewEncoder(&b)
-	enc.SetIndent(2)
-	if err := enc.Encode(root); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), enc.Close()
 }
 
 // Text returns the configuration as YAML, or "" if it is empty.

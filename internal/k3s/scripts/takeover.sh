@@ -69,6 +69,10 @@ switch | retire)
 	if [ "$stage" = switch ]; then start_unit "$unit"; else systemctl disable "$unit"; fi
 	;;
 finish)
+	# PyratLabs' role links these to a binary with a version in its name, which no upgrade replaces.
+	for tool in kubectl crictl ctr; do
+		case $(readlink /usr/local/bin/$tool || :) in *k3s-v*) ln -sf k3s /usr/local/bin/$tool ;; esac
+	done
 	sync
 	mv $original/moving $original/managed
 	rm -rf $staged

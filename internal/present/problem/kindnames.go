@@ -77,6 +77,7 @@ const (
 
 	ClusterDown       Kind = "cluster-down"
 	ClusterLost       Kind = "cluster-lost"
+	ConversionFailed  Kind = "conversion-failed"
 	ClusterSplit      Kind = "cluster-split"
 	ClusterSilent     Kind = "cluster-silent"
 	ClusterUnknown    Kind = "cluster-unknown"

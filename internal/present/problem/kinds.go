@@ -365,6 +365,11 @@ var Kinds = []KindInfo{
 		WayOut:  "[restore a snapshot](k3s.md#restore-the-cluster-from-a-snapshot), or `hlctl apply --new-cluster` for an empty cluster",
 	},
 	{
+		Kind: ConversionFailed, Check: CheckCluster, Topic: TopicQuorum, Severity: Critical, Delay: shortly,
+		Meaning: "The conversion from SQLite did not finish, and k3s runs from an incomplete etcd. homelab takes no snapshot and joins no node",
+		WayOut:  "go back to SQLite with the printed command. To keep the etcd instead, rename `state.db`",
+	},
+	{
 		Kind: ClusterSplit, Check: CheckCluster, Topic: TopicQuorum, Severity: Critical,
 		Meaning: "The servers belong to different etcd clusters, and homelab cannot tell which is the right one. Inspect each with `hlctl exec NAME -- sudo k3s kubectl get all -A`",
 		WayOut:  "`hlctl k3s rejoin NAME` discards the cluster of that server",

@@ -88,6 +88,9 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 
 	var p *Problem
 	switch {
+	case len(c.GetFailedConversion().GetWaysOut()) > 0:
+		p = j.add(ConversionFailed, wholeCluster, remediation.Of(c.GetFailedConversion().GetWaysOut())[0], "The conversion from SQLite to etcd did not finish")
+		p.Detail = "Kubernetes objects may be missing; they are still in " + k3s.SQLite
 	case c.GetLost() != "":
 		p = j.addAdvised(ClusterLost, wholeCluster, "Kubernetes is down permanently")
 		p.Detail = evidence(c.GetLost())

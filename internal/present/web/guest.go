@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -213,7 +214,7 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 	if h := g.GetHardware(); h != nil {
 		add("CPUs", fmt.Sprint(h.GetCpus()))
 		add("Memory", human.Size(h.GetMemoryBytes()))
-		for _, d := range append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...) {
+		for _, d := range diskslot.AllDisks(h) {
 			if d != nil {
 				add("Disk "+d.GetSlot(), human.Size(d.GetSizeBytes())+" on "+d.GetStorage())
 			}

@@ -21,22 +21,27 @@ const (
 	dataDir    = "/var/lib/rancher/k3s"
 )
 
-// flags are what k3s server and agent take here: true for those with a value.
-// An unknown one ends k3s, as in life; one that k3s has and the lab does not
-// simulate is in neither list and ends it too.
-var flags = map[string]bool{
-	"server": true, "token": true, "token-file": true, "agent-token": true, "agent-token-file": true, "cluster-init": false, "cluster-reset": false, "cluster-reset-restore-path": true,
-	"node-name": true, "with-node-id": false, "node-ip": true, "node-external-ip": true, "node-label": true, "node-taint": true,
-	"tls-san": true, "disable": true, "write-kubeconfig-mode": true, "write-kubeconfig": true, "config": true, "data-dir": true,
-	"flannel-backend": true, "cluster-cidr": true, "service-cidr": true, "cluster-dns": true, "cluster-domain": true,
-	"disable-cloud-controller": false, "disable-network-policy": false, "disable-kube-proxy": false, "disable-helm-controller": false,
-	"secrets-encryption": false, "kubelet-arg": true, "kube-apiserver-arg": true, "kube-controller-manager-arg": true,
-	"kube-scheduler-arg": true, "kube-proxy-arg": true, "etcd-arg": true, "etcd-expose-metrics": true, "embedded-registry": false,
-	"etcd-snapshot-schedule-cron": true, "etcd-snapshot-retention": true, "etcd-snapshot-dir": true, "etcd-disable-snapshots": false,
-	"selinux": false, "flannel-iface": true, "bind-address": true, "advertise-address": true, "debug": false, "v": true,
-	"protect-kernel-defaults": false, "default-local-storage-path": true, "egress-selector-mode": true, "snapshotter": true,
-	"tls-san-security": false, "rootless": false, "etcd-s3": false, "etcd-s3-bucket": true, "etcd-s3-endpoint": true, "etcd-s3-access-key": true, "etcd-s3-secret-key": true,
-	"alsologtostderr": false, "resolv-conf": true,
+// The flags that k3s takes here. Those with a value end in an equals sign. The lab treats a flag that it does not simulate as unknown.
+var (
+	agentFlags = strings.Fields(`alsologtostderr bind-address= config= data-dir= debug flannel-iface= kube-proxy-arg= kubelet-arg= node-external-ip= node-ip=
+	node-label= node-name= node-taint= protect-kernel-defaults resolv-conf= rootless selinux server= snapshotter= token= token-file=
+	v= with-node-id`)
+	serverFlags = append(strings.Fields(`advertise-address= agent-token= agent-token-file= cluster-cidr= cluster-dns= cluster-domain= cluster-init cluster-reset
+	cluster-reset-restore-path= default-local-storage-path= disable= disable-cloud-controller disable-helm-controller
+	disable-kube-proxy disable-network-policy egress-selector-mode= embedded-registry etcd-arg= etcd-disable-snapshots
+	etcd-expose-metrics etcd-s3 etcd-s3-access-key= etcd-s3-bucket= etcd-s3-endpoint= etcd-s3-secret-key= etcd-snapshot-dir=
+	etcd-snapshot-retention= etcd-snapshot-schedule-cron= flannel-backend= kube-apiserver-arg= kube-controller-manager-arg=
+	kube-scheduler-arg= secrets-encryption service-cidr= tls-san= tls-san-security write-kubeconfig= write-kubeconfig-mode=`), agentFlags...)
+)
+
+// findFlag reports whether a role has a flag, and whether that flag takes a value.
+func findFlag(role, name string) (known, takesValue bool) {
+	flags := serverFlags
+	if role == "agent" {
+		flags = agentFlags
+	}
+	takesValue = slices.Contains(flags, name+"=")
+	return takesValue || slices.Contains(flags, name), takesValue
 }
 
 // environment gives the flag of a variable of the unit's environment file.
@@ -81,11 +86,10 @@ func (c config) list(name string) []string {
 
 // readConfig collects the settings: the files become flags before those of the command line, and a variable counts
 // only for a flag that is not given. It also returns those flags as the Node records them.
-func readConfig(v *tree.View, args []string, env map[string]string) (config, []string, error) {
+func readConfig(v *tree.View, role string, args []string, env map[string]string) (config, []string, error) {
 	cli := config{}
-	for i := 0; i < len(args); i++ {
-		a := args[i]
-		name, val, eq := strings.Cut(strings.TrimLeft(a, "-"), "=")
+	for i := 0; i < len(args) && strings.HasPrefix(args[i], "-"); i++ { // k3s reads no flag after another word
+		name, val, eq := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
 		switch name {
 		case "s":
 			name = "server"
@@ -95,8 +99,8 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, []s
 			name = "config"
 		}
 
-		takes, known := flags[name]
-		if !strings.HasPrefix(a, "-") || !known {
+		known, takes := findFlag(role, name)
+		if !known {
 			return nil, nil, fmt.Errorf("flag provided but not defined: -%s", name)
 		}
 		switch {
@@ -124,7 +128,7 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, []s
 	}
 
 	for _, n := range names {
-		if err := readConfigFile(v, n, out); err != nil {
+		if err := readConfigFile(v, role, n, out); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -134,8 +138,8 @@ func readConfig(v *tree.View, args []string, env map[string]string) (config, []s
 		out[k] = append(out[k], x...)
 	}
 	for k, name := range environment {
-		if x := env[k]; x != "" && len(out[name]) == 0 {
-			out[name] = []string{x}
+		if known, _ := findFlag(role, name); known && env[k] != "" && len(out[name]) == 0 {
+			out[name] = []string{env[k]}
 		}
 	}
 
@@ -174,7 +178,7 @@ func recordedArgs(files config, args []string) (all []string) {
 }
 
 // readConfigFile adds a file's settings; "key+" appends, "key" replaces.
-func readConfigFile(v *tree.View, name string, out config) error {
+func readConfigFile(v *tree.View, role, name string, out config) error {
 	b, err := v.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -192,7 +196,10 @@ func readConfigFile(v *tree.View, name string, out config) error {
 	for _, k := range keys {
 		n := doc[k]
 		flag, more := strings.CutSuffix(k, "+")
-		if _, known := flags[flag]; !known {
+		if known, _ := findFlag(role, flag); !known {
+			if role == "server" { // only a server skips unknown keys
+				continue
+			}
 			return fmt.Errorf("flag provided but not defined: -%s", flag)
 		}
 
@@ -219,14 +226,11 @@ func readConfigFile(v *tree.View, name string, out config) error {
 // token gives the cluster's token as configured, "" when none is.
 func (c config) token(v *tree.View) (string, error) { return c.secret(v, "token") }
 
-// secret returns the value of a flag, or else the content of the file in FLAG-file.
+// secret returns the content of the file in FLAG-file, or else the value of the flag.
 func (c config) secret(v *tree.View, flag string) (string, error) {
-	if t := c.get(flag); t != "" {
-		return strings.TrimSpace(t), nil
-	}
 	f := c.get(flag + "-file")
 	if f == "" {
-		return "", nil
+		return strings.TrimSpace(c.get(flag)), nil
 	}
 	b, err := v.ReadFile(f)
 	if err != nil {

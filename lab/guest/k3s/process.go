@@ -53,7 +53,7 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 		return p, errors.New("server must run as root, or with --rootless and/or --disable-agent")
 	}
 
-	cfg, recorded, err := readConfig(p.v, args, c.Env)
+	cfg, recorded, err := readConfig(p.v, role, args, c.Env)
 	if err != nil {
 		return p, err
 	}

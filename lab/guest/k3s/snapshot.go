@@ -54,7 +54,7 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 	}
 
 	p := local(c, o)
-	if cfg, _, err := readConfig(p.v, nil, nil); err == nil && cfg.get("node-name") != "" {
+	if cfg, _, err := readConfig(p.v, "server", nil, nil); err == nil && cfg.get("node-name") != "" {
 		p.name = strings.ToLower(cfg.get("node-name"))
 	}
 	if exists(p.v, sqliteFile) && !hasMember(p.v) {

@@ -93,6 +93,11 @@ func (o *OS) diskTools() map[string]shell.Tool {
 
 	return map[string]shell.Tool{
 		"mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount, "findmnt": o.findmnt, "unshare": shell.Unshare,
+		"lsblk": o.onDisk("-rnpo NAME,FSTYPE", 32, func(c *shell.Call, _ DataDisk) error {
+			_, device, _ := o.dataDisk(c.Argv[len(c.Argv)-1])
+			c.Printf("%s \n", device)
+			return nil
+		}),
 		"blkid": o.onDisk("-p -s TYPE -s PTTYPE -o export", 2, func(c *shell.Call, d DataDisk) error {
 			kind, _ := d.fileSystem()
 			if kind == "" {

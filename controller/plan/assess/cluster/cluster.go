@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -36,6 +37,11 @@ type State struct {
 	Had int
 	// Lost says why the cluster can never answer again, and what to type. The caller sets it.
 	Lost string
+	// KubeVIPInterfaces are the interfaces that KubeVIPs need.
+	KubeVIPInterfaces []string
+	// FailedConversion is set if the conversion from SQLite has not finished.
+	FailedConversion blocker.Reason
+
 	// Split is a message that is set if the servers belong to different clusters, and nothing says which one counts.
 	// SplitServers then has one server of each, and the other fields describe only the first cluster.
 	Split        string
@@ -127,6 +133,7 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	keepBest(&c.VIPAnswers, k.GetVipAnswers(), who)
 	if found := k.GetNodes().GetKubeVips(); len(found) > 0 {
 		c.KubeVIPs = found
+		c.KubeVIPInterfaces = k.GetNodes().GetKubeVipInterfaces()
 	}
 	if k.GetHoldsVip() {
 		c.VIPHolder = who

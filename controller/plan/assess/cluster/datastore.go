@@ -66,6 +66,8 @@ func (c *State) UsesSQLite() bool { return c.Datastore == homelabv1.Datastore_DA
 // CheckDatastore refuses a cluster that is known to have neither embedded etcd nor SQLite.
 func (c *State) CheckDatastore() blocker.Reason {
 	switch {
+	case c.FailedConversion.Blocks():
+		return c.FailedConversion
 	case c.Datastore == homelabv1.Datastore_DATASTORE_EXTERNAL:
 		return blocker.Refused(usesExternal).With(remediation.Manual("manage this cluster with another tool, or move its workloads to a new cluster"))
 	case fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Voters == 0:
@@ -94,6 +96,18 @@ func (c *State) conversion() remediation.Way {
 	}
 
 	return c.whileStopped("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversion)
+}
+
+// CheckConversion judges a server that has used SQLite. After a failed conversion, k3s starts from the incomplete etcd.
+func (c *State) CheckConversion(server string, look *homelabv1.K3SLook) {
+	if !look.GetHasSqliteFile() || look.GetDatastore() != homelabv1.Datastore_DATASTORE_ETCD {
+		return
+	}
+
+	c.datastoreOn = Answer{Who: server, Look: look}
+	c.FailedConversion = blocker.Refused("the conversion from SQLite did not finish, so the etcd of " + server + " may lack Kubernetes objects\n" +
+		"they are still in " + k3s.SQLite + ", and in the copy db-TIME that homelab's command makes beside the folder db").With(
+		c.whileStopped("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversion))
 }
 
 // WarnOfNoSnapshot says that nothing saves the SQLite database before an upgrade.

@@ -1784,8 +1784,10 @@ type ClusterStatus struct {
 	Volumes []*v1.VolumeStatus `protobuf:"bytes,780,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	// When Kubernetes last listed them; unset if it never did, and from older controllers.
 	VolumesListed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=volumes_listed,json=volumesListed,proto3" json:"volumes_listed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Set if the conversion from SQLite to etcd has not finished.
+	FailedConversion *v1.Note `protobuf:"bytes,800,opt,name=failed_conversion,json=failedConversion,proto3" json:"failed_conversion,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -2031,6 +2033,13 @@ func (x *ClusterStatus) GetVolumes() []*v1.VolumeStatus {
 func (x *ClusterStatus) GetVolumesListed() *timestamppb.Timestamp {
 	if x != nil {
 		return x.VolumesListed
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetFailedConversion() *v1.Note {
+	if x != nil {
+		return x.FailedConversion
 	}
 	return nil
 }
@@ -7786,8 +7795,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xdd\n" +
-	"\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\x9d\v\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7826,7 +7834,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\trehearsal\x18\xee\x05 \x01(\v2'.homelab.controller.v1.RestoreRehearsalR\trehearsal\x12,\n" +
 	"\x11unmanaged_servers\x18\xef\x05 \x03(\tR\x10unmanagedServers\x123\n" +
 	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x12B\n" +
-	"\x0evolumes_listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rvolumesListed\"\x88\x01\n" +
+	"\x0evolumes_listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rvolumesListed\x12>\n" +
+	"\x11failed_conversion\x18\xa0\x06 \x01(\v2\x10.homelab.v1.NoteR\x10failedConversion\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -8506,178 +8515,179 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	14,  // 38: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
 	120, // 39: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
 	113, // 40: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	119, // 41: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	119, // 42: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	116, // 43: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	125, // 44: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	107, // 45: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 46: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 47: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	113, // 48: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	26,  // 49: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	73,  // 50: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	126, // 51: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 52: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	100, // 53: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	101, // 54: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	89,  // 55: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	24,  // 56: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	19,  // 57: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	102, // 58: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	20,  // 59: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	103, // 60: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	113, // 61: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 62: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	25,  // 63: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	127, // 64: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	25,  // 65: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	128, // 66: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	113, // 67: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 68: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	129, // 69: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	130, // 70: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	113, // 71: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	113, // 72: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	109, // 73: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	27,  // 74: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	108, // 75: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	27,  // 76: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	113, // 77: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	39,  // 78: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 79: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	25,  // 80: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	131, // 81: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	119, // 82: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	47,  // 83: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	126, // 84: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	132, // 85: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	133, // 86: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	119, // 87: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	104, // 88: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	133, // 89: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	133, // 90: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	119, // 91: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	113, // 92: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	54,  // 93: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	113, // 94: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	113, // 95: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	66,  // 96: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	59,  // 97: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	134, // 98: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 99: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	113, // 100: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 101: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	113, // 102: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	59,  // 103: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	66,  // 104: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	113, // 105: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 106: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	113, // 107: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	66,  // 108: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	73,  // 109: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	73,  // 110: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	113, // 111: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	113, // 112: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	113, // 113: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	78,  // 114: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	78,  // 115: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	81,  // 116: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 117: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	113, // 118: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	81,  // 119: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	86,  // 120: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	113, // 121: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 122: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	113, // 123: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	135, // 124: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	89,  // 125: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	133, // 126: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	135, // 127: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 128: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	93,  // 129: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	119, // 130: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	117, // 131: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	105, // 132: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	113, // 133: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	113, // 134: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	23,  // 135: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	118, // 136: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	136, // 137: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 138: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 139: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 140: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 141: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	21,  // 142: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	28,  // 143: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	30,  // 144: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	32,  // 145: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	34,  // 146: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	36,  // 147: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	38,  // 148: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	41,  // 149: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	43,  // 150: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	45,  // 151: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	48,  // 152: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	50,  // 153: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	87,  // 154: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	90,  // 155: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	92,  // 156: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	95,  // 157: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	52,  // 158: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	55,  // 159: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	57,  // 160: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	60,  // 161: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	62,  // 162: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	64,  // 163: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	67,  // 164: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	69,  // 165: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	71,  // 166: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	74,  // 167: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	76,  // 168: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	79,  // 169: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	82,  // 170: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	84,  // 171: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	98,  // 172: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 173: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 174: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 175: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 176: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	22,  // 177: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	29,  // 178: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	31,  // 179: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	33,  // 180: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	35,  // 181: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	37,  // 182: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	40,  // 183: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	42,  // 184: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	44,  // 185: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	46,  // 186: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	49,  // 187: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	51,  // 188: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	88,  // 189: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	91,  // 190: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	94,  // 191: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	96,  // 192: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	53,  // 193: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	56,  // 194: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	58,  // 195: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	61,  // 196: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	63,  // 197: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	65,  // 198: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	68,  // 199: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	70,  // 200: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	72,  // 201: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	75,  // 202: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	77,  // 203: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	80,  // 204: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	83,  // 205: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	85,  // 206: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	99,  // 207: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	173, // [173:208] is the sub-list for method output_type
-	138, // [138:173] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	119, // 41: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	119, // 42: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	119, // 43: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	116, // 44: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	125, // 45: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	107, // 46: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 47: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 48: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	113, // 49: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	26,  // 50: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	73,  // 51: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	126, // 52: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 53: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	100, // 54: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	101, // 55: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	89,  // 56: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	24,  // 57: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 58: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	102, // 59: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	20,  // 60: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	103, // 61: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	113, // 62: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 63: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	25,  // 64: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	127, // 65: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	25,  // 66: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	128, // 67: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	113, // 68: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 69: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	129, // 70: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	130, // 71: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	113, // 72: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	113, // 73: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	109, // 74: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	27,  // 75: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	108, // 76: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	27,  // 77: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	113, // 78: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	39,  // 79: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 80: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	25,  // 81: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	131, // 82: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	119, // 83: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	47,  // 84: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	126, // 85: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	132, // 86: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	133, // 87: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	119, // 88: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	104, // 89: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	133, // 90: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	133, // 91: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	119, // 92: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	113, // 93: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	54,  // 94: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	113, // 95: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	113, // 96: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	66,  // 97: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	59,  // 98: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	134, // 99: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	59,  // 100: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	113, // 101: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 102: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	113, // 103: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	59,  // 104: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	66,  // 105: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	113, // 106: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	113, // 107: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	113, // 108: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	66,  // 109: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	73,  // 110: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	73,  // 111: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	113, // 112: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	113, // 113: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	113, // 114: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	78,  // 115: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	78,  // 116: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	81,  // 117: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 118: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	113, // 119: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	81,  // 120: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	86,  // 121: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	113, // 122: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 123: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	113, // 124: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	135, // 125: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	89,  // 126: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	133, // 127: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	135, // 128: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 129: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	93,  // 130: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	119, // 131: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	117, // 132: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	105, // 133: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	113, // 134: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	113, // 135: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	23,  // 136: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	118, // 137: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	136, // 138: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 139: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 140: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 141: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 142: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	21,  // 143: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	28,  // 144: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	30,  // 145: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	32,  // 146: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	34,  // 147: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	36,  // 148: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	38,  // 149: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	41,  // 150: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	43,  // 151: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	45,  // 152: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	48,  // 153: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	50,  // 154: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	87,  // 155: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	90,  // 156: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	92,  // 157: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	95,  // 158: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	52,  // 159: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	55,  // 160: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	57,  // 161: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	60,  // 162: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	62,  // 163: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	64,  // 164: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	67,  // 165: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	69,  // 166: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	71,  // 167: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	74,  // 168: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	76,  // 169: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	79,  // 170: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	82,  // 171: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	84,  // 172: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	98,  // 173: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 174: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 175: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 176: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 177: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	22,  // 178: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	29,  // 179: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	31,  // 180: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	33,  // 181: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	35,  // 182: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	37,  // 183: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	40,  // 184: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	42,  // 185: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	44,  // 186: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	46,  // 187: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	49,  // 188: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	51,  // 189: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	88,  // 190: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	91,  // 191: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	94,  // 192: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	96,  // 193: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	53,  // 194: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	56,  // 195: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	58,  // 196: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	61,  // 197: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	63,  // 198: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	65,  // 199: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	68,  // 200: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	70,  // 201: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	72,  // 202: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	75,  // 203: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	77,  // 204: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	80,  // 205: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	83,  // 206: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	85,  // 207: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	99,  // 208: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	174, // [174:209] is the sub-list for method output_type
+	139, // [139:174] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

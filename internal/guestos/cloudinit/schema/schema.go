@@ -21,6 +21,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 //go:embed schema-cloud-config-v1.json
@@ -233,7 +234,7 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 		for i, w := range k.Want {
 			words[i] = fmt.Sprint(w)
 		}
-		r.faults.Warn(node, path, "is not %s", either(words))
+		r.faults.Warn(node, path, "is not %s", human.Either(words))
 	case *kind.MinItems:
 		if k.Got > 0 { // an empty list does nothing
 			r.faults.Add(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
@@ -287,13 +288,5 @@ func mustBe(n *yaml.Node, want []string) string {
 			names = append(names, name)
 		}
 	}
-	return fmt.Sprintf("must be %s, not %s", either(names), yamlnode.KindOf(n))
-}
-
-// either joins words as "a, b or c".
-func either(words []string) string {
-	if len(words) < 2 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
+	return fmt.Sprintf("must be %s, not %s", human.Either(names), yamlnode.KindOf(n))
 }

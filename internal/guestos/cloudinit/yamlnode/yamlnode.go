@@ -2,6 +2,8 @@
 package yamlnode
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -198,4 +200,14 @@ func Placeholder(n *yaml.Node) *yaml.Node {
 		}
 	}
 	return nil
+}
+
+// Encode returns the text of a node.
+func Encode(n *yaml.Node, indent int) ([]byte, error) {
+	var b bytes.Buffer
+	e := yaml.NewEncoder(&b)
+	e.SetIndent(indent)
+	err := e.Encode(n)
+	err = errors.Join(err, e.Close())
+	return b.Bytes(), err
 }

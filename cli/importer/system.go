@@ -1,0 +1,72 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/guestos/catalogue"
+)
+
+// writeSystem writes the keys with which a recreation builds a system like the one that runs.
+func (g *Guest) writeSystem() {
+	system := g.VM.K3s.GetSystem()
+	if _, builtIn := catalogue.Find(system.GetOs()); builtIn {
+		g.put("image", text(system.GetOs()))
+	} else if system != nil {
+		g.note("the VM runs %s, which is not a built-in image; set image before you recreate the guest", system.GetOs())
+	}
+
+	user := g.VM.GetUser()
+	if users := slices.Collect(maps.Keys(system.GetSshKeys())); len(users) == 1 {
+		user = cmp.Or(user, users[0])
+	}
+	if user != "" {
+		g.put("user", text(user))
+	}
+	if keys := strings.TrimSpace(system.GetSshKeys()[user]); keys != "" {
+		g.put("sshKeys", texts(slices.Compact(slices.Sorted(strings.SplitSeq(keys, "\n")))))
+	} else if system != nil {
+		g.note("the SSH keys are not imported; set user and sshKeys before you recreate the guest")
+	}
+
+	if packages := system.GetPackages(); len(packages) > 0 {
+		put(submap(g.entry, "cloudInit"), "packages", texts(packages))
+	}
+}
+
+// writeMount adds the key mount to the entry of a data disk.
+func (g *Guest) writeMount(disk *yaml.Node, slot string) {
+	for _, m := range g.VM.K3s.GetSystem().GetMounts() {
+		switch {
+		case m.GetSlot() != slot:
+		case m.GetSupported() && m.GetInFstab():
+			put(disk, "mount", text(m.GetPath()))
+		default:
+			g.note("%s is mounted at %s, but not as a whole disk in /etc/fstab; add it to cloudInit.mounts before you recreate the guest", slot, m.GetPath())
+		}
+	}
+}
+
+// writeDNS gives each new network the DNS servers on which its guests agree.
+func (im *Import) writeDNS(n *names) {
+	for _, g := range im.Guests {
+		dns := g.VM.K3s.GetSystem().GetDns()
+		differs := func(other *Guest) bool {
+			theirs := other.VM.K3s.GetSystem().GetDns()
+			return other.network == g.network && len(theirs) > 0 && !slices.Equal(theirs, dns)
+		}
+
+		switch existing := n.spec.Networks[g.network]; {
+		case len(dns) == 0, g.network == "", existing != nil && fmt.Sprint(existing.DNS) == fmt.Sprint(dns):
+		case existing == nil && !slices.ContainsFunc(im.Guests, differs):
+			put(get(n.networks, g.network), "dns", texts(dns))
+		default:
+			g.note("the VM uses the DNS servers %s; a recreated VM gets those of network %s", strings.Join(dns, ", "), g.network)
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// A recreation builds the system from the Spec. These rules compare that system with the one that runs.
+
+// checkMountsReturn refuses a recreation after which a data disk in use would not be mounted. Its applications would then start
+// without their data.
+func checkMountsReturn(p *planner, g *assess.Guest) blocker.Reason {
+	op := p.Desired.Operation
+	if g.Record.Recreating || op.Is(assess.OpRestore) || p.AwaitsRestore(g) || givenUp(p, g) {
+		return blocker.Reason{}
+	}
+
+	var f blocker.Reasons
+	for _, m := range lostMounts(g) {
+		key := "guests." + g.Name + ".dataDisks"
+		switch {
+		case m.GetSupported() && spec.MayMountAt(m.GetPath(), g.Stated.User):
+			f.Refuse("%s", describeLostMount(m)).Offer(p.Edit(key, "add \"mount: %s\" to %s in %s", m.GetPath(), m.GetSlot(), key).Then(remediation.Apply))
+		case !slices.Contains(op.Overrides(), g.Name):
+			f.Add(blocker.Refused(describeLostMount(m)).With(
+				p.Edit(key, "the key mount does not support this disk, so add its line of /etc/fstab to guests.%s.cloudInit.mounts", g.Name).Then(remediation.Apply),
+				remediation.Recreate.To("or, to mount it yourself afterwards", g.Name, "--despite", g.Name)))
+		}
+	}
+	return f.Reason()
+}
+
+// lostMounts returns the user's own mounts of data disks that the Spec does not make.
+func lostMounts(g *assess.Guest) (lost []*homelabv1.DiskMount) {
+	want := cmp.Or(g.Stated, g.Want)
+	for _, d := range want.DataDisks {
+		for _, m := range g.System().GetMounts() {
+			inSpec := m.GetSupported() && (d.Mount != "" || assess.MountsIn(g.Look)[d.Slot] != "")
+			if m.GetSlot() == d.Slot && !inSpec && !mentionsWord(want.CloudInit, m.GetPath()) {
+				lost = append(lost, m)
+			}
+		}
+	}
+	return lost
+}
+
+func mentionsWord(text, word string) bool {
+	return regexp.MustCompile(`[^\w/.-]` + regexp.QuoteMeta(word) + `/?[^\w/.-]`).MatchString(text + "\n")
+}
+
+func describeLostMount(m *homelabv1.DiskMount) string {
+	return "data disk " + m.GetSlot() + " is mounted at " + m.GetPath() + ", but the new VM would not mount it"
+}
+
+// warnOfNewSystem names what differs after a recreation. next is the next generation of g.
+func warnOfNewSystem(p *planner, g, next *assess.Guest) {
+	want := next.Want
+	system := g.System()
+	warn := func(format string, args ...any) { p.note(next, blocker.Warning(fmt.Sprintf(format, args...))) }
+
+	if g.Adopted() && system.GetOs() != want.Image {
+		warn("the guest runs %s, and the new VM gets the image %s", cmp.Or(system.GetOs(), "an unknown system"), want.Image)
+	}
+	if p.Spec.UsesRemovedImage(want) {
+		warn("image %s is no longer in the Spec, but stays assigned to this guest; to use another one, set guests.%s.image", want.Image, g.Name)
+	}
+	if isAheadOfServers(p, g) {
+		warn("the node runs k3s %s, and joins again with the servers' version %s", p.Node(g).GetVersion(), p.Spec.K3s.Version)
+	}
+
+	missing := slices.DeleteFunc(slices.Clone(system.GetPackages()), func(name string) bool { return mentionsWord(want.CloudInit, name) })
+	if len(missing) > 0 {
+		warn("Kubernetes storage may need these packages, which cloudInit.packages lacks: %s", strings.Join(missing, ", "))
+	}
+
+	for _, m := range lostMounts(g) {
+		warn("%s", describeLostMount(m))
+	}
+	for _, d := range want.DataDisks {
+		unknown := g.Disks().Has(d.Slot) && !slices.Contains(system.GetDisks(), d.Slot)
+		if unknown && d.Mount == "" && !strings.Contains(want.CloudInit, "mount") {
+			warn("the new VM does not mount data disk %s, and homelab cannot check whether the old VM does", d.Slot)
+		}
+	}
+	warnOfInterfaceNames(p, next)
+}
+
+// warnOfInterfaceNames warns if a recreation replaces Proxmox's network data with ours. g is the next generation.
+func warnOfInterfaceNames(p *planner, g *assess.Guest) {
+	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Owner.Generation) != ""
+	getsOurs := p.Desired.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
+	if g.VM == nil || !g.Want.IsMember() || hasOurs {
+		return
+	}
+
+	for _, name := range p.Cluster.KubeVIPInterfaces {
+		if strings.HasPrefix(name, "eth") == getsOurs {
+			p.note(g, blocker.Warning("your kube-vip needs the interface "+name+", which has another name in the new VM"))
+		}
+	}
+	if getsOurs {
+		p.note(g, blocker.Warning("interface eth0 gets the image's default name, such as ens18\nif anything in the cluster needs eth0, first set flannel-iface: eth0 in k3s.config"))
+	}
+}

@@ -1,0 +1,56 @@
+package k3s
+
+import (
+	"cmp"
+	_ "embed"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
+)
+
+//go:embed scripts/system.sh
+var systemCheck string
+
+// readSystem returns nil if the check has not run to its end.
+func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
+	text, reason := read(sections, "system", 0)
+	if reason != "" {
+		return nil
+	}
+
+	s := &homelabv1.GuestSystem{SshKeys: map[string]string{}}
+	for line := range strings.Lines(strings.ToValidUTF8(text, "")) {
+		words := strings.Fields(line)
+		if len(words) < 2 {
+			continue
+		}
+
+		switch value, more := words[1], words[2:]; words[0] {
+		case "os":
+			s.Os = value
+		case "package":
+			s.Packages = append(s.Packages, value)
+		case "cgroup":
+			s.CgroupV1 = true
+		case "nameserver":
+			s.Dns = append(s.Dns, value)
+		case "key":
+			s.SshKeys[value] += strings.Join(more, " ") + "\n"
+		case "disk":
+			s.Disks = append(s.Disks, value)
+		case "mount":
+			folder := cmp.Or(more...)
+			supported := slices.Contains(more, "supported") && diskslot.MountPath.MatchString(folder)
+			s.Mounts = append(s.Mounts, &homelabv1.DiskMount{Slot: value, Path: folder, Supported: supported, InFstab: slices.Contains(more, "fstab")})
+		}
+	}
+	return s
+}
+
+// Hostname returns the hostname that homelab gives to the guest of a Node.
+func Hostname(node string) string {
+	name, _, _ := strings.Cut(node, ".")
+	return name
+}
