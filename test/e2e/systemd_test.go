@@ -300,7 +300,7 @@ func (m *machine) kvm(vmid int) int {
 const attributes = `cd /proc/$$
 readlink ns/mnt ns/net ns/ipc ns/uts ns/user ns/pid ns/time
 echo "oom_score_adj $(cat oom_score_adj)"
-grep -E '^(Umask|Uid|Gid|SigBlk|NoNewPrivs|Seccomp|Seccomp_filters|Cap...|Cpus_allowed|Mems_allowed|Speculation_Store_Bypass):' status
+grep -E '^(Umask|Uid|Gid|SigBlk|NoNewPrivs|Seccomp|Seccomp_filters|Cap...|Cpus_allowed|Mems_allowed|Speculation_Store_Bypass):' /proc/self/status
 echo "priority $(cut -d' ' -f18,19,40,41 stat)"
 cat limits
 `
