@@ -75,6 +75,7 @@ func TestProbeReadsEverySectionOfAHealthyServer(t *testing.T) {
 		Datastore: homelabv1.Datastore_DATASTORE_ETCD,
 		Config:    known("disable:\n    - servicelb\n"),
 	}
+	got.System = nil // it describes the machine that runs the test
 	if diff := cmp.Diff(want, got, comparePrefix); diff != "" {
 		t.Errorf("probe (-want +got):\n%s", diff)
 	}

@@ -25,9 +25,12 @@ search_units() {
 	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
 		found=${file##*/} found_role=server
 		found=${found%.service}
-		# A later line may have the value of a flag, such as a token that begins with "agent".
-		before_role="(/k3s|^)[[:space:]]+['\"]?"
-		if grep -E "$before_role(agent|server)" "$file" | head -n 1 | grep -qE "${before_role}agent"; then found_role=agent; fi
+		# The first argument can be on a later line. A variable or a flag there may hide the role.
+		case $(grep -v '^[[:space:]]*#' "$file" | tr -d "\"'" | tr '\\\n\t' '   ' | sed 's|.*ExecStart=[^ ]*/k3s  *||') in
+		agent\ *) found_role=agent ;;
+		server\ * | \$* | -*) ;;
+		*) continue ;;
+		esac
 		if systemctl is-enabled -q "$found"; then
 			found_units="$found_units $found"
 		elif [ -n "$found_units" ]; then
@@ -121,6 +124,62 @@ printf '%s\n' "$table" | while read -r device folder _ options _; do
 	esac
 done
 printf '@@hl end mounts %s\n' "$code"
+# Prints what a recreation must reproduce, as lines of a keyword and its values; see system.go.
+print_mounts() {
+	slot=${1##*-}
+	devices=$(timeout -k 1 5 lsblk -rnpo NAME,FSTYPE "$1") && mounted=$(findmnt -rnvo SOURCE,TARGET,FSTYPE) || return
+	echo "disk $slot"
+	case $devices in *zfs_member*) echo "mount $slot zpool" ;; esac
+
+	printf '%s\n' "$devices" | while read -r device _; do
+		# The later mounts of a device are bind mounts.
+		printf '%s\n' "$mounted" | grep "^$device " | head -n 1 | while read -r _ folder type; do
+			case $folder in /var/lib/kubelet/pods/* | /var/lib/kubelet/plugins/*) continue ;; esac
+			traits=
+			case $type in ext[234] | xfs | btrfs) [ "$device" != "${devices%% *}" ] || traits=supported ;; esac
+			! grep -qE "^[^#]*[[:space:]]$folder/?[[:space:]]" /etc/fstab || traits="$traits fstab"
+			printf 'mount %s %s %s\n' "$slot" "$folder" "$traits"
+		done
+	done
+}
+
+print_os() (
+	# shellcheck source=/dev/null
+	. /etc/os-release
+	[ "$ID" = ubuntu ] || VERSION_ID=${VERSION_ID%%.*}
+	echo "os $ID-$VERSION_ID"
+)
+
+print_settings() {
+	if [ -e /var/lib/dpkg/status ]; then
+		for name in open-iscsi nfs-common cifs-utils; do
+			case $(dpkg-query -s $name) in *' ok installed'*) echo "package $name" ;; esac
+		done
+	elif command -v rpm >/dev/null; then
+		timeout -k 1 5 rpm -qa --qf 'package %{NAME}\n' iscsi-initiator-utils nfs-utils cifs-utils
+	fi
+
+	resolvers=/run/systemd/resolve/resolv.conf
+	[ -e $resolvers ] || resolvers=/etc/resolv.conf
+	grep -E '^nameserver [0-9.]+$' $resolvers | grep -v ' 127\.0\.0\.'
+
+	# A home folder can be on a share that hangs.
+	timeout -k 1 5 sh -c "grep -HE '^(ssh-(ed25519|rsa)|ecdsa-|sk-)' /home/*/.ssh/authorized_keys" | grep -v 'hl-agent$' |
+		sed 's|^/home/\([^/]*\)/[^:]*:|key \1 |'
+}
+
+printf '@@hl begin system\n'
+{
+	[ ! -d /sys/fs/cgroup/memory ] || [ -e /sys/fs/cgroup/cgroup.controllers ] || echo 'cgroup v1'
+	for link in /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi[1-9]*; do
+		case $link in *-part* | *\*) ;; *) print_mounts "$link" ;; esac
+	done
+	if [ -n "${adopted:-}" ]; then
+		print_os
+		print_settings
+	fi
+} 2>/dev/null
+printf '@@hl end system 0\n'
 [ ! -e /var/lib/hl/guest-agent-pending ] || section guest-agent 5 tail -c 300 /var/lib/hl/guest-agent-pending
 section cloud-init 5 cat /run/cloud-init/status.json
 section cloud-init-result 5 cat /run/cloud-init/result.json

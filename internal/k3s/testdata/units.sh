@@ -25,9 +25,12 @@ search_units() {
 	for file in $(grep -lsE '^ExecStart=[^ ]*/k3s( |$)' /usr/lib/systemd/system/*k3s*.service /etc/systemd/system/*.service); do
 		found=${file##*/} found_role=server
 		found=${found%.service}
-		# A later line may have the value of a flag, such as a token that begins with "agent".
-		before_role="(/k3s|^)[[:space:]]+['\"]?"
-		if grep -E "$before_role(agent|server)" "$file" | head -n 1 | grep -qE "${before_role}agent"; then found_role=agent; fi
+		# The first argument can be on a later line. A variable or a flag there may hide the role.
+		case $(grep -v '^[[:space:]]*#' "$file" | tr -d "\"'" | tr '\\\n\t' '   ' | sed 's|.*ExecStart=[^ ]*/k3s  *||') in
+		agent\ *) found_role=agent ;;
+		server\ * | \$* | -*) ;;
+		*) continue ;;
+		esac
 		if systemctl is-enabled -q "$found"; then
 			found_units="$found_units $found"
 		elif [ -n "$found_units" ]; then
