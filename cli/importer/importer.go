@@ -55,6 +55,10 @@ type Guest struct {
 	Notes   []string
 	entry   *yaml.Node
 	network string // of its first interface
+
+	// earlier is the entry of a guest that is imported again, and comments are the lines above that entry.
+	earlier  *yaml.Node
+	comments []string
 }
 
 // Entry returns the guest's entry in the Spec.
@@ -71,8 +75,9 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 	}
 	var all []*Guest
 	for _, vm := range vms {
-		name := file.GuestOf(vm)
-		all = append(all, &Guest{Name: name, VM: vm, entry: file.cutEntry(name)})
+		g := &Guest{Name: file.GuestOf(vm), VM: vm, entry: block()}
+		file.cutEntry(g)
+		all = append(all, g)
 	}
 	if err := file.parse(); err != nil {
 		return nil, err
@@ -104,6 +109,7 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 		if file.Spec != nil {
 			g.blockDefaults(file.Spec.Defaults)
 		}
+		g.completeEarlier()
 		put(guests, g.Name, g.entry)
 	}
 	im.writeDNS(names)

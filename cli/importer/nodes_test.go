@@ -1,10 +1,11 @@
 package importer
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -139,21 +140,30 @@ func TestImportWritesWhatARecreationNeeds(t *testing.T) {
 	expect.Contains(t, text, "DNS servers 192.0.2.1", "the system disk is on slow")
 }
 
-func TestImportReplacesTheEntryOfAVMThatWasOff(t *testing.T) {
-	off := vmWithK3s(101, homelabv1.Role_ROLE_AGENT, "", "")
+func TestImportCompletesTheEntryOfAVMThatWasOff(t *testing.T) {
+	running := vmWithK3s(101, homelabv1.Role_ROLE_AGENT, "a", "{}")
+	running.Hardware.SystemDisk = &homelabv1.Disk{Slot: "scsi0", Storage: "fast", SizeBytes: 8 * spec.GiB}
+	running.Hardware.DataDisks = []*homelabv1.Disk{{Slot: "scsi1", Storage: "fast", SizeBytes: spec.GiB}}
+	running.K3s.System = &homelabv1.GuestSystem{
+		Os: "debian-12", Packages: []string{"open-iscsi"}, Mounts: []*homelabv1.DiskMount{{Slot: "scsi1", Path: "/srv/a", Supported: true, InFstab: true}},
+	}
+	off := running
+	off.VirtualMachine = proto.CloneOf(running.VirtualMachine)
 	off.Power = homelabv1.Power_POWER_STOPPED
 	off.K3s = &homelabv1.K3SLook{Looked: fact.Unknown("the VM is not running")}
 	file := importInto(t, File{}, off, vmWithK3s(102, homelabv1.Role_ROLE_SERVER, "a", "{}"))
 	expect.DeepEqual(t, "the guests that are not imported again", len(file.Imported().Guests), 1)
 
-	file.Text = bytes.Replace(file.Text, []byte("vmid: 101\n"), []byte("vmid: 101\n\n    verify: [own-check]\n"), 1)
+	edits := strings.NewReplacer(
+		"  vm101:\n", "  # has the photos\n  vm101:\n",
+		"vmid: 101\n", "vmid: 101 # fixed\n\n    # for debugging\n    cloudInit: {packages: [htop]}\n",
+		"size: 1GiB", "size: 9GiB")
+	file.Text = []byte(edits.Replace(string(file.Text)))
 	file.clusters = []string{"a"}
-	running := vmWithK3s(101, homelabv1.Role_ROLE_AGENT, "a", "{}")
-	running.Power = homelabv1.Power_POWER_RUNNING
 	again := importInto(t, file, running)
 
-	g := again.Spec.Guests[file.GuestOf(off)]
-	if len(again.Imported().Guests) != 2 || !g.IsMember() || len(g.Verify) != 1 {
-		t.Errorf("want both guests, and the first as a worker with its own verify command; got:\n%s", again.Text)
-	}
+	g := again.Spec.Guests["vm101"]
+	got := []any{len(again.Imported().Guests), g.IsMember(), g.Image, g.DataDisks[0].Mount, g.Packages.Names}
+	expect.DeepEqual(t, "the Spec", fmt.Sprint(got), "[2 true debian-12 /srv/a [htop]]")
+	expect.Contains(t, string(again.Text), "size: 9GiB", "# has the photos", "# fixed", "# for debugging")
 }

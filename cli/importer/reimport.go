@@ -6,13 +6,12 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-
-	"go.yaml.in/yaml/v3"
+	"strings"
 
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// uncheckedNote marks an entry that a later import may replace, because its VM was off or had no QEMU guest agent.
+// uncheckedNote marks an entry that a later import may complete, because its VM was off or had no QEMU guest agent.
 const uncheckedNote = "could not check the VM for k3s: "
 
 // findUnchecked returns where the entry of a guest begins and ends in the file, with its comments, if it has the uncheckedNote.
@@ -49,15 +48,34 @@ func (f File) GuestOf(vm VM) string {
 	return ""
 }
 
-// cutEntry removes the entry of a guest from the file. It returns the keys to keep, which the user may have added.
-func (f *File) cutEntry(name string) *yaml.Node {
-	span := f.findUnchecked(name)
+// cutEntry moves the entry that an earlier import wrote for a guest from the file into the guest.
+func (f *File) cutEntry(g *Guest) {
+	span := f.findUnchecked(g.Name)
 	if span == nil {
-		return block()
+		return
 	}
 
-	entry := get(get(f.root, "guests"), name)
-	remove(entry, []string{"state"})
+	guests := get(f.root, "guests")
+	g.earlier = get(guests, g.Name)
+	for line := range strings.Lines(guests.Content[keyIndex(guests, g.Name)].HeadComment) {
+		if !strings.Contains(line, uncheckedNote) {
+			g.comments = append(g.comments, strings.TrimPrefix(strings.TrimSpace(line), "# "))
+		}
+	}
 	f.Text = slices.Concat(f.Text[:span[0]], f.Text[span[1]:])
-	return entry
+}
+
+// completeEarlier adds the missing keys to the guest's earlier entry. Its values stay, because the user may have edited them.
+func (g *Guest) completeEarlier() {
+	if g.earlier == nil {
+		return
+	}
+
+	remove(g.earlier, []string{"state"}) // the VM runs now
+	for _, disk := range cmp.Or(get(g.earlier, "dataDisks"), list()).Content {
+		if slot := get(disk, "slot"); slot != nil && get(disk, "mount") == nil {
+			g.writeMount(disk, slot.Value)
+		}
+	}
+	g.entry = merged(g.earlier, merged(g.entry, g.earlier)) // in the earlier order, and with its comments
 }

@@ -3,6 +3,7 @@ package importer
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -75,7 +76,8 @@ func (im *Import) section(key string, indent int) (string, error) {
 	value := get(im.adds, key)
 	if key == "guests" {
 		for _, g := range im.Guests {
-			value.Content[keyIndex(value, g.Name)].HeadComment = strings.Join(g.Notes, "\n")
+			earlier := slices.DeleteFunc(slices.Clone(g.comments), func(line string) bool { return slices.Contains(g.Notes, line) })
+			value.Content[keyIndex(value, g.Name)].HeadComment = strings.Join(append(earlier, g.Notes...), "\n")
 		}
 	}
 	one := block()
