@@ -222,7 +222,7 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 	g.version = release
 	g.data = true
 	g.node = "True"
-	g.nodeVers = release
+	g.nodeVers = "v1.34.0+k3s1" // a node whose upgrade is pending is healthy too
 
 	req := w.joinRequest(soak)
 	req.Token = nil

@@ -22,7 +22,7 @@ type memberCheck struct {
 	k3s *homelabv1.K3SWant
 	// updating is true while a member gets a new version, so that its Node may still report the old one.
 	updating bool
-	// keepsVersion is true for a member that only comes back. An update changes its version, in its turn.
+	// keepsVersion is true if the step installs no k3s, so that any version counts as healthy.
 	keepsVersion bool
 	// version is what the Node reported at the last check.
 	version string
@@ -125,8 +125,6 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 		return "", nil
 	case c.updating:
 		return "the node still reports k3s " + n.Version, nil
-	case c.role == k3s.Agent && k3s.IsNewer(n.Version, c.k3s.GetVersion()): // no plan downgrades such a worker
-		return "", nil
 	default:
 		return "", errdefs.Errorf(errdefs.ErrRefused, "the node runs k3s %s and should run %s", n.Version, c.k3s.GetVersion())
 	}

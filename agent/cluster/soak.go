@@ -21,7 +21,7 @@ const soakCheckLimit = 10 * time.Second
 // becomes unhealthy, so that the run does not touch the next guest.
 func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	need := req.GetSoak().AsDuration()
-	c := &memberCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S()}
+	c := &memberCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S(), keepsVersion: true}
 	defer c.close()
 	if err := c.soak(ctx, need, s.SoakGrace); err != nil {
 		return nil, err
