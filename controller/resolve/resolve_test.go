@@ -239,6 +239,17 @@ func TestTheUserOfAnotherImageIsChosenOnce(t *testing.T) {
 	expect.Equal(t, "user", f.last.Guests["web"].User, "debian")
 }
 
+func TestImageThatLeftTheSpecStaysAssigned(t *testing.T) {
+	const guests = "guests:\n  web: {user: me}\n"
+	f := newFleet(t, 1)
+	f.apply(head + "images: {own: {url: 'file:/srv/own.img'}}\n" + guests)
+	expect.Equal(t, "uses a removed image", f.last.UsesRemovedImage(f.last.Guests["web"]), false)
+
+	f.apply(head + guests)
+	expect.Equal(t, "image", f.last.Guests["web"].Image, "own")
+	expect.Equal(t, "uses a removed image", f.last.UsesRemovedImage(f.last.Guests["web"]), true)
+}
+
 func TestServersUnderAnotherNameAreNotCreatedBesideTheCluster(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)

@@ -67,8 +67,8 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	}
 
 	drift := p.Drift(g).K3s()
-	if isAheadOfServers(p, g) { // every update installs the Spec's version
-		p.note(g, blocker.Warning("this worker runs k3s "+p.Node(g).GetVersion()+", so its k3s is not changed until the servers have that version"))
+	if len(drift) > 0 && isAheadOfServers(p, g) { // every update installs the Spec's version
+		p.note(g, blocker.Warning("not applied while this worker runs a newer k3s than the servers: "+ChangeTexts(drift)))
 		drift = nil
 	}
 

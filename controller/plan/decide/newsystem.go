@@ -21,7 +21,7 @@ import (
 // without their data.
 func checkMountsReturn(p *planner, g *assess.Guest) blocker.Reason {
 	op := p.Desired.Operation
-	if g.Record.Recreating || op.Is(assess.OpRestore) || p.AwaitsRestore(g) || givenUp(p, g) {
+	if g.Record.Recreating || op.Is(assess.OpRestore) || p.AwaitsRestore(g) {
 		return blocker.Reason{}
 	}
 

@@ -72,13 +72,13 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	switch {
 	case setting == "backup", part == "backup":
 		vm.Hardware = WithBackups(hw)
-		for _, d := range disks(WithBackups(target)) {
-			if i := diskAt(disks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
-				disks(vm.Hardware)[i].Backup = d.GetBackup()
+		for _, d := range diskslot.AllDisks(WithBackups(target)) {
+			if i := diskAt(diskslot.AllDisks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
+				diskslot.AllDisks(vm.Hardware)[i].Backup = d.GetBackup()
 			}
 		}
 	case strings.HasPrefix(name, "scsi") && part != "":
-		disks(hw)[diskAt(disks(hw), name)].Options = disks(target)[diskAt(disks(target), name)].GetOptions()
+		diskslot.AllDisks(hw)[diskAt(diskslot.AllDisks(hw), name)].Options = diskslot.AllDisks(target)[diskAt(diskslot.AllDisks(target), name)].GetOptions()
 	case strings.HasPrefix(name, "scsi"):
 		w.setDisk(s, vm, name, target)
 	case strings.HasPrefix(name, "net"):
@@ -147,16 +147,13 @@ func WithBackups(hw *homelabv1.Hardware) *homelabv1.Hardware {
 	if hw.GetExcludeFromBackup() {
 		usual = homelabv1.Backup_BACKUP_EXCLUDE
 	}
-	for _, d := range disks(hw) {
+	for _, d := range diskslot.AllDisks(hw) {
 		d.Backup = cmp.Or(d.GetBackup(), usual)
 	}
 	hw.ExcludeFromBackup = hw.GetSystemDisk().GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE
 	return hw
 }
 
-func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
-	return diskslot.AllDisks(h)
-}
 
 func diskAt(disks []*homelabv1.Disk, slot string) int {
 	return slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })

@@ -106,7 +106,7 @@ func (c *change) add(setting string) error {
 	case setting == "onboot":
 		c.put("onboot", map[bool]string{true: "1"}[hw.GetOnboot()])
 	case setting == "backup":
-		for _, d := range allDisks(hw) {
+		for _, d := range diskslot.AllDisks(hw) {
 			if err := c.disk(d.GetSlot(), "backup"); err != nil {
 				return err
 			}
@@ -228,7 +228,7 @@ func (c *change) nicNumbers() []int {
 // disk adds or removes a disk, or changes one of its options. A removed disk stays in the
 // configuration as unused.
 func (c *change) disk(slot, part string) error {
-	disks := allDisks(c.hw)
+	disks := diskslot.AllDisks(c.hw)
 	i := slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 	if i < 0 {
 		if part == "" {
@@ -261,11 +261,6 @@ func (c *change) disk(slot, part string) error {
 	}
 	c.put(slot, value.String())
 	return nil
-}
-
-// allDisks returns the system disk, and then the data disks.
-func allDisks(hw *homelabv1.Hardware) []*homelabv1.Disk {
-	return diskslot.AllDisks(hw)
 }
 
 func (c *change) devices(key string, want []string) {

@@ -13,6 +13,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // CDROMSlot is the slot of the drive for an ISO file.
@@ -341,7 +342,7 @@ func checkCreate(req *driverv1.CreateRequest) error {
 
 	fault(len(hw.GetNics()) == 0, "no network interface")
 	slots := map[string]bool{}
-	for _, d := range allDisks(hw) {
+	for _, d := range diskslot.AllDisks(hw) {
 		fault(!diskSlot.MatchString(d.GetSlot()), "disk slot %q", d.GetSlot())
 		fault(slots[d.GetSlot()], "two disks at %s", d.GetSlot())
 		fault(!storageID.MatchString(d.GetStorage()), "storage %q of disk %s", d.GetStorage(), d.GetSlot())
