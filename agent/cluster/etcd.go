@@ -345,11 +345,17 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 		return &homelabv1.EtcdView{Known: fact.Unknown(err.Error())}
 	}
 
+	// The list proves a quorum. If too few members have answered for one, some are only slow.
+	tooFew, _ := quorumLost(list.Members, statuses)
+	if tooFew != "" {
+		m.extraTime = slowMemberTime
+	}
+
 	var again []*etcdserverpb.Member
 	for _, member := range list.Members {
 		// Ask again if the member was missing from the local list, or was asked during an election.
 		// The election is over by now, because the list needs a leader.
-		if p, asked := statuses[member.ID]; !asked || p.leaderless {
+		if p, asked := statuses[member.ID]; !asked || p.leaderless || (tooFew != "" && !p.answers) {
 			again = append(again, member)
 		}
 	}

@@ -113,19 +113,24 @@ func TestAMemberThatWasAskedInTheMiddleOfAnElectionIsWell(t *testing.T) {
 	})
 }
 
-// slow is an etcd that needs longer than peerLimit for its status. It fails a call with less time at once.
-type slow struct{ *electing }
+// slow is an etcd that needs longer than a limit for its status. It fails a call with less time at once.
+type slow struct {
+	*electing
+	limit time.Duration
+}
 
 func (s slow) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
 	resp, err := s.electing.Status(ctx, req)
-	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= peerLimit {
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= s.limit {
 		return nil, context.DeadlineExceeded
 	}
 	return resp, err
 }
 
-func TestASlowMemberIsHealthyForItsOwnAgent(t *testing.T) {
-	mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
-		return slow{&electing{asked: make(chan struct{}), members: members, leader: 1}}
-	})
+func TestViewWaitsForASlowMemberThatTheQuorumNeeds(t *testing.T) {
+	for _, limit := range []time.Duration{peerLimit, etcdLimit} {
+		mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
+			return slow{&electing{asked: make(chan struct{}), members: members, leader: 1}, limit}
+		})
+	}
 }
