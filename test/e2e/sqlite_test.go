@@ -52,6 +52,8 @@ func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 		t.Fatalf("VMs on pve1 = %q, want it not to contain %q", got, "second")
 	}
 
+	l.undoFailedConversion(spec)
+
 	// The commands cope with the etcd data of an earlier attempt, and with being typed twice.
 	commands := printedCommands(l.hlctl("plan", "-f", two))
 	l.inGuest("main", "mkdir -p /var/lib/rancher/k3s/server/db/etcd/member/wal\n"+commands+"\n"+commands)
@@ -61,4 +63,16 @@ func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	if r := l.hlctl("k3s", "status"); !strings.Contains(r.stdout, "2 members, 2 healthy") {
 		t.Errorf("want two healthy etcd members, got %s", r)
 	}
+}
+
+// undoFailedConversion lets k3s run from an empty etcd beside its database, and types the commands that the plan prints.
+func (l *lab) undoFailedConversion(spec string) {
+	l.inGuest("main", `set -e; cd /var/lib/rancher/k3s/server; systemctl stop k3s-main
+		mkdir -p /etc/rancher/k3s/config.yaml.d; echo cluster-init: true >/etc/rancher/k3s/config.yaml.d/zz-etcd.yaml
+		mkdir -p db/etcd/member/wal; systemctl restart k3s-main`)
+	expect.Contains(l.t, l.hlctl("doctor", "-o", "json").stdout, "conversion-failed")
+
+	l.inGuest("main", printedCommands(l.hlctl("plan", "-f", spec)))
+	l.inGuest("main", "k3s kubectl get configmaps -o name | grep precious")
+	l.converge(spec)
 }
