@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -94,18 +93,18 @@ Exit codes: 0 all copies were written, 1 nothing was written, 3 a destination fa
 }
 
 func showCreatedBackup(term *terminal.Terminal, resp *controllerv1.CreateBackupResponse) {
-	fmt.Fprintf(term.Out, "Wrote %s (%s).\n", resp.GetFile().GetName(), human.Size(resp.GetFile().GetBytes()))
+	term.Printf("Wrote %s (%s).\n", resp.GetFile().GetName(), human.Size(resp.GetFile().GetBytes()))
 	if resp.GetSnapshot() == "" {
-		fmt.Fprintln(term.Out, "The backup contains no etcd snapshot. To take one: hlctl k3s snapshot")
+		term.Println("The backup contains no etcd snapshot. To take one: hlctl k3s snapshot")
 	}
 	for _, snap := range resp.GetSnapshots() {
-		fmt.Fprintf(term.Out, "The backup contains etcd snapshot %s.\n", snapshot.NameAmong(snap, len(resp.GetSnapshots())))
+		term.Printf("The backup contains etcd snapshot %s.\n", snapshot.NameAmong(snap, len(resp.GetSnapshots())))
 	}
 	for _, p := range resp.GetPlaces() {
 		if p.GetFailed() != "" {
-			fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(backupPlaceText(p)+": "+p.GetFailed(), 2))
+			term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(backupPlaceText(p)+": "+p.GetFailed(), 2))
 		} else if p.GetName() >= resp.GetFile().GetName() {
-			fmt.Fprintln(term.Out, "  copy verified: "+backupPlaceText(p))
+			term.Println("  copy verified: " + backupPlaceText(p))
 		}
 	}
 }
@@ -180,7 +179,7 @@ Exit code 0, whatever it shows.`,
 
 func showBackups(term *terminal.Terminal, copies []backupCopyDoc) {
 	if len(copies) == 0 {
-		fmt.Fprintln(term.Out, "No backup was found.  hlctl backup create")
+		term.Println("No backup was found.  hlctl backup create")
 		return
 	}
 
@@ -196,8 +195,8 @@ func showBackups(term *terminal.Terminal, copies []backupCopyDoc) {
 			}
 			continue
 		}
-		rows = append(rows, []terminal.Cell{terminal.Plain(c.Name), terminal.Plain(human.Size(c.Bytes)), terminal.Plain(place)})
+		rows = append(rows, terminal.PlainRow(c.Name, human.Size(c.Bytes), place))
 	}
 	term.Table([]string{"NAME", "SIZE", "DESTINATIONS"}, rows)
-	fmt.Fprintln(term.Out, "\nBackups contain the controller's state and etcd snapshots, but no VM disks.")
+	term.Println("\nBackups contain the controller's state and etcd snapshots, but no VM disks.")
 }

@@ -133,7 +133,7 @@ func backupGetCommand(env *command.Env) *cobra.Command {
 			}); err != nil {
 				return err
 			}
-			return env.Print(doc, func() { fmt.Fprintf(env.Out, "Saved %s (%s).\n", doc.Path, human.Size(doc.Bytes)) })
+			return env.Print(doc, func() { env.Printf("Saved %s (%s).\n", doc.Path, human.Size(doc.Bytes)) })
 		},
 	}
 
@@ -196,7 +196,7 @@ Exit codes: 0 intact, 1 damaged, from another fleet, or not found.`,
 
 			doc := verifiedBackupDoc{
 				name, c.Fleet, c.Controller, terminal.TimeOrNull(c.Written), c.Spec.Name, len(c.Agents), len(c.Records),
-				c.Snapshot.GetName(), terminal.TimeOrNull(terminal.Time(c.Snapshot.GetAt())), terminal.List(c.SpecNames), []string{},
+				c.Snapshot.GetName(), terminal.TimestampOrNull(c.Snapshot.GetAt()), terminal.List(c.SpecNames), []string{},
 			}
 			for _, snap := range c.Snapshots() {
 				doc.Snapshots = append(doc.Snapshots, snap.GetName())
@@ -222,14 +222,14 @@ func showVerifiedBackup(term *terminal.Terminal, name string, c backup.Contents)
 	if len(c.SpecNames) > 1 {
 		specs = "Specs     " + strings.Join(c.SpecNames, ", ")
 	}
-	fmt.Fprintf(term.Out, "%s is intact.\n  fleet     %s, with %s\n  written   %s ago, by %s\n  %s\n",
+	term.Printf("%s is intact.\n  fleet     %s, with %s\n  written   %s ago, by %s\n  %s\n",
 		name, c.Fleet, terminal.Plural(len(c.Agents), "host", "hosts"), human.Span(term.Now().Sub(c.Written)), c.Controller, specs)
 	all := c.Snapshots()
 	if len(all) == 0 {
-		fmt.Fprintln(term.Out, "  snapshot  none")
+		term.Println("  snapshot  none")
 	}
 	for _, snap := range all {
-		fmt.Fprintf(term.Out, "  snapshot  %s, with its token\n", snapshot.NameAmong(snap.Snapshot, len(all)))
+		term.Printf("  snapshot  %s, with its token\n", snapshot.NameAmong(snap.Snapshot, len(all)))
 	}
 }
 

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"slices"
 
@@ -53,14 +52,14 @@ interrupted, run it again.` + operationExits,
 // showDrained tells the user that the host can be switched off, and how to continue afterwards.
 func showDrained(ctx context.Context, env *command.Env, host string) {
 	status, _ := env.Status(ctx, false, false) // without it, the advice is that for one Spec
-	fmt.Fprintf(env.Out, "\nYou can switch off or reboot %s now.\n", host)
+	env.Printf("\nYou can switch off or reboot %s now.\n", host)
 	if status.GetSpecState().GetOneOfSeveral() {
-		fmt.Fprintf(env.Out, "To start the guests of all Specs again: hlctl hosts undrain %s\n", host)
+		env.Printf("To start the guests of all Specs again: hlctl hosts undrain %s\n", host)
 	} else {
-		fmt.Fprintf(env.Out, "To uncordon its nodes after the host has booted: hlctl apply\nTo start its guests without a reboot: hlctl hosts undrain %s\n", host)
+		env.Printf("To uncordon its nodes after the host has booted: hlctl apply\nTo start its guests without a reboot: hlctl hosts undrain %s\n", host)
 	}
 	if hasAllControllers(env, status, host) {
-		fmt.Fprintf(env.Out, "Your only controller runs on %s, so hlctl will not work while it is off.\n", host)
+		env.Printf("Your only controller runs on %s, so hlctl will not work while it is off.\n", host)
 	}
 }
 

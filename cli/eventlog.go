@@ -72,5 +72,5 @@ func (t *eventLog) event(e *homelabv1.Event) {
 		text += "  " + show.Brief(took)
 	}
 	start := fmt.Sprintf("%s  %-9s  %-8s  ", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name)
-	fmt.Fprintln(t.term.Out, show.LogLine(t.term, e, start, text))
+	t.term.Println(show.LogLine(t.term, e, start, text))
 }

@@ -211,6 +211,6 @@ func (e *execution) showDryRun() {
 		story := show.NewRunState(e.plan)
 		printer.ShowWarnings(story)
 		printer.ShowUnchanged(story)
-		fmt.Fprintln(e.env.Out, "Nothing to do.")
+		e.env.Println("Nothing to do.")
 	}
 }

@@ -69,7 +69,7 @@ func guestJSON(g *controllerv1.GuestStatus) guestDoc {
 		Name: g.GetName(), Host: g.GetHost(), VMID: numberOrNull(g.GetVmid()), UUID: g.GetUuid(),
 		Power: show.PowerWord(g.GetPower()), Health: healthWord(g.GetHealth()), Reason: g.GetReason(), Addresses: terminal.List(g.GetAddresses()),
 		Role: roleWord(g.GetRole()), Node: g.GetNodeName(), Generation: numberOrNull(g.GetGeneration()),
-		Since: terminal.TimeOrNull(terminal.Time(g.GetSince())), Signal: g.GetSignal(), Until: terminal.TimeOrNull(terminal.Time(g.GetUntil())),
+		Since: terminal.TimestampOrNull(g.GetSince()), Signal: g.GetSignal(), Until: terminal.TimestampOrNull(g.GetUntil()),
 		Parked: g.GetParked(), Policy: g.GetPolicy(), Adopted: g.GetAdopted(), Outdated: g.GetOutdated(), Dropped: g.GetDropped(),
 		CPUs: numberOrNull(g.GetHardware().GetCpus()), MemoryBytes: numberOrNull(g.GetHardware().GetMemoryBytes()), Disks: disksOf(g),
 		ImageUnknown: g.GetImageUnknown(), Volumes: volumesJSON(g.GetVolumes()),

@@ -19,7 +19,7 @@ import (
 // showGuests prints a table of guests, with the reason for its health below each guest for which explain is true.
 func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus, explain func(*controllerv1.GuestStatus) bool) {
 	if len(guests) == 0 {
-		fmt.Fprintln(term.Out, "No Spec has been applied yet.  hlctl apply -f homelab.yaml")
+		term.Println("No Spec has been applied yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 	var rows [][]terminal.Cell
@@ -69,12 +69,12 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	}
 	line := func(name, text string) {
 		if text != "" {
-			fmt.Fprintf(term.Out, "  %-12s %s\n", name, term.Wrap(text, 15))
+			term.Printf("  %-12s %s\n", name, term.Wrap(text, 15))
 		}
 	}
 
 	health := words.Health(g)
-	fmt.Fprintf(term.Out, "%s  on %s\n", g.GetName(), cmp.Or(g.GetHost(), "no host yet"))
+	term.Printf("%s  on %s\n", g.GetName(), cmp.Or(g.GetHost(), "no host yet"))
 	line("health", human.Join(": ", term.Paint(healthColours[health], health), reasonText(g)))
 	line("signal", g.GetSignal())
 	line("since", terminal.Ago(terminal.Time(g.GetSince()), term.Now()))
@@ -189,9 +189,9 @@ func showSpecs(term *terminal.Terminal, resp *controllerv1.StatusResponse, expla
 	}
 	for i, s := range problem.Specs(resp) {
 		if i > 0 {
-			fmt.Fprintln(term.Out)
+			term.Println()
 		}
-		fmt.Fprintln(term.Out, specHeading(s))
+		term.Println(specHeading(s))
 		if guests := slices.Concat(s.GetGuests(), s.GetDropped()); len(guests) > 0 {
 			showGuests(term, guests, explain)
 		}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -95,6 +94,6 @@ func wouldPrune(ctx context.Context, env *command.Env, q *request, verbose bool)
 			return
 		}
 		env.ShowUnchanged(show.NewRunState(p))
-		fmt.Fprintln(env.Out, "Nothing to remove.")
+		env.Println("Nothing to remove.")
 	})
 }

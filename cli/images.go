@@ -109,9 +109,9 @@ func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *
 	case len(images) > 0:
 		showImageTable(env.Terminal, images)
 	case resp.GetFleet() == "":
-		fmt.Fprintln(env.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
+		env.Println("There are no images yet.  hlctl images fetch -f homelab.yaml")
 	default:
-		fmt.Fprintln(env.Out, "No reachable host has an image.  "+env.Line(remediation.FetchImages))
+		env.Println("No reachable host has an image.  " + env.Line(remediation.FetchImages))
 	}
 
 	for _, h := range resp.GetHosts() {
@@ -125,7 +125,7 @@ func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *
 		if t := hosts.TroubledSince(h); !t.IsZero() {
 			text += " since " + terminal.Ago(t, env.Now())
 		}
-		fmt.Fprintf(env.Out, "%s %s\n", env.Paint(terminal.Red, "!"), env.Wrap(text+"; its images are not shown", 2))
+		env.Printf("%s %s\n", env.Paint(terminal.Red, "!"), env.Wrap(text+"; its images are not shown", 2))
 	}
 }
 

@@ -45,7 +45,7 @@ type keptDoc struct {
 }
 
 func keptJSON(k *homelabv1.KeptDisk) keptDoc {
-	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), k.GetHeld(), waysJSON(remediation.Of(k.GetWaysOut()))}
+	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimestampOrNull(k.GetUntil()), k.GetHeld(), waysJSON(remediation.Of(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.

@@ -86,7 +86,7 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 	if d := c.GetDatastore(); d != homelabv1.Datastore_DATASTORE_UNSPECIFIED {
 		doc.Datastore = strings.ToLower(strings.TrimPrefix(d.String(), "DATASTORE_"))
 	}
-	doc.LastSnapshot = terminal.TimeOrNull(terminal.Time(c.GetLastSnapshot()))
+	doc.LastSnapshot = terminal.TimestampOrNull(c.GetLastSnapshot())
 	doc.LastSnapshotOn = append([]string{}, c.GetLastSnapshotOn()...)
 	if c.GetVoters() > 0 {
 		n := c.GetMayFail()

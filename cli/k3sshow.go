@@ -20,7 +20,7 @@ import (
 
 func showMembers(env *command.Env, docs []memberDoc) {
 	if len(docs) == 0 {
-		fmt.Fprintln(env.Out, "No nodes were found.  "+env.Line(remediation.K3sStatus))
+		env.Println("No nodes were found.  " + env.Line(remediation.K3sStatus))
 		return
 	}
 
@@ -70,12 +70,12 @@ func fsyncCell(seconds *float64) terminal.Cell {
 func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 	name := problem.NameAmongSeveral(resp)
 	if name != "" {
-		fmt.Fprintf(term.Out, "Spec %s\n\n", name)
+		term.Printf("Spec %s\n\n", name)
 	}
 
 	c := resp.GetCluster()
 	if c == nil {
-		fmt.Fprintln(term.Out, "There is no k3s cluster yet.  "+remediation.Apply.To("", "-f", "homelab.yaml").ForSpec(name).Line())
+		term.Println("There is no k3s cluster yet.  " + remediation.Apply.To("", "-f", "homelab.yaml").ForSpec(name).Line())
 		return
 	}
 
@@ -84,11 +84,11 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 	if len(c.GetNodes()) > 0 && !slices.ContainsFunc(c.GetNodes(), runsVersion) {
 		version += " (desired)"
 	}
-	fmt.Fprintf(term.Out, "k3s %s   %s\n", version, serversText(c))
+	term.Printf("k3s %s   %s\n", version, serversText(c))
 	showProblems(term, problem.Of(resp, term.Now()).OfSpec(resp).AboutCluster(resp.GetGuests()))
 
 	if rows := clusterRows(resp); len(rows) > 0 {
-		fmt.Fprintln(term.Out)
+		term.Println()
 		heading := []string{"GUEST", "NODE", "READY", "VERSION", "ROLE", "ETCD"}
 		// Drop the column NODE if every Node has its guest's name.
 		if !slices.ContainsFunc(rows, func(r []terminal.Cell) bool { return r[1].Text != r[0].Text && r[1].Text != "-" }) {
@@ -100,10 +100,10 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 		term.Table(heading, rows)
 	}
 
-	fmt.Fprintf(term.Out, "\n%s\n", term.Wrap(quorumText(c), 0))
+	term.Printf("\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
 		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), human.Enumerate(c.GetLastSnapshotOn()))
-		fmt.Fprintln(term.Out, term.Wrap(text, 0))
+		term.Println(term.Wrap(text, 0))
 	}
 }
 
@@ -192,7 +192,7 @@ func clusterRows(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 			row[3] = terminal.Plain(roleWord(g.GetRole()))
 		}
 		expected := g.GetRole() == homelabv1.Role_ROLE_SERVER && c.GetEtcd().GetTruth() == homelabv1.Truth_TRUTH_YES
-		rows = append(rows, slices.Concat([]terminal.Cell{terminal.Plain(g.GetName())}, row, []terminal.Cell{etcdCell(m, expected)}))
+		rows = append(rows, slices.Concat(terminal.PlainRow(g.GetName()), row, []terminal.Cell{etcdCell(m, expected)}))
 	}
 
 	// The servers of an existing cluster have no guests, and are not ghosts.

@@ -143,15 +143,15 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 		if err := durable.Write(saved, old); err != nil {
 			return err
 		}
-		fmt.Fprintf(term.Out, "The context %s belonged to another cluster. The old file is saved as %s\n", name, saved)
+		term.Printf("The context %s belonged to another cluster. The old file is saved as %s\n", name, saved)
 	}
 	if err := durable.Rewrite(file, merged); err != nil {
 		return err
 	}
 
-	fmt.Fprintf(term.Out, "%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
+	term.Printf("%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
 	if server := serverLine.FindSubmatch(text); server != nil {
-		fmt.Fprintln(term.Out, term.Wrap(serverText(string(server[1]), status), 0))
+		term.Println(term.Wrap(serverText(string(server[1]), status), 0))
 	}
 	sayExpiry(term, term.Out, text)
 	return nil

@@ -139,7 +139,7 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
 	showUnknown(env.Terminal, resp.GetUnknown())
 	if len(resp.GetOrphans()) == 0 {
-		fmt.Fprintln(env.Out, "There are no orphaned volumes.")
+		env.Println("There are no orphaned volumes.")
 	} else {
 		showVolumes(env, resp.GetOrphans())
 	}
@@ -157,7 +157,7 @@ func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
 	needed := 0
 	keep := func(vmid int32, guest string) {
 		needed++
-		fmt.Fprintf(env.Out, "\nDo not delete VM %d: %s is missing a disk. For the fix, see: hlctl status\n", vmid, guest)
+		env.Printf("\nDo not delete VM %d: %s is missing a disk. For the fix, see: hlctl status\n", vmid, guest)
 	}
 
 	for _, h := range resp.GetHolders() {
@@ -174,14 +174,14 @@ func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
 	switch {
 	case needed == len(resp.GetHolders())+len(resp.GetKept()):
 	case needed > 0:
-		fmt.Fprintln(env.Out, "\nTo delete one of the other VMs with its disks: "+env.Line(remediation.ClearOrphans, "VMID"))
+		env.Println("\nTo delete one of the other VMs with its disks: " + env.Line(remediation.ClearOrphans, "VMID"))
 	default:
-		fmt.Fprintln(env.Out, "\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete one: "+env.Line(remediation.ClearOrphans, "VMID"))
+		env.Println("\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete one: " + env.Line(remediation.ClearOrphans, "VMID"))
 	}
 }
 
 func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
-	fmt.Fprintln(term.Out)
+	term.Println()
 	var rows [][]terminal.Cell
 	for _, k := range kept {
 		rows = append(rows, []terminal.Cell{
@@ -193,7 +193,7 @@ func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
 }
 
 func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatus) {
-	fmt.Fprintln(env.Out)
+	env.Println()
 	var rows [][]terminal.Cell
 	for _, h := range placeholders {
 		text := "nothing; to delete the VM: " + env.Line(remediation.ClearOrphans)
@@ -216,9 +216,9 @@ func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatu
 			text = strings.Join(disks, ", ")
 		}
 
-		rows = append(rows, []terminal.Cell{
-			terminal.Plain("hl-holder-" + h.GetGuest()), terminal.Plain(h.GetHost()), terminal.Plain(fmt.Sprint(h.GetVmid())), terminal.Plain(text),
-		})
+		rows = append(rows, terminal.PlainRow(
+			"hl-holder-"+h.GetGuest(), h.GetHost(), fmt.Sprint(h.GetVmid()), text,
+		))
 	}
 	env.Table([]string{"PLACEHOLDER VM", "HOST", "VMID", "HOLDS"}, rows)
 }
@@ -249,9 +249,9 @@ func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 
 	env.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
-		fmt.Fprintf(env.Out, "\n%s to homelab and can be deleted.   %s\n", terminal.Plural(ours, "volume belongs", "volumes belong"), env.Line(remediation.ClearOrphans))
+		env.Printf("\n%s to homelab and can be deleted.   %s\n", terminal.Plural(ours, "volume belongs", "volumes belong"), env.Line(remediation.ClearOrphans))
 	}
 	if ours < len(orphans) {
-		fmt.Fprintln(env.Out, "\nhomelab never deletes volumes that it may not own, because they may hold data.\nProxmox lists them under VM Disks of each storage.")
+		env.Println("\nhomelab never deletes volumes that it may not own, because they may hold data.\nProxmox lists them under VM Disks of each storage.")
 	}
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -35,11 +34,11 @@ Ctrl-C, pause does not start the guests that the command has stopped.`,
 			}
 
 			return env.Print(map[string]string{"paused": resp.GetPaused()}, func() {
-				fmt.Fprintln(env.Out, env.Wrap("Paused: "+resp.GetPaused(), 0))
+				env.Println(env.Wrap("Paused: "+resp.GetPaused(), 0))
 				for _, ended := range resp.GetEnded() {
-					fmt.Fprintln(env.Out, env.Wrap("Cancelled: "+ended.GetWhat()+". It will not continue after the pause.", 0))
+					env.Println(env.Wrap("Cancelled: "+ended.GetWhat()+". It will not continue after the pause.", 0))
 					for _, way := range remediation.Of(ended.GetWaysOut()) {
-						fmt.Fprintln(env.Out, "  "+env.Wrap(way.String(), 2))
+						env.Println("  " + env.Wrap(way.String(), 2))
 					}
 				}
 			})
@@ -86,7 +85,7 @@ not changed.`,
 			}
 
 			text := strings.Join(lines, "\n")
-			err = env.Print(map[string]string{"text": text}, func() { fmt.Fprintln(env.Out, env.Wrap(text, 0)) })
+			err = env.Print(map[string]string{"text": text}, func() { env.Println(env.Wrap(text, 0)) })
 			return errors.Join(failures, err)
 		},
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -99,7 +98,7 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 
 		env.Verbose(verbose).ShowPlan(p, next.Line())
 		if flags := confirmations(p, q.destroy); len(flags) > 0 {
-			fmt.Fprintln(env.Out, "With --yes, apply also needs:", strings.Join(flags, " "))
+			env.Println("With --yes, apply also needs:", strings.Join(flags, " "))
 		}
 	})
 	if err != nil {

@@ -197,7 +197,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 
 	for _, n := range p.GetNotes() {
 		doc.Notes = append(doc.Notes, noteDoc{
-			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimeOrNull(terminal.Time(n.GetUntil())), waysJSON(remediation.Of(n.GetWaysOut())),
+			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimestampOrNull(n.GetUntil()), waysJSON(remediation.Of(n.GetWaysOut())),
 		})
 	}
 	effects := words.Of(p)

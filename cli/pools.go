@@ -123,7 +123,7 @@ func showRestOfPool(ctx context.Context, env *command.Env, guest string) error {
 	entries, err := sp.EntriesWithout(guest)
 	if len(entries) > 0 {
 		text := fmt.Sprintf("A lower count would remove the last guest of the pool. To remove only %s from your Spec, replace the entries of the pool %s with these:", guest, sp.PoolOf(guest))
-		fmt.Fprintf(env.Out, "\n%s\n\n%s", env.Wrap(text, 0), entries)
+		env.Printf("\n%s\n\n%s", env.Wrap(text, 0), entries)
 	}
 	return err
 }

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
@@ -56,7 +54,7 @@ func showProblems(term *terminal.Terminal, list problem.List) {
 func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	indent := 2 + len(label)
 	line := func(more int, text string) {
-		fmt.Fprintf(term.Out, "%*s%s\n", indent+more, "", term.Wrap(text, indent+more))
+		term.Printf("%*s%s\n", indent+more, "", term.Wrap(text, indent+more))
 	}
 
 	if !e.Since.IsZero() {
@@ -73,9 +71,9 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	case problem.Critical:
 	}
 
-	fmt.Fprintf(term.Out, "%s %s%s\n", mark, label, term.Wrap(text, indent))
+	term.Printf("%s %s%s\n", mark, label, term.Wrap(text, indent))
 	for _, p := range e.Below {
-		fmt.Fprintf(term.Out, "%*s- %s\n", indent, "", term.Wrap(p.Text(), indent+2))
+		term.Printf("%*s- %s\n", indent, "", term.Wrap(p.Text(), indent+2))
 		for _, advice := range p.Advice() {
 			line(2, advice)
 		}
@@ -88,7 +86,7 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 // showUnknown prints the hosts that could not be asked.
 func showUnknown(term *terminal.Terminal, notes []*homelabv1.Note) {
 	for _, n := range notes {
-		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" did not respond: "+n.GetText(), 2))
+		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" did not respond: "+n.GetText(), 2))
 	}
 }
 

@@ -84,7 +84,7 @@ func explainNoFirstPart(term *terminal.Terminal, p *homelabv1.Plan) error {
 func showOtherCluster(term *terminal.Terminal, p *homelabv1.Plan) {
 	for _, n := range p.GetNotes() {
 		if n.GetCause() == homelabv1.Cause_CAUSE_OTHER_CLUSTER && term.Format == "table" {
-			fmt.Fprintf(term.Out, "%s %s\n\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetText(), 2))
+			term.Printf("%s %s\n\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetText(), 2))
 		}
 	}
 }

@@ -172,7 +172,7 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 		o.remarks.carryInto(part.Summary)
 		o.endPart(part.Summary)
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
-			fmt.Fprintln(o.printer.Out, advice)
+			o.printer.Println(advice)
 		}
 	}
 }

@@ -30,7 +30,7 @@ type runDoc struct {
 }
 
 func runJSON(r *controllerv1.RunRecord) runDoc {
-	doc := runDoc{Run: r.GetRun(), By: r.GetBy(), What: r.GetWhat(), Started: terminal.TimeOrNull(terminal.Time(r.GetStarted())), Ended: terminal.TimeOrNull(terminal.Time(r.GetEnded())), State: r.GetState()}
+	doc := runDoc{Run: r.GetRun(), By: r.GetBy(), What: r.GetWhat(), Started: terminal.TimestampOrNull(r.GetStarted()), Ended: terminal.TimestampOrNull(r.GetEnded()), State: r.GetState()}
 	if r.GetSummary() != nil {
 		s := show.SummaryJSON(r.GetSummary())
 		doc.Summary = &s
@@ -96,7 +96,7 @@ is running, done, partial, failed or interrupted.`,
 
 func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 	if len(runs) == 0 {
-		fmt.Fprintln(term.Out, "There are no runs yet.  hlctl apply -f homelab.yaml")
+		term.Println("There are no runs yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 
@@ -181,5 +181,5 @@ func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
 	if r.GetState() == "running" {
 		text += "   hlctl runs follow " + fmt.Sprint(r.GetRun())
 	}
-	fmt.Fprintln(term.Out, text)
+	term.Println(text)
 }

@@ -184,7 +184,7 @@ func leftoversText(left selftest.Leftovers) string {
 func concludeSelftest(ctx context.Context, env *command.Env, rows []selftest.Row, file string) error {
 	doc := selftestJSON(rows)
 	err := env.Print(doc, func() {
-		fmt.Fprintf(env.Out, "\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped)
+		env.Printf("\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped)
 	})
 	if err == nil && file != "" {
 		var all []report.Row
@@ -216,7 +216,7 @@ func dryRunSelftest(ctx context.Context, env *command.Env, t *selftest.Test, hos
 	if left.Any() {
 		text := "Another selftest has left " + leftoversText(left) + ". Unless that test is still running, selftest deletes these leftovers first."
 		if env.Format == "table" {
-			fmt.Fprintln(env.Out, env.Wrap(text, 0))
+			env.Println(env.Wrap(text, 0))
 		}
 		p.Add(command.Step{Action: "delete-leftovers", Reason: text, Destroys: true})
 		return env.EndDryRun(p)

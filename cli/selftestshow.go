@@ -81,7 +81,7 @@ func (s *selftestScreen) Doing(what string) {
 	switch line := fmt.Sprintf("%-21s %-7s %6s %s", s.row.Title(), "...", terminal.Clock(now.Sub(s.began)), what); {
 	case s.live():
 		s.clear()
-		fmt.Fprintf(s.term.Out, "%.*s", max(s.term.Columns-1, selftestIndent), line)
+		s.term.Printf("%.*s", max(s.term.Columns-1, selftestIndent), line)
 	case now.Sub(s.told) >= selftestQuiet:
 		s.told = now
 		fmt.Fprintln(s.term.ErrOut, line)
@@ -120,8 +120,8 @@ func (s *selftestScreen) layout(l *selftest.Layout, from string) {
 		return
 	}
 
-	fmt.Fprintln(term.Out, term.Wrap("This creates the guests hl-selftest-*, tests them, and deletes them. No other guest is changed. The settings are from "+from+":", 0))
-	line := func(label, text string) { fmt.Fprintln(term.Out, term.After(fmt.Sprintf("  %-11s", label), text)) }
+	term.Println(term.Wrap("This creates the guests hl-selftest-*, tests them, and deletes them. No other guest is changed. The settings are from "+from+":", 0))
+	line := func(label, text string) { term.Println(term.After(fmt.Sprintf("  %-11s", label), text)) }
 	line("image", l.Image)
 	line("addresses", cmp.Or(l.Addresses.String(), "by DHCP, because the network has no range"))
 	switch skip := l.Skips[selftest.Create]; {
@@ -142,12 +142,12 @@ func (s *selftestScreen) layout(l *selftest.Layout, from string) {
 			line("skipped", h.Name+": "+h.Skip)
 			continue
 		}
-		rows = append(rows, []terminal.Cell{
-			terminal.Plain(h.Name), terminal.Plain(strconv.Itoa(h.Guests)), terminal.Plain(human.Size(h.Memory)), terminal.Plain(human.Size(h.Disk) + " on " + h.On()),
-		})
+		rows = append(rows, terminal.PlainRow(
+			h.Name, strconv.Itoa(h.Guests), human.Size(h.Memory), human.Size(h.Disk)+" on "+h.On(),
+		))
 	}
 
-	fmt.Fprintln(term.Out, "\nThe test needs at most:")
+	term.Println("\nThe test needs at most:")
 	term.Table([]string{"HOST", "GUESTS", "MEMORY", "DISKS"}, rows)
-	fmt.Fprintln(term.Out)
+	term.Println()
 }

@@ -149,11 +149,11 @@ func removalWarnings(list *controllerv1.ListSnapshotsResponse, going, staying []
 
 func showRemoval(term *terminal.Terminal, going []snapshot.Row, warnings []string) {
 	showSnapshots(term, going, true)
-	fmt.Fprintln(term.Out)
+	term.Println()
 	for _, text := range warnings {
-		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text, 2))
+		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text, 2))
 	}
-	fmt.Fprintf(term.Out, "%s to delete.\n", terminal.Plural(len(going), "snapshot", "snapshots"))
+	term.Printf("%s to delete.\n", terminal.Plural(len(going), "snapshot", "snapshots"))
 }
 
 func removalPlan(going []snapshot.Row, warnings []string) (p command.OwnPlan) {
@@ -171,15 +171,15 @@ func removalPlan(going []snapshot.Row, warnings []string) (p command.OwnPlan) {
 func showRemoved(env *command.Env, resp *controllerv1.DeleteSnapshotsResponse, names []string) {
 	term := env.Terminal
 	for _, r := range snapshot.Rows(resp.GetDeleted(), nil) {
-		fmt.Fprintf(term.Out, "Deleted %s on %s.\n", r.GetName(), human.Enumerate(r.Hosts))
+		term.Printf("Deleted %s on %s.\n", r.GetName(), human.Enumerate(r.Hosts))
 	}
 	if len(resp.GetDeleted()) > 0 {
-		fmt.Fprintln(term.Out, "Existing backups keep their copy until they are rotated.")
+		term.Println("Existing backups keep their copy until they are rotated.")
 	}
 	for _, n := range resp.GetLeft() {
-		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" may still have a copy: "+n.GetText(), 2))
+		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" may still have a copy: "+n.GetText(), 2))
 	}
 	if len(resp.GetLeft()) > 0 {
-		fmt.Fprintf(term.Out, "  to try again later: %s\n", env.Line(remediation.Snapshot, append([]string{"rm"}, names...)...))
+		term.Printf("  to try again later: %s\n", env.Line(remediation.Snapshot, append([]string{"rm"}, names...)...))
 	}
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,7 +40,7 @@ func snapshotsJSON(resp *controllerv1.ListSnapshotsResponse) snapshotsDoc {
 	doc := snapshotsDoc{Snapshots: []snapshotDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 	for _, s := range resp.GetSnapshots() {
 		doc.Snapshots = append(doc.Snapshots, snapshotDoc{
-			s.GetName(), s.GetHost(), s.GetGuest(), terminal.TimeOrNull(terminal.Time(s.GetAt())), numberOrNull(s.GetBytes()), s.GetK3SVersion(), s.GetSha256(), s.GetPath(),
+			s.GetName(), s.GetHost(), s.GetGuest(), terminal.TimestampOrNull(s.GetAt()), numberOrNull(s.GetBytes()), s.GetK3SVersion(), s.GetSha256(), s.GetPath(),
 			s.GetCluster(), cmp.Or(resp.GetSpecs()[s.GetCluster()], s.GetSpec()),
 		})
 	}
@@ -78,7 +77,7 @@ Exit code 0, whatever it shows.`,
 				showUnknown(env.Terminal, resp.GetUnknown())
 				rows := snapshot.Rows(resp.GetSnapshots(), resp.GetSpecs())
 				if len(rows) == 0 {
-					fmt.Fprintln(env.Out, "There are no snapshots yet.  "+env.Line(remediation.Snapshot))
+					env.Println("There are no snapshots yet.  " + env.Line(remediation.Snapshot))
 				} else {
 					showSnapshots(env.Terminal, rows, snapshot.SeveralClusters(rows))
 				}
@@ -99,10 +98,10 @@ func showSnapshots(term *terminal.Terminal, snapshots []snapshot.Row, withCluste
 		if s.GetBytes() > 0 {
 			size = human.Size(s.GetBytes())
 		}
-		row := []terminal.Cell{
-			terminal.Plain(s.GetName()), terminal.Plain(strings.Join(s.Hosts, ", ")), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), term.Now())),
-			terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
-		}
+		row := terminal.PlainRow(
+			s.GetName(), strings.Join(s.Hosts, ", "), terminal.OnClock(terminal.Time(s.GetAt()), term.Now()),
+			size, s.GetK3SVersion(),
+		)
 		if withClusters {
 			row[3] = terminal.Plain(s.Label)
 		}

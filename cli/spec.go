@@ -43,7 +43,7 @@ Applying it changes no guest.`,
 				return err
 			}
 
-			doc := appliedSpecDoc{resp.GetFile(), resp.GetBy(), terminal.TimeOrNull(terminal.Time(resp.GetAt())), string(resp.GetText())}
+			doc := appliedSpecDoc{resp.GetFile(), resp.GetBy(), terminal.TimestampOrNull(resp.GetAt()), string(resp.GetText())}
 			if env.Format == "yaml" { // the Spec is YAML already
 				env.Format = "table"
 			}

@@ -93,7 +93,7 @@ const watchEvery = 2 * time.Second
 
 func statusJSON(resp *controllerv1.StatusResponse, problems problem.List) statusDoc {
 	doc := statusDoc{
-		Fleet: resp.GetFleet(), At: terminal.TimeOrNull(terminal.Time(resp.GetAt())), Hosts: hosts.Docs(resp.GetHosts()),
+		Fleet: resp.GetFleet(), At: terminal.TimestampOrNull(resp.GetAt()), Hosts: hosts.Docs(resp.GetHosts()),
 		Guests: guestsJSON(resp.GetGuests()), Dropped: guestsJSON(resp.GetDropped()), Cluster: clusterJSON(resp),
 		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Ending: trust.CertificatesJSON(resp.GetEnding()),
 		Kept: keptsJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),

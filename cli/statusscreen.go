@@ -56,17 +56,17 @@ func (sc statusScreen) show() {
 		}
 		headline += separator + serversText(c)
 	}
-	fmt.Fprintln(sc.term.Out, headline)
+	sc.term.Println(headline)
 
 	if resp.GetRun() != 0 {
-		fmt.Fprintf(sc.term.Out, "%s run %d is in progress   hlctl runs follow\n", sc.term.Paint(terminal.Yellow, "-"), resp.GetRun())
+		sc.term.Printf("%s run %d is in progress   hlctl runs follow\n", sc.term.Paint(terminal.Yellow, "-"), resp.GetRun())
 	}
 	showProblems(sc.term, sc.problems)
 	sc.showFleet()
 	sc.showKept()
 
 	if text, way := problem.PendingUpdates(resp); text != "" {
-		fmt.Fprintf(sc.term.Out, "\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
+		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
 	}
 	for _, s := range problem.Specs(resp) {
 		sc.showWindow(s)
@@ -83,7 +83,7 @@ func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
 	if why := c.GetUpgradeObstacle(); why != "" {
 		text = sc.term.Wrap("k3s has a newer patch, "+c.GetNewerPatch()+", which cannot be installed yet: "+why, 0)
 	}
-	fmt.Fprintf(sc.term.Out, "\n%s\n", text)
+	sc.term.Printf("\n%s\n", text)
 }
 
 // showKept prints the old system disks, their sizes, and how to get each back.
@@ -95,7 +95,7 @@ func (sc statusScreen) showKept() {
 		}
 	}
 	if len(rows) > 0 {
-		fmt.Fprintln(sc.term.Out)
+		sc.term.Println()
 		sc.term.Table([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", "TO RESTORE", ""}, rows)
 	}
 }
@@ -173,10 +173,10 @@ func (sc statusScreen) showFleet() {
 		return
 	}
 
-	fmt.Fprintln(sc.term.Out)
+	sc.term.Println()
 	sc.term.Table([]string{"HOST", "STATE", "SINCE", "CPU", "MEMORY", "GUESTS"}, rows)
 	if len(allGuests(resp)) > 0 {
-		fmt.Fprintln(sc.term.Out)
+		sc.term.Println()
 		showSpecs(sc.term, resp, (*controllerv1.GuestStatus).GetDropped) // the problems explain the others
 	}
 }

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
@@ -43,5 +41,5 @@ func (sc statusScreen) showWindow(s *controllerv1.StatusResponse) {
 	if name := problem.NameAmongSeveral(s); name != "" {
 		text += "of Spec " + name + " "
 	}
-	fmt.Fprintf(sc.term.Out, "\n%s\n", sc.term.Wrap(text+w.Describe(terminal.Time(sc.status.GetAt()))+".", 0))
+	sc.term.Printf("\n%s\n", sc.term.Wrap(text+w.Describe(terminal.Time(sc.status.GetAt()))+".", 0))
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -77,11 +76,11 @@ func validate(ctx context.Context, term *terminal.Terminal, file string) error {
 		switch {
 		case len(f.faults) > 0:
 		case f.spec.Open != nil:
-			fmt.Fprintf(term.Out, "%s is valid: %s.\nTo see the values that are assigned automatically: hlctl plan -f %s\n", f.name, terminal.Plural(doc.Guests, "guest", "guests"), file)
+			term.Printf("%s is valid: %s.\nTo see the values that are assigned automatically: hlctl plan -f %s\n", f.name, terminal.Plural(doc.Guests, "guest", "guests"), file)
 		case doc.Hosts+doc.Guests == 0:
-			fmt.Fprintf(term.Out, "%s is valid, but defines no hosts or guests.\n", f.name)
+			term.Printf("%s is valid, but defines no hosts or guests.\n", f.name)
 		default:
-			fmt.Fprintf(term.Out, "%s is valid: %s, %s.   hlctl plan -f %s\n", f.name, terminal.Plural(doc.Hosts, "host", "hosts"), terminal.Plural(doc.Guests, "guest", "guests"), file)
+			term.Printf("%s is valid: %s, %s.   hlctl plan -f %s\n", f.name, terminal.Plural(doc.Hosts, "host", "hosts"), terminal.Plural(doc.Guests, "guest", "guests"), file)
 		}
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -38,9 +37,9 @@ exits with 1.`,
 			}
 
 			err := env.Print(doc, func() {
-				fmt.Fprintln(env.Out, "hlctl      ", doc.Client)
+				env.Println("hlctl      ", doc.Client)
 				if doc.Controller != nil {
-					fmt.Fprintf(env.Out, "controller  %s (%s)\n", *doc.Controller, *doc.Name)
+					env.Printf("controller  %s (%s)\n", *doc.Controller, *doc.Name)
 				}
 			})
 			return cmp.Or(err, why)

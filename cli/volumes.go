@@ -104,7 +104,7 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 		}
 		for i, doc := range volumesJSON(c.GetVolumes()) {
 			doc.Spec = s.GetSpec()
-			doc.ListedAt = terminal.TimeOrNull(terminal.Time(c.GetVolumesListed()))
+			doc.ListedAt = terminal.TimestampOrNull(c.GetVolumesListed())
 			docs = append(docs, doc)
 			rows = append(rows, volumeRow(c.GetVolumes()[i], problem.NameAmongSeveral(s), env.Now()))
 		}
@@ -114,7 +114,7 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 		if len(rows) > 0 {
 			env.Table([]string{"CLAIM", "NODE", "HOST", "DISK", "BACKUP", ""}, rows)
 		} else if current {
-			fmt.Fprintln(env.Out, "There are no persistent volumes.")
+			env.Println("There are no persistent volumes.")
 		}
 	})
 }

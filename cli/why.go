@@ -52,7 +52,7 @@ func runWhy(ctx context.Context, env *command.Env, guest string, limit int32) er
 	}
 	docs := []whyDoc{}
 	for _, e := range resp.GetEntries() {
-		docs = append(docs, whyDoc{Time: terminal.TimeOrNull(terminal.Time(e.GetTime())), Kind: e.GetKind(), Text: e.GetText(), Run: numberOrNull(e.GetRun())})
+		docs = append(docs, whyDoc{Time: terminal.TimestampOrNull(e.GetTime()), Kind: e.GetKind(), Text: e.GetText(), Run: numberOrNull(e.GetRun())})
 	}
 	return env.Print(docs, func() { showWhy(env.Terminal, guest, resp) })
 }
@@ -66,10 +66,10 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 	day := term.Now()
 	line := func(t time.Time, kind, colour, text string) {
 		if !terminal.SameDay(t, day) {
-			fmt.Fprintln(term.Out, t.Local().Format("2006-01-02"))
+			term.Println(t.Local().Format("2006-01-02"))
 			day = t
 		}
-		fmt.Fprintf(term.Out, "%s  %s  %s\n", t.Local().Format("15:04:05"), term.Paint(colour, fmt.Sprintf("%-8s", kind)), term.Wrap(text, indent))
+		term.Printf("%s  %s  %s\n", t.Local().Format("15:04:05"), term.Paint(colour, fmt.Sprintf("%-8s", kind)), term.Wrap(text, indent))
 	}
 
 	for _, e := range resp.GetEntries() {
@@ -77,7 +77,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 		line(terminal.Time(e.GetTime()), e.GetKind(), whyColours[e.GetKind()], text)
 	}
 	if len(resp.GetEntries()) == 0 {
-		fmt.Fprintf(term.Out, "There is no history of %s yet.\n", guest)
+		term.Printf("There is no history of %s yet.\n", guest)
 	}
 
 	now := resp.GetNow()

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"fmt"
 	"path"
 
 	"github.com/spf13/cobra"
@@ -71,5 +70,5 @@ func (env *Env) EndDryRun(p OwnPlan) error {
 
 // ShowDryRunEnd prints the line that stands in place of the question.
 func (env *Env) ShowDryRunEnd() {
-	fmt.Fprintln(env.Out, "Nothing was changed. To apply this plan, run the command without --dry-run.")
+	env.Println("Nothing was changed. To apply this plan, run the command without --dry-run.")
 }

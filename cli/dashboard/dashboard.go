@@ -103,7 +103,7 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 
 	if err := env.Print(map[string]string{"url": door.url(door.token)}, func() {
-		fmt.Fprintf(env.Out, "%s\nOpen this URL on this machine. Press Ctrl-C to stop the dashboard.\n", door.url(door.token))
+		env.Printf("%s\nOpen this URL on this machine. Press Ctrl-C to stop the dashboard.\n", door.url(door.token))
 	}); err != nil {
 		return err
 	}

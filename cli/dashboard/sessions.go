@@ -26,8 +26,8 @@ type sessionDoc struct {
 
 func sessionJSON(s *controllerv1.SessionStatus) sessionDoc {
 	return sessionDoc{
-		s.GetId(), s.GetName(), s.GetRole(), s.GetBy(), terminal.TimeOrNull(terminal.Time(s.GetCreated())),
-		terminal.TimeOrNull(terminal.Time(s.GetOpened())), terminal.TimeOrNull(terminal.Time(s.GetExpires())),
+		s.GetId(), s.GetName(), s.GetRole(), s.GetBy(), terminal.TimestampOrNull(s.GetCreated()),
+		terminal.TimestampOrNull(s.GetOpened()), terminal.TimestampOrNull(s.GetExpires()),
 	}
 }
 
@@ -52,7 +52,7 @@ func invite(ctx context.Context, env *command.Env, role, name string) error {
 		if env.OutIsTerm {
 			fmt.Fprint(env.Out, qrCode(resp.GetUrl()))
 		}
-		fmt.Fprintf(env.Out, "%s\nThis link works once and expires on %s.\nIt gives the browser access as %s.\nTo revoke the access: hlctl dashboard revoke %s\n",
+		env.Printf("%s\nThis link works once and expires on %s.\nIt gives the browser access as %s.\nTo revoke the access: hlctl dashboard revoke %s\n",
 			resp.GetUrl(), terminal.Day(terminal.Time(resp.GetStatus().GetExpires()), true), role, resp.GetStatus().GetId())
 	})
 }
@@ -86,7 +86,7 @@ that were not opened yet.`,
 
 func showSessions(env *command.Env, sessions []*controllerv1.SessionStatus) {
 	if len(sessions) == 0 {
-		fmt.Fprintln(env.Out, "No browser has access.  hlctl dashboard --invite viewer")
+		env.Println("No browser has access.  hlctl dashboard --invite viewer")
 		return
 	}
 
@@ -120,7 +120,7 @@ browser starts no new steps. To list the IDs: hlctl dashboard sessions`,
 			if _, err := client.Ask(cmd.Context(), c.RevokeSession, &controllerv1.RevokeSessionRequest{Id: args[0]}); err != nil {
 				return err
 			}
-			return env.Print(map[string]string{"revoked": args[0]}, func() { fmt.Fprintf(env.Out, "Session %s is revoked.\n", args[0]) })
+			return env.Print(map[string]string{"revoked": args[0]}, func() { env.Printf("Session %s is revoked.\n", args[0]) })
 		},
 	}
 }

@@ -287,7 +287,7 @@ func (h *addedHost) options() remote.Options {
 // showProgress shows the present step on a terminal.
 func (h *addedHost) showProgress(what string) {
 	if h.env.OutIsTerm && h.env.Format == "table" {
-		fmt.Fprintf(h.env.Out, "\r\x1b[K%s  %s...", cmp.Or(h.name, h.target), what)
+		h.env.Printf("\r\x1b[K%s  %s...", cmp.Or(h.name, h.target), what)
 	}
 }
 
@@ -305,10 +305,10 @@ func (h *addedHost) stepDone(word, text string, changed bool, took time.Duration
 		return
 	}
 	if changed || word == "looked" {
-		fmt.Fprintf(h.env.Out, "%s  %-10s  %6s  %s\n", h.name, word, show.Brief(took), text)
+		h.env.Printf("%s  %-10s  %6s  %s\n", h.name, word, show.Brief(took), text)
 	}
 	for _, w := range h.pendingWarnings {
-		fmt.Fprintf(h.env.Out, "%s %s: %s\n", h.env.Paint(terminal.Yellow, "!"), h.name, w)
+		h.env.Printf("%s %s: %s\n", h.env.Paint(terminal.Yellow, "!"), h.name, w)
 	}
 	h.pendingWarnings = nil
 }
@@ -339,9 +339,9 @@ func (h *addedHost) end(err error) {
 		d.Error = err.Error()
 	case h.env.Format != "table":
 	case d.Result == "unchanged":
-		fmt.Fprintf(h.env.Out, "%s is already installed, enrolled and online, nothing to do.  (%s)\n", h.name, show.Brief(took))
+		h.env.Printf("%s is already installed, enrolled and online, nothing to do.  (%s)\n", h.name, show.Brief(took))
 	default:
-		fmt.Fprintf(h.env.Out, "%s is online.  (%s)\n", h.name, show.Brief(took))
+		h.env.Printf("%s is online.  (%s)\n", h.name, show.Brief(took))
 	}
 }
 

@@ -65,7 +65,7 @@ func Docs(hosts []*homelabv1.HostStatus) []Doc {
 			doc.Clock = &ms
 		}
 		if d := h.GetDrained(); d != nil {
-			doc.Drained = &drainDoc{terminal.TimeOrNull(terminal.Time(d.GetSince())), d.GetBy(), append([]string{}, d.GetGuests()...), d.GetBack()}
+			doc.Drained = &drainDoc{terminal.TimestampOrNull(d.GetSince()), d.GetBy(), append([]string{}, d.GetGuests()...), d.GetBack()}
 		}
 		docs = append(docs, doc)
 	}
@@ -141,7 +141,7 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	}
 
 	if len(rows) == 0 {
-		fmt.Fprintln(env.Out, "No host has joined yet.  hlctl hosts add root@ADDRESS")
+		env.Println("No host has joined yet.  hlctl hosts add root@ADDRESS")
 		return
 	}
 	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)

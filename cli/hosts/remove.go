@@ -162,7 +162,7 @@ func (r *removal) run(ctx context.Context) (err error) {
 
 func (r *removal) say(format string, args ...any) {
 	if r.env.Format == "table" {
-		fmt.Fprintf(r.env.Out, format+"\n", args...)
+		r.env.Printf(format+"\n", args...)
 	}
 }
 

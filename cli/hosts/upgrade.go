@@ -190,7 +190,7 @@ func (u *upgrade) run(ctx context.Context) error {
 // say prints a line, unless the output is JSON or YAML.
 func (u *upgrade) say(format string, args ...any) {
 	if u.env.Format == "table" {
-		fmt.Fprintf(u.env.Out, format+"\n", args...)
+		u.env.Printf(format+"\n", args...)
 	}
 }
 

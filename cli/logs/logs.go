@@ -257,7 +257,7 @@ func (q *query) print(l journal.Line, width int) {
 	if width > 0 {
 		name = fmt.Sprintf("%-*s", width, l.Guest)
 	}
-	fmt.Fprintf(q.Out, "%s%s %s\n", name, at, l.Text)
+	q.Printf("%s%s %s\n", name, at, l.Text)
 }
 
 func docOf(l journal.Line) lineDoc { return lineDoc{l.Guest, terminal.TimeOrNull(l.At), l.Text} }

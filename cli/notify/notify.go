@@ -2,8 +2,6 @@
 package notify
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
@@ -60,10 +58,10 @@ code is 1 if any of these fails.`,
 			err = env.Print(docs, func() {
 				for _, d := range docs {
 					if d.Error != nil {
-						fmt.Fprintln(env.Out, env.Wrap("failed: "+*d.Error, 2))
+						env.Println(env.Wrap("failed: "+*d.Error, 2))
 						continue
 					}
-					fmt.Fprintf(env.Out, "%s: ok\n", d.Service)
+					env.Printf("%s: ok\n", d.Service)
 				}
 			})
 			if err == nil && failed {

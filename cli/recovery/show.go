@@ -61,7 +61,7 @@ func names(hosts []*host) []string {
 
 // say prints a sentence after a mark, wrapped.
 func (r *recovery) say(mark, format string, args ...any) {
-	fmt.Fprintln(r.env.Out, r.env.After(mark, fmt.Sprintf(format, args...)))
+	r.env.Println(r.env.After(mark, fmt.Sprintf(format, args...)))
 }
 
 func (r *recovery) showConfigured(doc recoveredDoc) {
@@ -70,7 +70,7 @@ func (r *recovery) showConfigured(doc recoveredDoc) {
 	fmt.Fprint(r.env.Out, "\nNext:\n")
 	r.next(doc, "status", "")
 	r.next(doc, "spec", "prints the Spec that was applied last")
-	fmt.Fprintln(r.env.Out, "To replace that controller anyway, add --replace.")
+	r.env.Println("To replace that controller anyway, add --replace.")
 }
 
 func (r *recovery) showPlan(next successor, live []string) {
@@ -87,7 +87,7 @@ func (r *recovery) showPlan(next successor, live []string) {
 		r.say("", "Skipped: %s", text)
 	}
 
-	fmt.Fprintln(r.env.Out)
+	r.env.Println()
 	r.say("+ ", "controller %s at %s", next.name, r.ip)
 	if b := r.backups.chosen; b != nil {
 		r.say("    ", "with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
@@ -165,7 +165,7 @@ func (r *recovery) next(doc recoveredDoc, command, why string) {
 	if current, err := (&client.Client{Config: r.config}).LoadContext(); err != nil || current.Name() != doc.Context {
 		command = "--context " + doc.Context + " " + command
 	}
-	fmt.Fprintln(r.env.Out, strings.TrimRight("  hlctl "+command+"   "+why, " "))
+	r.env.Println(strings.TrimRight("  hlctl "+command+"   "+why, " "))
 }
 
 func ipOf(address string) string {

@@ -82,22 +82,22 @@ func lacks(h *firstspec.Host) (all []string) {
 
 func showDiscovered(env *command.Env, f *fromHosts, setup *fleetSetup) {
 	if f.unasked {
-		fmt.Fprintf(env.Out, "%s already exists, so no host was read. To write another file: --out FILE\n", setup.spec)
+		env.Printf("%s already exists, so no host was read. To write another file: --out FILE\n", setup.spec)
 		return
 	}
 	if f.found == nil {
 		return
 	}
 
-	fmt.Fprintln(env.Out, "Found:")
+	env.Println("Found:")
 	for _, h := range f.found.Hosts {
 		showHost(env, h)
 	}
 	for _, answer := range f.found.Answers {
-		fmt.Fprintf(env.Out, "  %s: perhaps a k3s cluster; to join it, see k3s.existing in the Spec\n", f.found.Answering(answer))
+		env.Printf("  %s: perhaps a k3s cluster; to join it, see k3s.existing in the Spec\n", f.found.Answering(answer))
 	}
 
-	fmt.Fprintf(env.Out, `
+	env.Printf(`
 Nothing was installed. hlctl hosts add logs in as root, and would install:
   on each host: the package homelab, and its service hl-agent (ports 8400, 7946)
   on %s: also the service hl-controller (ports 8401, 8402, 7947)
@@ -119,20 +119,20 @@ func showHost(env *command.Env, h *firstspec.Host) {
 	if h.Hidden.Guests {
 		guests = "number of VMs unknown"
 	}
-	fmt.Fprintf(env.Out, "  %s (%s): Proxmox VE %s, %s\n", h.Name, h.Target, h.GetPveVersion(), guests)
+	env.Printf("  %s (%s): Proxmox VE %s, %s\n", h.Name, h.Target, h.GetPveVersion(), guests)
 	for _, vm := range h.GetVms() {
-		fmt.Fprintf(env.Out, "    VM %-5d %-24s %s, %s, %s\n", vm.GetVmid(), vm.GetName(), stateOf(vm), terminal.Plural(int(vm.GetCpus()), "CPU", "CPUs"), human.Size(vm.GetMemoryBytes()))
+		env.Printf("    VM %-5d %-24s %s, %s, %s\n", vm.GetVmid(), vm.GetName(), stateOf(vm), terminal.Plural(int(vm.GetCpus()), "CPU", "CPUs"), human.Size(vm.GetMemoryBytes()))
 	}
 
 	missing := lacks(h)
 	for _, text := range missing {
-		fmt.Fprintf(env.Out, "    needs %s\n", strings.ReplaceAll(text, "\n", "\n      "))
+		env.Printf("    needs %s\n", strings.ReplaceAll(text, "\n", "\n      "))
 	}
 	switch {
 	case h.Hidden.Storages || h.Hidden.Bridges:
-		fmt.Fprintln(env.Out, "    its storages or bridges could not be checked")
+		env.Println("    its storages or bridges could not be checked")
 	case len(missing) == 0:
-		fmt.Fprintln(env.Out, "    meets all requirements")
+		env.Println("    meets all requirements")
 	}
 }
 

@@ -269,14 +269,14 @@ func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fro
 		if len(list.pieces) == 0 {
 			continue
 		}
-		fmt.Fprintln(env.Out, list.title)
+		env.Println(list.title)
 		for _, p := range list.pieces {
-			fmt.Fprintf(env.Out, "  %-24s %s\n", p.What, p.Path)
+			env.Printf("  %-24s %s\n", p.What, p.Path)
 		}
-		fmt.Fprintln(env.Out)
+		env.Println()
 	}
 	if len(ignored) > 0 {
-		fmt.Fprintf(env.Out, "%s\n\n", strings.Join(ignored, "\n"))
+		env.Printf("%s\n\n", strings.Join(ignored, "\n"))
 	}
 
 	if f.rootThere {
@@ -284,29 +284,29 @@ func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fro
 		if f.sealed {
 			with = "has a passphrase"
 		}
-		fmt.Fprintf(env.Out, "The root key %s.\n", with)
+		env.Printf("The root key %s.\n", with)
 	}
-	fmt.Fprintf(env.Out, `Back up these two files on another machine. The root key signs certificates.
+	env.Printf(`Back up these two files on another machine. The root key signs certificates.
 The fleet key proves which VMs are yours, and cannot be replaced:
   %s
   %s
 `, f.path(trust.RootKeyFile), f.path(trust.FleetKeyFile))
 	if f.current != f.fleet {
-		fmt.Fprintf(env.Out, "The current context is still %s. Use --context %s, or write current: %s into %s.\n", f.current, f.fleet, f.fleet, f.config)
+		env.Printf("The current context is still %s. Use --context %s, or write current: %s into %s.\n", f.current, f.fleet, f.fleet, f.config)
 	}
 
 	fmt.Fprint(env.Out, "\nNext (docs/guide/quick-start.md explains each command):\n")
 	switch hosts := from.toAdd(f.address); {
 	case hosts != "":
-		fmt.Fprintf(env.Out, "  hlctl hosts add %s\n", hosts)
+		env.Printf("  hlctl hosts add %s\n", hosts)
 	case slices.ContainsFunc(f.missing, func(p pieceDoc) bool { return p.Path == f.folder() }):
-		fmt.Fprintln(env.Out, "  hlctl hosts add root@HOST   for each host")
-		fmt.Fprintln(env.Out, "  hlctl recover root@HOST     if the controller is lost")
+		env.Println("  hlctl hosts add root@HOST   for each host")
+		env.Println("  hlctl recover root@HOST     if the controller is lost")
 	default:
-		fmt.Fprintf(env.Out, "  hlctl hosts add root@%s   installs the controller and the host agent\n", f.address)
-		fmt.Fprintln(env.Out, "  hlctl hosts add root@HOST   for each other host")
+		env.Printf("  hlctl hosts add root@%s   installs the controller and the host agent\n", f.address)
+		env.Println("  hlctl hosts add root@HOST   for each other host")
 	}
-	fmt.Fprintf(env.Out, "  fill in %s, then: hlctl plan -f %s\n", f.spec, f.spec)
+	env.Printf("  fill in %s, then: hlctl plan -f %s\n", f.spec, f.spec)
 }
 
 func (f *fleetSetup) path(name string) string { return filepath.Join(f.dir, name) }

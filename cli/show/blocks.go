@@ -78,7 +78,7 @@ func (pr Printer) blockKey(g *group) string {
 
 func (pr Printer) showBlock(b block) {
 	first := b[0]
-	fmt.Fprintln(pr.Out, b.heading(pr.Columns))
+	pr.Println(b.heading(pr.Columns))
 
 	before := pr.changeLines(first)
 	after := ""
@@ -224,7 +224,7 @@ func (b block) prefix(guests []string) string {
 
 func (pr Printer) showLine(l line) {
 	if l.mark == "" {
-		fmt.Fprintf(pr.Out, "      %-11s %s\n", l.word, pr.Beside(l.text, l.lost, terminal.Red, 18, 18))
+		pr.Printf("      %-11s %s\n", l.word, pr.Beside(l.text, l.lost, terminal.Red, 18, 18))
 		return
 	}
 	pr.sentence(l.mark, l.word, l.colour, l.text, l.lost)

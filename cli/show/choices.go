@@ -121,14 +121,14 @@ func (pr Printer) showChoices(choices []*homelabv1.Choice) {
 	if len(choices) == 0 {
 		return
 	}
-	fmt.Fprintln(pr.Out, "assigned automatically (later plans reuse these values)")
+	pr.Println("assigned automatically (later plans reuse these values)")
 	for _, r := range choiceRows(choices) {
 		names := "  " + pr.Wrap(shortNames(r.names), 2)
 		if len(names) >= indent {
-			fmt.Fprintln(pr.Out, names)
+			pr.Println(names)
 			names = ""
 		}
-		fmt.Fprintf(pr.Out, "%-*s%s\n", indent, names, pr.Wrap(r.text(), indent))
+		pr.Printf("%-*s%s\n", indent, names, pr.Wrap(r.text(), indent))
 	}
-	fmt.Fprintln(pr.Out)
+	pr.Println()
 }

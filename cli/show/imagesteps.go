@@ -67,7 +67,7 @@ func imageGroups(steps []*homelabv1.Step) [][]*homelabv1.Step {
 // showImages prints the plan's steps on images. Hosts with the same step and reason share one line.
 func (pr Printer) showImages(all []*homelabv1.Step) {
 	for _, steps := range imageGroups(all) {
-		fmt.Fprintf(pr.Out, "image %s\n", imageName(steps[0]))
+		pr.Printf("image %s\n", imageName(steps[0]))
 		var lines []imageLine
 		for _, s := range steps {
 			l := imageLineOf(s)

@@ -60,7 +60,7 @@ type callDoc struct {
 
 func eventJSON(e *homelabv1.Event) eventDoc {
 	doc := eventDoc{
-		Time: terminal.TimeOrNull(terminal.Time(e.GetTime())), Run: e.GetRun(), Kind: human.Word(e.GetKind(), "EVENT_KIND_"),
+		Time: terminal.TimestampOrNull(e.GetTime()), Run: e.GetRun(), Kind: human.Word(e.GetKind(), "EVENT_KIND_"),
 		Step: e.GetStep(), Guest: e.GetGuest(), Host: e.GetHost(), Phase: e.GetPhase(), Text: e.GetText(), Note: e.GetNote(),
 	}
 	if e.GetTook() != nil {

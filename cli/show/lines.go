@@ -130,7 +130,7 @@ func (l *Lines) print(e *homelabv1.Event, word, text string) {
 		wide := cmp.Or(l.whole, l.Story).columnWidths()
 		start += fmt.Sprintf("%-*s  %-*s  ", wide[0], e.GetGuest(), wide[1], l.host(e))
 	}
-	fmt.Fprintln(l.Printer.Out, LogLine(l.Printer.Terminal, e, start+word+"  ", text))
+	l.Printer.Println(LogLine(l.Printer.Terminal, e, start+word+"  ", text))
 }
 
 // LogLine returns start followed by the text of an event. It wraps the text, except that of a command or an error,

@@ -98,7 +98,7 @@ func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration
 	total.Replicated = remarks.GetReplicated()
 	total.Unchanged = int32(CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
 	if len(m.whole.order) > 0 {
-		fmt.Fprintln(m.printer.Out)
+		m.printer.Println()
 	}
 	m.printer.report(m.whole, total, took)
 }

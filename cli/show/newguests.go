@@ -137,10 +137,10 @@ func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
 		lines = append(lines, "No SSH public key was found. You can still run commands with hlctl exec.")
 	}
 
-	fmt.Fprintln(pr.Out)
+	pr.Println()
 	for _, text := range append(lines, "To see all steps, assigned values and reasons, add --verbose.") {
 		if text != "" {
-			fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
+			pr.Println(pr.Wrap(text, 2))
 		}
 	}
 }

@@ -161,16 +161,16 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	}
 
 	if p.GetSpec() != "" && p.GetSpecChange().GetReplaces() == "" {
-		fmt.Fprintf(pr.Out, "Spec %s\n\n", p.GetSpec())
+		pr.Printf("Spec %s\n\n", p.GetSpec())
 	}
 	if p.GetTitle() != "" {
-		fmt.Fprintf(pr.Out, "%s:\n\n", p.GetTitle())
+		pr.Printf("%s:\n\n", p.GetTitle())
 	}
 	if lines := specChangeLines(p.GetSpecChange()); len(lines) > 0 {
 		for _, text := range lines {
-			fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
+			pr.Println(pr.Wrap(text, 2))
 		}
-		fmt.Fprintln(pr.Out)
+		pr.Println()
 	}
 
 	pr.brief = !pr.verbose && SpecIsApplied(p)
@@ -185,7 +185,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	pr.showChoices(table.otherChoices(p.GetChoices()))
 	pr.showNewGuests(table, p.GetChoices())
 	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, OnImage)) {
-		fmt.Fprintln(pr.Out)
+		pr.Println()
 	}
 	pr.showImages(images)
 	for _, b := range blocks {
@@ -221,13 +221,13 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	case p.GetForgetsCluster(): // next is a sentence about the second phase
 		line += "\n" + pr.Wrap(next, 0)
 	case len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
-		defer fmt.Fprintf(pr.Out, "  %s\n", next) // the command carries out both parts
+		defer pr.Printf("  %s\n", next) // the command carries out both parts
 	case len(line)+3+len(next) > pr.Columns:
 		line += "\n  " + next
 	default:
 		line += "   " + next
 	}
-	fmt.Fprintf(pr.Out, "\n%s\n", line)
+	pr.Printf("\n%s\n", line)
 	pr.showNextPart(p)
 }
 
@@ -255,7 +255,7 @@ func effectSums(all []*group) (sum []string) {
 // showNextPart prints what the controller does after p under the same confirmation.
 func (pr Printer) showNextPart(p *homelabv1.Plan) {
 	if text := words.LaterRecreations(p); text != "" {
-		fmt.Fprintf(pr.Out, "\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
+		pr.Printf("\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
 	}
 
 	preview := p.GetNext().GetPreview()
@@ -263,7 +263,7 @@ func (pr Printer) showNextPart(p *homelabv1.Plan) {
 		return
 	}
 
-	fmt.Fprintf(pr.Out, "\n%s:\n\n", words.NextPart(p))
+	pr.Printf("\n%s:\n\n", words.NextPart(p))
 	pr.ShowPlan(preview, "")
 }
 
@@ -272,13 +272,13 @@ func (pr Printer) showNoSteps(p *homelabv1.Plan, next string) {
 	healthy := words.AllHealthy(CountNotes(p).Unchanged)
 	hasKey := func(s *homelabv1.SettingChange) bool { return s.GetKey() != "" }
 	if !slices.ContainsFunc(p.GetSpecChange().GetSettings(), hasKey) {
-		fmt.Fprintf(pr.Out, "%s, nothing to do.\n", healthy)
+		pr.Printf("%s, nothing to do.\n", healthy)
 		return
 	}
 
-	fmt.Fprintf(pr.Out, "%s. Only the settings above change, and no VM is affected.\n", healthy)
+	pr.Printf("%s. Only the settings above change, and no VM is affected.\n", healthy)
 	if next != "" {
-		fmt.Fprintf(pr.Out, "  %s\n", next)
+		pr.Printf("  %s\n", next)
 	}
 }
 
@@ -289,7 +289,7 @@ const markWidth = 16
 func (pr Printer) showChain(g *group, d *words.Effect) {
 	pr.sentence(d.Mark, d.Word, colourOf(d), leading(g.steps, d).GetReason(), chainLoss(g, d))
 	for _, line := range pr.chainLines(g, d) {
-		fmt.Fprintf(pr.Out, "      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
+		pr.Printf("      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
 	}
 }
 

@@ -49,11 +49,11 @@ func (pr Printer) showParts(p *homelabv1.Plan) {
 		if len(blocks) == 0 {
 			continue
 		}
-		fmt.Fprintf(pr.Out, "%s:\n", part.GetTitle())
+		pr.Printf("%s:\n", part.GetTitle())
 		for _, b := range blocks {
 			pr.showBlock(b)
 		}
-		fmt.Fprintln(pr.Out)
+		pr.Println()
 	}
 
 	sum := effectSums(counted)
@@ -61,7 +61,7 @@ func (pr Printer) showParts(p *homelabv1.Plan) {
 		sum = []string{"nothing to do now"}
 	}
 	sum = append(sum, CountNotes(Joined(parts)).sums()...)
-	fmt.Fprintln(pr.Out, pr.Wrap(strings.Join(sum, ", ")+".", 0))
+	pr.Println(pr.Wrap(strings.Join(sum, ", ")+".", 0))
 }
 
 func (pr Printer) showDownloads(part *homelabv1.Plan) {
@@ -69,7 +69,7 @@ func (pr Printer) showDownloads(part *homelabv1.Plan) {
 	for _, s := range part.GetSteps() {
 		machines = append(machines, subjectName(s.GetGuest(), s.GetHost(), nil))
 	}
-	fmt.Fprintf(pr.Out, "%s\n\n", pr.Wrap(part.GetTitle()+": "+human.Enumerate(machines)+".", 2))
+	pr.Printf("%s\n\n", pr.Wrap(part.GetTitle()+": "+human.Enumerate(machines)+".", 2))
 }
 
 func downloads(a homelabv1.Action) bool {

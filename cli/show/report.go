@@ -32,11 +32,11 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 		pr.showRunNotes(s)
 		if s.Named {
 			pr.ShowUnchanged(s)
-			fmt.Fprintf(pr.Out, "%sNothing to do.  (%.1f s)\n", s.specLabel(), took.Seconds())
+			pr.Printf("%sNothing to do.  (%.1f s)\n", s.specLabel(), took.Seconds())
 			return
 		}
 		pr.showInfoNotes(s)
-		fmt.Fprintf(pr.Out, "%s, nothing to do.  (%.1f s)\n", s.specLabel()+words.AllHealthy(int(sum.GetUnchanged())), took.Seconds())
+		pr.Printf("%s, nothing to do.  (%.1f s)\n", s.specLabel()+words.AllHealthy(int(sum.GetUnchanged())), took.Seconds())
 		return
 	}
 
@@ -58,13 +58,13 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	default:
 		line += "  " + verdict
 	}
-	fmt.Fprintln(pr.Out, line)
+	pr.Println(line)
 
 	if complete := s.Snapshot != "" && bad == 0; complete || s.restored() {
-		fmt.Fprintln(pr.Out, pr.Wrap("The cluster was restored from snapshot "+s.Snapshot+".", 0))
+		pr.Println(pr.Wrap("The cluster was restored from snapshot "+s.Snapshot+".", 0))
 	}
 	if sum.GetApiSilent() {
-		fmt.Fprintln(pr.Out, "The k3s API does not respond, so the state of the cluster is unknown.\n  "+remediation.K3sStatus.See().ForSpec(s.spec).Line())
+		pr.Println("The k3s API does not respond, so the state of the cluster is unknown.\n  " + remediation.K3sStatus.See().ForSpec(s.spec).Line())
 	}
 }
 
@@ -82,7 +82,7 @@ func (pr Printer) showRemarks(sum *homelabv1.Summary) {
 		return
 	}
 	for _, remark := range workload.Remarks(sum) {
-		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(remark, 2))
+		pr.Printf("%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(remark, 2))
 	}
 }
 
@@ -101,7 +101,7 @@ func (pr Printer) printWarning(w io.Writer, guest, text string) {
 
 func (pr Printer) showRunNotes(s *RunState) {
 	for _, text := range s.runNotes {
-		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
+		pr.Println(pr.Wrap(text, 2))
 	}
 }
 
@@ -117,7 +117,7 @@ func hasNote(notes []*homelabv1.Note, n *homelabv1.Note) bool {
 func (pr Printer) showInfoNotes(s *RunState) {
 	for _, n := range s.unchanged {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_INFO {
-			fmt.Fprintln(pr.Out, pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
+			pr.Println(pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (pr Printer) ShowUnchanged(s *RunState) {
 		if oldtext.NoteCause(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO {
 			continue // the summary says so
 		}
-		fmt.Fprintln(pr.Out, pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
+		pr.Println(pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
 	}
 }
 
@@ -182,14 +182,14 @@ func (pr Printer) reportGuests(s *RunState) {
 
 		// Put a long reason on its own line if the names leave too little room.
 		if pr.Columns-indent < minTextWidth && len(r.rest) > pr.Columns-indent {
-			fmt.Fprintf(pr.Out, "%s\n    %s\n", strings.TrimRight(start, " "), pr.Wrap(r.rest, 4))
+			pr.Printf("%s\n    %s\n", strings.TrimRight(start, " "), pr.Wrap(r.rest, 4))
 			continue
 		}
 		gap := "  "
 		if wide[2] > 0 {
 			gap = "   "
 		}
-		fmt.Fprintln(pr.Out, strings.TrimRight(start+gap+pr.Wrap(r.rest, indent), " "))
+		pr.Println(strings.TrimRight(start+gap+pr.Wrap(r.rest, indent), " "))
 	}
 }
 

@@ -25,6 +25,12 @@ func (t *Terminal) Print(v any, table func()) error {
 	return nil
 }
 
+// Printf writes formatted text to standard output.
+func (t *Terminal) Printf(format string, a ...any) { fmt.Fprintf(t.Out, format, a...) }
+
+// Println writes a line to standard output.
+func (t *Terminal) Println(a ...any) { fmt.Fprintln(t.Out, a...) }
+
 // printYAML writes v as YAML, with the field names and order of its JSON.
 func (t *Terminal) printYAML(v any) error {
 	data, err := json.Marshal(v)

@@ -1,7 +1,6 @@
 package terminal
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -47,10 +46,10 @@ func (t *Terminal) Table(heading []string, rows [][]Cell) {
 			text = row[columns].Text
 		}
 		if fits := indent+utf8.RuneCountInString(text) <= t.Columns && !strings.Contains(text, "\n"); text == "" || fits {
-			fmt.Fprintln(t.Out, strings.TrimRight(b.String()+text, " "))
+			t.Println(strings.TrimRight(b.String()+text, " "))
 			return
 		}
-		fmt.Fprintf(t.Out, "%s\n    %s\n", strings.TrimRight(b.String(), " "), t.Wrap(text, 4))
+		t.Printf("%s\n    %s\n", strings.TrimRight(b.String(), " "), t.Wrap(text, 4))
 	}
 
 	head := make([]Cell, len(heading))
@@ -71,3 +70,11 @@ type Cell struct{ Text, Colour string }
 
 // Plain returns a cell without colour.
 func Plain(text string) Cell { return Cell{Text: text} }
+
+// PlainRow returns a row of cells without colour.
+func PlainRow(texts ...string) (row []Cell) {
+	for _, text := range texts {
+		row = append(row, Plain(text))
+	}
+	return row
+}

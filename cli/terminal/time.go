@@ -71,6 +71,9 @@ func TimeOrNull(t time.Time) *string {
 	return &s
 }
 
+// TimestampOrNull is TimeOrNull for a timestamp of the protocol, which may be nil.
+func TimestampOrNull(t *timestamppb.Timestamp) *string { return TimeOrNull(Time(t)) }
+
 // Time converts a timestamp, and returns the zero time for nil.
 func Time(t *timestamppb.Timestamp) time.Time {
 	if t == nil {

@@ -216,7 +216,7 @@ func (a access) show(env *command.Env, doc accessDoc, until time.Time) {
 	if doc.Role == pki.RoleAdmin {
 		may = "can change and delete everything"
 	}
-	fmt.Fprintln(env.Out, env.Wrap(fmt.Sprintf("%s %s until %s.", a.id, may, terminal.Day(until, true)), 0))
-	fmt.Fprintln(env.Out, env.Wrap("Hand over the folder "+doc.Folder+" as carefully as a password, because it contains a private key.", 0))
-	fmt.Fprintf(env.Out, "  to use it: hlctl --config %s status\n  to revoke it: hlctl trust revoke %s\n", sh.Typed([]string{doc.Config}), doc.Revoke)
+	env.Println(env.Wrap(fmt.Sprintf("%s %s until %s.", a.id, may, terminal.Day(until, true)), 0))
+	env.Println(env.Wrap("Hand over the folder "+doc.Folder+" as carefully as a password, because it contains a private key.", 0))
+	env.Printf("  to use it: hlctl --config %s status\n  to revoke it: hlctl trust revoke %s\n", sh.Typed([]string{doc.Config}), doc.Revoke)
 }

@@ -32,9 +32,9 @@ type auditDoc struct {
 
 func auditJSON(e *controllerv1.AuditEntry) auditDoc {
 	return auditDoc{
-		Time: terminal.TimeOrNull(terminal.Time(e.GetTime())), Who: e.GetWho(), Method: e.GetMethod(), What: e.GetWhat(),
+		Time: terminal.TimestampOrNull(e.GetTime()), Who: e.GetWho(), Method: e.GetMethod(), What: e.GetWhat(),
 		On: append([]string{}, e.GetOn()...), Result: e.GetResult(), Text: e.GetText(), Count: e.GetCount(),
-		Ended: terminal.TimeOrNull(terminal.Time(e.GetEnded())), Controller: e.GetController(),
+		Ended: terminal.TimestampOrNull(e.GetEnded()), Controller: e.GetController(),
 	}
 }
 
@@ -88,7 +88,7 @@ const widestCall = 35
 
 func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 	if len(entries) == 0 {
-		fmt.Fprintln(env.Out, "The audit log has no matching entries.")
+		env.Println("The audit log has no matching entries.")
 		return
 	}
 

@@ -131,7 +131,7 @@ func renewWith(env *command.Env, ca *pki.CA, id pki.Identity, life time.Duration
 	}
 	until := terminal.TimeOrNull(creds.NotAfter())
 	return env.Print(map[string]any{"cert": c.Cert, "key": c.Key, "notAfter": until}, func() {
-		fmt.Fprintf(env.Out, "%s has a new certificate, valid until %s: %s\n", id, terminal.Day(creds.NotAfter(), false), c.Cert)
+		env.Printf("%s has a new certificate, valid until %s: %s\n", id, terminal.Day(creds.NotAfter(), false), c.Cert)
 	})
 }
 

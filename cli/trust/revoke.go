@@ -50,7 +50,7 @@ controller or a root. To replace the root: hlctl trust rotate-ca`,
 					return err
 				}
 				return env.Print(map[string]any{"serials": []string{own}, "number": nil}, func() {
-					fmt.Fprintf(env.Out, "Revoked, including your own certificate: %s. To get a new certificate: %s\n", own, client.RenewHint)
+					env.Printf("Revoked, including your own certificate: %s. To get a new certificate: %s\n", own, client.RenewHint)
 					fmt.Fprint(env.Out, beyondRevocation)
 				})
 			}
@@ -70,12 +70,12 @@ controller or a root. To replace the root: hlctl trust rotate-ca`,
 
 			return env.Print(doc, func() {
 				if needed != "" {
-					defer fmt.Fprintln(env.Out, needed)
+					defer env.Println(needed)
 				}
 				if len(resp.GetSerials()) == 0 {
-					fmt.Fprintln(env.Out, "It was already revoked.")
+					env.Println("It was already revoked.")
 				} else {
-					fmt.Fprintf(env.Out, "Revoked: %s. The revocation list is now at version %d.\n", strings.Join(resp.GetSerials(), ", "), resp.GetNumber())
+					env.Printf("Revoked: %s. The revocation list is now at version %d.\n", strings.Join(resp.GetSerials(), ", "), resp.GetNumber())
 				}
 				printGrants(env.Out, resp)
 			})

@@ -195,7 +195,7 @@ func (r *rotation) run(ctx context.Context) error {
 // say prints a line, unless the output is JSON or YAML.
 func (r *rotation) say(format string, args ...any) {
 	if r.env.Format == "table" {
-		fmt.Fprintf(r.env.Out, format+"\n", args...)
+		r.env.Printf(format+"\n", args...)
 	}
 }
 
@@ -363,7 +363,7 @@ func (r *rotation) reportSubjects(subjects []*controllerv1.TrustHolder) {
 	for _, h := range subjects {
 		state := stateWords[h.GetState()]
 		by[state] = append(by[state], h.GetHolder())
-		r.doc.Holders = append(r.doc.Holders, subjectDoc{h.GetHolder(), state, terminal.TimeOrNull(terminal.Time(h.GetNotAfter()))})
+		r.doc.Holders = append(r.doc.Holders, subjectDoc{h.GetHolder(), state, terminal.TimestampOrNull(h.GetNotAfter())})
 		if state == "late" || state == "person" {
 			r.doc.WaitsFor = append(r.doc.WaitsFor, h.GetHolder())
 		}

@@ -32,8 +32,8 @@ type tokenDoc struct {
 func tokenJSON(s *controllerv1.TokenStatus) tokenDoc {
 	return tokenDoc{
 		ID: s.GetId(), Name: s.GetName(), Role: s.GetRole(), Addresses: append([]string{}, s.GetAddresses()...), By: s.GetBy(),
-		Created: terminal.TimeOrNull(terminal.Time(s.GetCreated())), Expires: terminal.TimeOrNull(terminal.Time(s.GetExpires())), Replace: s.GetReplace(),
-		Used: terminal.TimeOrNull(terminal.Time(s.GetUsed())), Serial: s.GetSerial(),
+		Created: terminal.TimestampOrNull(s.GetCreated()), Expires: terminal.TimestampOrNull(s.GetExpires()), Replace: s.GetReplace(),
+		Used: terminal.TimestampOrNull(s.GetUsed()), Serial: s.GetSerial(),
 	}
 }
 
@@ -88,7 +88,7 @@ HOST is the host's name in the Spec. If the host already has a certificate, add
 				Command string `json:"command"`
 			}{tokenJSON(resp.GetStatus()), resp.GetToken(), resp.GetEnrol(), line}
 			return env.Print(doc, func() {
-				fmt.Fprintf(env.Out, "Run this on %s as root. The token expires on %s.\n\n  %s\n%s", args[0], terminal.Day(terminal.Time(resp.GetStatus().GetExpires()), true), line+start, before)
+				env.Printf("Run this on %s as root. The token expires on %s.\n\n  %s\n%s", args[0], terminal.Day(terminal.Time(resp.GetStatus().GetExpires()), true), line+start, before)
 			})
 		},
 	}
@@ -128,7 +128,7 @@ func tokenListCommand(env *command.Env) *cobra.Command {
 
 func showTokens(env *command.Env, tokens []*controllerv1.TokenStatus) {
 	if len(tokens) == 0 {
-		fmt.Fprintln(env.Out, "There are no tokens.  hlctl token create HOST")
+		env.Println("There are no tokens.  hlctl token create HOST")
 		return
 	}
 
@@ -165,7 +165,7 @@ valid. To revoke the certificate: hlctl trust revoke`,
 			if _, err := client.Ask(cmd.Context(), c.RevokeToken, &controllerv1.RevokeTokenRequest{Id: args[0]}); err != nil {
 				return err
 			}
-			return env.Print(map[string]string{"revoked": args[0]}, func() { fmt.Fprintf(env.Out, "Token %s is revoked.\n", args[0]) })
+			return env.Print(map[string]string{"revoked": args[0]}, func() { env.Printf("Token %s is revoked.\n", args[0]) })
 		},
 	}
 }

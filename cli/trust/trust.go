@@ -4,7 +4,6 @@
 package trust
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,7 +42,7 @@ func CertificatesJSON(all []*controllerv1.CertificateStatus) []CertificateDoc {
 	for _, s := range all {
 		docs = append(docs, CertificateDoc{
 			Serial: s.GetSerial(), Name: s.GetName(), Role: s.GetRole(), Issuer: s.GetIssuer(), How: s.GetHow(), SHA256: s.GetSha256(), Roots: append([]string{}, s.GetRoots()...),
-			NotBefore: terminal.TimeOrNull(terminal.Time(s.GetNotBefore())), NotAfter: terminal.TimeOrNull(terminal.Time(s.GetNotAfter())), Revoked: terminal.TimeOrNull(terminal.Time(s.GetRevoked())),
+			NotBefore: terminal.TimestampOrNull(s.GetNotBefore()), NotAfter: terminal.TimestampOrNull(s.GetNotAfter()), Revoked: terminal.TimestampOrNull(s.GetRevoked()),
 		})
 	}
 	return docs
@@ -87,7 +86,7 @@ func showTrust(env *command.Env, resp *controllerv1.TrustResponse) {
 	}
 	env.Table([]string{"ROLE", "NAME", "SERIAL", "EXPIRES", "SOURCE"}, rows)
 	if n := resp.GetRevocations(); n > 0 {
-		fmt.Fprintf(env.Out, "\nThe revocation list is at version %d.\n", n)
+		env.Printf("\nThe revocation list is at version %d.\n", n)
 	}
 }
 
@@ -139,9 +138,9 @@ return. Revoked hosts do not receive it.`,
 				return err
 			}
 			return env.Print(map[string][]string{"late": append([]string{}, resp.GetLate()...)}, func() {
-				fmt.Fprintln(env.Out, "The gossip key was replaced.")
+				env.Println("The gossip key was replaced.")
 				if len(resp.GetLate()) > 0 {
-					fmt.Fprintf(env.Out, "These hosts will receive the new key later: %s\n", strings.Join(resp.GetLate(), ", "))
+					env.Printf("These hosts will receive the new key later: %s\n", strings.Join(resp.GetLate(), ", "))
 				}
 			})
 		},
