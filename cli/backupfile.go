@@ -34,12 +34,7 @@ func (o *backupOrigin) addFlags(c *cobra.Command) {
 
 func (o backupOrigin) list(ctx context.Context, env *command.Env) (*controllerv1.ListBackupsResponse, error) {
 	if o.place == "" {
-		c, err := env.Connect(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer c.Close()
-		return client.Ask(ctx, c.ListBackups, &controllerv1.ListBackupsRequest{})
+		return command.Ask(ctx, env, client.Controller.ListBackups, &controllerv1.ListBackupsRequest{})
 	}
 
 	source, err := backup.Open(o.place, o.credentials)

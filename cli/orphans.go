@@ -116,13 +116,7 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 				return execute(cmd.Context(), env, operationRequest(op, o), o)
 			}
 
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.Orphans, &controllerv1.OrphansRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.Orphans, &controllerv1.OrphansRequest{})
 			if err != nil {
 				return err
 			}

@@ -22,13 +22,7 @@ pause cancels a running or waiting command, and resume does not restart it. Unli
 Ctrl-C, pause does not start the guests that the command has stopped.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.Pause, &controllerv1.PauseRequest{Reason: strings.Join(args, " ")})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.Pause, &controllerv1.PauseRequest{Reason: strings.Join(args, " ")})
 			if err != nil {
 				return err
 			}

@@ -109,13 +109,7 @@ func printLabelled(w io.Writer, label, text string) {
 
 // showRestOfPool prints the entries that keep the other guests of a pool, if a deleted guest was in the middle of one.
 func showRestOfPool(ctx context.Context, env *command.Env, guest string) error {
-	c, err := env.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-
-	stored, err := client.Ask(ctx, c.GetSpec, &controllerv1.GetSpecRequest{Guest: guest})
+	stored, err := command.Ask(ctx, env, client.Controller.GetSpec, &controllerv1.GetSpecRequest{Guest: guest})
 	if err != nil {
 		return err
 	}

@@ -46,13 +46,7 @@ func runsCommand(env *command.Env) *cobra.Command {
 is running, done, partial, failed or interrupted.`,
 		Example: "  hlctl runs\n  hlctl runs show 17\n  hlctl runs follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.ListRuns, &controllerv1.ListRunsRequest{Limit: limit})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListRuns, &controllerv1.ListRunsRequest{Limit: limit})
 			if err != nil {
 				return err
 			}

@@ -62,13 +62,7 @@ An ID in brackets marks a cluster that no longer belongs to a Spec, as after a d
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s snapshot ls -o json | jq -r '.snapshots[0] | .host, .path'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
 			if err != nil {
 				return err
 			}

@@ -32,13 +32,7 @@ addresses, bridges, storages and versions. You can commit the result as a lock f
 Applying it changes no guest.`,
 		Example: "  hlctl spec > homelab.yaml\n  hlctl spec --resolved",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
 			if err != nil {
 				return err
 			}

@@ -77,13 +77,7 @@ Kubernetes is down, it shows the last reading with its age.
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl volumes\n  hlctl volumes -o json | jq -r '.[] | select(.backup == null).claim'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true, ListArchives: true})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true, ListArchives: true})
 			if err != nil {
 				return err
 			}

@@ -41,12 +41,7 @@ With -o json or yaml, the entries are a list, without that last line.`,
 }
 
 func runWhy(ctx context.Context, env *command.Env, guest string, limit int32) error {
-	c, err := env.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	resp, err := client.Ask(ctx, c.Why, &controllerv1.WhyRequest{Guest: guest, Limit: limit})
+	resp, err := command.Ask(ctx, env, client.Controller.Why, &controllerv1.WhyRequest{Guest: guest, Limit: limit})
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/exit"
@@ -135,15 +136,21 @@ func FaultsError(faults spec.Faults) error {
 	return &faultsError{faults}
 }
 
-// Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
-// looks, it also looks into the guests.
-func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
+// Ask connects to a controller, makes one unary call such as client.Controller.Status, and closes the connection.
+func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, context.Context, Q, ...grpc.CallOption) (*R, error), req Q) (*R, error) {
 	c, err := env.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	return client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
+
+	return client.Ask(ctx, func(ctx context.Context, req Q, _ ...grpc.CallOption) (*R, error) { return call(*c, ctx, req) }, req)
+}
+
+// Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
+// looks, it also looks into the guests.
+func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
+	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
 }
 
 // Line returns what to type for another command that is about the same Spec as this one.

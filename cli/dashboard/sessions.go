@@ -33,13 +33,7 @@ func sessionJSON(s *controllerv1.SessionStatus) sessionDoc {
 
 // invite prints a link for another browser, and its QR code.
 func invite(ctx context.Context, env *command.Env, role, name string) error {
-	c, err := env.Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-
-	resp, err := client.Ask(ctx, c.CreateSession, &controllerv1.CreateSessionRequest{Role: role, Name: name})
+	resp, err := command.Ask(ctx, env, client.Controller.CreateSession, &controllerv1.CreateSessionRequest{Role: role, Name: name})
 	if err != nil {
 		return err
 	}
@@ -64,13 +58,7 @@ func sessionsCommand(env *command.Env) *cobra.Command {
 that were not opened yet.`,
 		Example: "  hlctl dashboard sessions",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.ListSessions, &controllerv1.ListSessionsRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListSessions, &controllerv1.ListSessionsRequest{})
 			if err != nil {
 				return err
 			}
@@ -111,13 +99,7 @@ func revokeCommand(env *command.Env) *cobra.Command {
 browser starts no new steps. To list the IDs: hlctl dashboard sessions`,
 		Example: "  hlctl dashboard revoke 7zq2mfx4kd3a",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			if _, err := client.Ask(cmd.Context(), c.RevokeSession, &controllerv1.RevokeSessionRequest{Id: args[0]}); err != nil {
+			if _, err := command.Ask(cmd.Context(), env, client.Controller.RevokeSession, &controllerv1.RevokeSessionRequest{Id: args[0]}); err != nil {
 				return err
 			}
 			return env.Print(map[string]string{"revoked": args[0]}, func() { env.Printf("Session %s is revoked.\n", args[0]) })

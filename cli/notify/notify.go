@@ -32,13 +32,7 @@ quiet hours. It also requests the heartbeat URL and logs in to the MQTT broker. 
 code is 1 if any of these fails.`,
 		Example: "  hlctl notify test",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.TestNotifications, &controllerv1.TestNotificationsRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.TestNotifications, &controllerv1.TestNotificationsRequest{})
 			if err != nil {
 				return err
 			}

@@ -59,12 +59,7 @@ secrets.`,
 				req.Since = timestamppb.New(at)
 			}
 
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			resp, err := client.Ask(cmd.Context(), c.ListAudit, req)
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListAudit, req)
 			if err != nil {
 				return err
 			}

@@ -59,15 +59,9 @@ HOST is the host's name in the Spec. If the host already has a certificate, add
 --replace to revoke it.`,
 		Example: "  hlctl token create pve4\n  hlctl token create pve4 --replace --ttl 1h",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
 			req.Name = args[0]
 			req.Ttl = durationpb.New(ttl)
-			resp, err := client.Ask(cmd.Context(), c.CreateToken, &req)
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.CreateToken, &req)
 			if err != nil {
 				return err
 			}
@@ -106,13 +100,7 @@ func tokenListCommand(env *command.Env) *cobra.Command {
 		Long:    "ls lists the tokens without their secrets. Expired tokens are listed for one more day.",
 		Example: "  hlctl token ls",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.ListTokens, &controllerv1.ListTokensRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListTokens, &controllerv1.ListTokensRequest{})
 			if err != nil {
 				return err
 			}
@@ -156,13 +144,7 @@ func tokenRevokeCommand(env *command.Env) *cobra.Command {
 valid. To revoke the certificate: hlctl trust revoke`,
 		Example: "  hlctl token revoke 1a2b3c4d5e6f",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			if _, err := client.Ask(cmd.Context(), c.RevokeToken, &controllerv1.RevokeTokenRequest{Id: args[0]}); err != nil {
+			if _, err := command.Ask(cmd.Context(), env, client.Controller.RevokeToken, &controllerv1.RevokeTokenRequest{Id: args[0]}); err != nil {
 				return err
 			}
 			return env.Print(map[string]string{"revoked": args[0]}, func() { env.Printf("Token %s is revoked.\n", args[0]) })

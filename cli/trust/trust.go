@@ -60,13 +60,7 @@ SOURCE is how the controller learned of a certificate: "own" is its own certific
 issued it.`,
 		Example: "  hlctl trust\n  hlctl trust add ci\n  hlctl trust revoke viewer@ci",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.Trust, &controllerv1.TrustRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.Trust, &controllerv1.TrustRequest{})
 			if err != nil {
 				return err
 			}
@@ -127,13 +121,7 @@ other. Online hosts stay connected, and offline hosts receive the new key when t
 return. Revoked hosts do not receive it.`,
 		Example: "  hlctl trust rotate-gossip",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := env.Connect(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-
-			resp, err := client.Ask(cmd.Context(), c.RotateGossip, &controllerv1.RotateGossipRequest{})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.RotateGossip, &controllerv1.RotateGossipRequest{})
 			if err != nil {
 				return err
 			}
