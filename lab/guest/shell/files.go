@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -14,16 +15,25 @@ import (
 )
 
 var fileTools = map[string]Tool{
-	"mkdir": mkdir, "rmdir": rmdir, "rm": rm, "mv": mv, "cp": cp, "ln": ln, "chmod": chmod, "chown": chown,
-	"touch": touch, "mktemp": mktemp, "install": install, "readlink": readlink, "realpath": readlink,
-	"truncate": truncate, "dd": dd,
+	"mkdir":    withOptions("p m: parents mode: v", mkdir),
+	"rmdir":    rmdir,
+	"rm":       withOptions("r R f v recursive force", rm),
+	"mv":       withOptions("f n v T t: force", mv),
+	"cp":       cp,
+	"ln":       withOptions("s f n v T symbolic force no-dereference", ln),
+	"chmod":    chmod,
+	"chown":    withOptions("R h f recursive", chown),
+	"touch":    withOptions("c a m no-create", touch),
+	"mktemp":   withOptions("d p: t q directory tmpdir:", mktemp),
+	"install":  withOptions("d D m: o: g: v T mode: owner: group: directory", install),
+	"readlink": withOptions(readlinkOptions, readlink),
+	"realpath": withOptions(readlinkOptions, readlink),
+	"truncate": withOptions("s: size:", truncate),
+	"dd":       dd,
 }
 
-func mkdir(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "p m: parents mode: v")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func mkdir(_ context.Context, c *Call, o options) int {
+	var err error
 	mode := fs.FileMode(0o755)
 	if m := o.get("", "m", "mode"); m != "" {
 		if mode, err = parseMode(m, 0o755, true); err != nil {
@@ -68,12 +78,7 @@ func rmdir(_ context.Context, c *Call) int {
 	return code
 }
 
-func rm(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "r R f v recursive force")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func rm(_ context.Context, c *Call, o options) int {
 	code := 0
 	for _, n := range o.args {
 		at := c.Abs(n)
@@ -109,11 +114,7 @@ func (c *Call) target(from, to string) string {
 	return c.Abs(to)
 }
 
-func mv(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "f n v T t: force")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func mv(_ context.Context, c *Call, o options) int {
 	if o.has("t") {
 		o.args = append(o.args, o.get("", "t"))
 	}
@@ -231,11 +232,7 @@ func (c *Call) copy(o options, from, to string) error {
 	return keep()
 }
 
-func ln(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "s f n v T symbolic force no-dereference")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func ln(_ context.Context, c *Call, o options) int {
 	if len(o.args) < 1 || len(o.args) > 2 {
 		return c.Fail("missing file operand")
 	}
@@ -257,6 +254,7 @@ func ln(_ context.Context, c *Call) int {
 			}
 		}
 	}
+	var err error
 	if o.has("s", "symbolic") {
 		err = c.FS().Symlink(from, dst)
 	} else {
@@ -268,12 +266,7 @@ func ln(_ context.Context, c *Call) int {
 	return 0
 }
 
-func touch(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "c a m no-create")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func touch(_ context.Context, c *Call, o options) int {
 	code := 0
 	for _, n := range o.args {
 		_, err := c.FS().Stat(c.Abs(n))
@@ -292,12 +285,7 @@ func touch(_ context.Context, c *Call) int {
 	return code
 }
 
-func mktemp(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "d p: t q directory tmpdir:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func mktemp(_ context.Context, c *Call, o options) int {
 	dir := o.get("", "p", "tmpdir")
 	templ := "tmp.XXXXXXXXXX"
 	if len(o.args) > 0 {
@@ -318,11 +306,11 @@ func mktemp(_ context.Context, c *Call) int {
 		return c.Fail("too few X's in template '%s'", templ)
 	}
 	b := make([]byte, n)
-	if _, err := rand.Read(b); err != nil {
-		return c.Fail("%v", err)
-	}
+	rand.Read(b)
 
 	at := abs(dir, base+hex.EncodeToString(b)[:n])
+
+	var err error
 	if o.has("d", "directory") {
 		err = c.FS().Mkdir(at, 0o700)
 	} else {
@@ -335,11 +323,7 @@ func mktemp(_ context.Context, c *Call) int {
 	return 0
 }
 
-func install(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "d D m: o: g: v T mode: owner: group: directory")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func install(_ context.Context, c *Call, o options) int {
 	mode, err := parseMode(o.get("755", "m", "mode"), 0o755, false)
 	if err != nil {
 		return c.Fail("invalid mode")
@@ -387,7 +371,7 @@ func install(_ context.Context, c *Call) int {
 		if err != nil {
 			return c.Fail("cannot stat '%s': %s", from, why(err))
 		}
-		b, err := readAll(r)
+		b, err := io.ReadAll(r)
 		r.Close()
 		if err == nil {
 			_ = c.FS().Remove(dst) // install replaces: a running program keeps its old file
@@ -403,15 +387,13 @@ func install(_ context.Context, c *Call) int {
 	return 0
 }
 
-func readlink(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "f e m n s")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+const readlinkOptions = "f e m n s"
 
+func readlink(_ context.Context, c *Call, o options) int {
 	code := 0
 	for _, n := range o.args {
 		var s string
+		var err error
 		switch {
 		case o.has("m"):
 			s = realAsFarAsItExists(c, c.Abs(n))
@@ -423,6 +405,7 @@ func readlink(_ context.Context, c *Call) int {
 		default:
 			s, err = c.FS().Readlink(c.Abs(n))
 		}
+
 		if err != nil {
 			code = 1
 			if c.Name() == "realpath" {
@@ -443,11 +426,7 @@ func realAsFarAsItExists(c *Call, name string) string {
 	return path.Join(realAsFarAsItExists(c, path.Dir(name)), path.Base(name))
 }
 
-func truncate(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "s: size:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func truncate(_ context.Context, c *Call, o options) int {
 	if o.get("", "s", "size") != "0" {
 		return c.Refuse("a size other than 0")
 	}
@@ -487,7 +466,7 @@ func dd(ctx context.Context, c *Call) int {
 	}
 	defer w.Close()
 
-	if _, err := copyUntil(ctx, w, r); err != nil {
+	if _, err := io.Copy(w, &untilDone{ctx: ctx, r: r}); err != nil {
 		return c.Fail("%s", why(err))
 	}
 	return 0

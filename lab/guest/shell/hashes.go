@@ -16,15 +16,15 @@ import (
 )
 
 var hashTools = map[string]Tool{
-	"sha256sum": sum(sha256.New), "sha1sum": sum(sha1.New), "md5sum": sum(md5.New), "base64": base64Tool, "date": date,
+	"sha256sum": sum(sha256.New),
+	"sha1sum":   sum(sha1.New),
+	"md5sum":    sum(md5.New),
+	"base64":    withOptions("d w: i decode wrap:", base64Tool),
+	"date":      withOptions("u I: d: utc iso-8601: date:", date),
 }
 
 func sum(algorithm func() hash.Hash) Tool {
-	return func(ctx context.Context, c *Call) int {
-		o, err := parseOptions(c.Argv[1:], "c b t check status quiet")
-		if err != nil {
-			return c.Refuse(err.Error())
-		}
+	return withOptions("c b t check status quiet", func(ctx context.Context, c *Call, o options) int {
 		if o.has("c", "check") {
 			return checkSums(ctx, c, o, algorithm)
 		}
@@ -37,7 +37,7 @@ func sum(algorithm func() hash.Hash) Tool {
 			c.Printf("%s  %s\n", hex.EncodeToString(h.Sum(nil)), name)
 			return nil
 		})
-	}
+	})
 }
 
 func checkSums(ctx context.Context, c *Call, o options, algorithm func() hash.Hash) int {
@@ -75,11 +75,7 @@ func checkSums(ctx context.Context, c *Call, o options, algorithm func() hash.Ha
 	return code
 }
 
-func base64Tool(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "d w: i decode wrap:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func base64Tool(ctx context.Context, c *Call, o options) int {
 	wrap, err := strconv.Atoi(o.get("76", "w", "wrap"))
 	if err != nil {
 		return c.Fail("invalid wrap size")
@@ -115,12 +111,7 @@ func base64Tool(ctx context.Context, c *Call) int {
 
 // date prints the time in UTC, as cloud images do, in strftime's most used
 // letters.
-func date(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "u I: d: utc iso-8601: date:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func date(_ context.Context, c *Call, o options) int {
 	now := time.Now().UTC()
 	if d := o.get("", "d", "date"); d != "" {
 		n, err := strconv.ParseInt(strings.TrimPrefix(d, "@"), 10, 64)

@@ -43,10 +43,6 @@ func (r *run) call(ctx context.Context, args []string) ([]string, error) {
 		return r.call(ctx, args[1:])
 	case "command":
 		return r.command(ctx, args)
-	case "type", "which":
-		if args[0] == "type" {
-			return append([]string{inner + "type"}, args[1:]...), nil
-		}
 	case ".", "source":
 		return r.source(hc, args)
 	case "eval":
@@ -54,13 +50,11 @@ func (r *run) call(ctx context.Context, args []string) ([]string, error) {
 		_, _ = r.parse("eval", strings.Join(args[1:], " ")) // the builtin reports what is wrong with it
 	case "read":
 		return readAtOnce(ctx, args), nil
-	case "pwd":
-		return append([]string{inner + "pwd"}, args[1:]...), nil
 	case "cd":
 		for len(args) > 1 && (args[1] == "-P" || args[1] == "-L" || args[1] == "--") {
 			args = append([]string{"cd"}, args[2:]...)
 		}
-	case "umask", "ulimit", "jobs", "bg", "fg", "fc", "newgrp", "times":
+	case "type", "pwd", "umask", "ulimit", "jobs", "bg", "fg", "fc", "newgrp", "times":
 		return append([]string{inner + args[0]}, args[1:]...), nil
 	case "kill":
 		return append([]string{"/usr/bin/kill"}, args[1:]...), nil
@@ -139,7 +133,6 @@ func trap(args []string) []string {
 
 	out := []string{"trap", args[1]}
 	if args[1] == "--" {
-		out = []string{"trap", "--"}
 		args = args[1:]
 		out = append(out, args[1])
 	}
@@ -205,16 +198,14 @@ func (r *run) inner(p Proc, name string, args []string) int {
 func (r *run) where(p Proc, name string, args []string) int {
 	code := 0
 	for _, a := range args {
-		var what, text string
+		what := a
+		var text string
 		switch {
 		case syntax.IsKeyword(a):
-			what = a
 			text = "is a shell keyword"
 		case r.isFunc(a):
-			what = a
 			text = "is a shell function"
 		case interp.IsBuiltin(a):
-			what = a
 			text = "is a shell builtin"
 		default:
 			file, err := r.s.Find(p, a)

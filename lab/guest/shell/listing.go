@@ -2,8 +2,6 @@ package shell
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"regexp"
@@ -13,12 +11,13 @@ import (
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
 
-var listTools = map[string]Tool{"ls": ls, "stat": stat, "find": find, "du": du, "basename": basename, "dirname": dirname}
-
-func readAll(r io.Reader) ([]byte, error) { return io.ReadAll(r) }
-
-func copyUntil(ctx context.Context, w io.Writer, r io.Reader) (int64, error) {
-	return io.Copy(w, &untilDone{ctx: ctx, r: r})
+var listTools = map[string]Tool{
+	"ls":       withOptions("l a A 1 d h t r R n all", ls),
+	"stat":     withOptions("c: L format: printf:", stat),
+	"find":     find,
+	"du":       withOptions("s b h k x inodes", du),
+	"basename": basename,
+	"dirname":  dirname,
 }
 
 // ownerNames gives the names behind the numbers.
@@ -68,13 +67,9 @@ func modeText(m fs.FileMode) string {
 	return string(s)
 }
 
-func ls(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "l a A 1 d h t r R n all")
-	if err == nil && o.has("R", "t") {
-		err = fmt.Errorf("option -R or -t")
-	}
-	if err != nil {
-		return c.Refuse(err.Error())
+func ls(_ context.Context, c *Call, o options) int {
+	if o.has("R", "t") {
+		return c.Refuse("option -R or -t")
 	}
 	if len(o.args) == 0 {
 		o.args = []string{"."}
@@ -145,12 +140,7 @@ func ls(_ context.Context, c *Call) int {
 	return code
 }
 
-func stat(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "c: L format: printf:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func stat(_ context.Context, c *Call, o options) int {
 	format := o.get("", "c", "format", "printf")
 	if format == "" {
 		format = "  File: %n\n  Size: %s\nAccess: (%a/%A)  Uid: (%u/%U)   Gid: (%g/%G)\nModify: %y"
@@ -224,12 +214,7 @@ func stat(_ context.Context, c *Call) int {
 	return code
 }
 
-func du(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "s b h k x inodes")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func du(_ context.Context, c *Call, o options) int {
 	code := 0
 	for _, n := range o.args {
 		var sum, count int64

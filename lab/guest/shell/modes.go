@@ -174,11 +174,7 @@ func (c *Call) owner(s string) (uid, gid int, err error) {
 	return uid, gid, nil
 }
 
-func chown(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "R h f recursive")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func chown(_ context.Context, c *Call, o options) int {
 	if len(o.args) < 2 {
 		return c.Fail("missing operand")
 	}

@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"context"
 	"fmt"
 	"strings"
 )
@@ -28,6 +29,17 @@ func (o options) get(def string, names ...string) string {
 		}
 	}
 	return def
+}
+
+// withOptions returns a tool that parses its arguments for run, and refuses the options that spec does not list.
+func withOptions(spec string, run func(context.Context, *Call, options) int) Tool {
+	return func(ctx context.Context, c *Call) int {
+		o, err := parseOptions(c.Argv[1:], spec)
+		if err != nil {
+			return c.Refuse(err.Error())
+		}
+		return run(ctx, c, o)
+	}
 }
 
 // parseOptions parses arguments in getopt's way: short switches may be joined, and

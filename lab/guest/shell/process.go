@@ -16,7 +16,7 @@ var processTools = map[string]Tool{
 	"false": func(context.Context, *Call) int { return 1 },
 	"sync":  func(context.Context, *Call) int { return 0 },
 	"sh":    sh, "bash": sh, "dash": sh, "env": env, "printenv": printenv, "sleep": sleep, "timeout": timeout,
-	"id": id, "whoami": whoami, "echo": echo, "printf": printf, "test": test, "[": test,
+	"id": withOptions("u g n G r", id), "whoami": whoami, "echo": echo, "printf": asBuiltin("printf"), "test": asBuiltin("test"), "[": asBuiltin("["),
 	"flock": flock, "nohup": prefix, "nice": prefix, "setsid": prefix, "exec": prefix, "which": which, "pwd": pwd, "kill": kill,
 	"logger": func(context.Context, *Call) int { return 0 },
 }
@@ -145,19 +145,11 @@ func printenv(ctx context.Context, c *Call) int {
 // duration reads "1.5", "2s", "3m", "1h".
 func duration(s string) (time.Duration, error) {
 	unit := time.Second
-	if s != "" {
-		switch s[len(s)-1] {
-		case 's':
-			s = s[:len(s)-1]
-		case 'm':
-			unit = time.Minute
-			s = s[:len(s)-1]
-		case 'h':
-			unit = time.Hour
-			s = s[:len(s)-1]
-		case 'd':
-			unit = 24 * time.Hour
-			s = s[:len(s)-1]
+	for suffix, length := range map[string]time.Duration{"s": time.Second, "m": time.Minute, "h": time.Hour, "d": 24 * time.Hour} {
+		if number, found := strings.CutSuffix(s, suffix); found {
+			s = number
+			unit = length
+			break
 		}
 	}
 
@@ -185,12 +177,10 @@ func sleep(ctx context.Context, c *Call) int {
 		d += one
 	}
 
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return Signal(ctx)
-	case <-t.C:
+	case <-time.After(d):
 		return 0
 	}
 }
@@ -242,11 +232,7 @@ func timeout(ctx context.Context, c *Call) int {
 	return code
 }
 
-func id(_ context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "u g n G r")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func id(_ context.Context, c *Call, o options) int {
 	u := c.User
 	if len(o.args) > 0 {
 		var ok bool
@@ -256,13 +242,11 @@ func id(_ context.Context, c *Call) int {
 	}
 
 	switch {
-	case o.has("u") && o.has("n"):
+	case o.has("u", "g", "G") && o.has("n"):
 		c.Printf("%s\n", u.Name)
 	case o.has("u"):
 		c.Printf("%d\n", u.UID)
-	case (o.has("g") || o.has("G")) && o.has("n"):
-		c.Printf("%s\n", u.Name)
-	case o.has("g"), o.has("G"):
+	case o.has("g", "G"):
 		c.Printf("%d\n", u.GID)
 	default:
 		c.Printf("uid=%d(%s) gid=%d(%s) groups=%d(%s)\n", u.UID, u.Name, u.GID, u.Name, u.GID, u.Name)
@@ -272,12 +256,13 @@ func id(_ context.Context, c *Call) int {
 
 func whoami(_ context.Context, c *Call) int { c.Printf("%s\n", c.User.Name); return 0 }
 
-// echo, printf, test and pwd are builtins of the shell; as programs of their
-// own (under sudo, env, xargs) they run through it.
-func asBuiltin(ctx context.Context, c *Call, name string) int {
-	p := c.Proc
-	p.Args = append([]string{"sh"}, c.Argv[1:]...)
-	return c.sh.Run(ctx, p, name+` "$@"`)
+// printf and test are builtins of the shell; as programs of their own (under sudo, env, xargs) they run through it.
+func asBuiltin(name string) Tool {
+	return func(ctx context.Context, c *Call) int {
+		p := c.Proc
+		p.Args = append([]string{"sh"}, c.Argv[1:]...)
+		return c.sh.Run(ctx, p, name+` "$@"`)
+	}
 }
 
 func echo(_ context.Context, c *Call) int {
@@ -291,15 +276,6 @@ func echo(_ context.Context, c *Call) int {
 		return 141
 	}
 	return 0
-}
-
-func printf(ctx context.Context, c *Call) int { return asBuiltin(ctx, c, "printf") }
-
-func test(ctx context.Context, c *Call) int {
-	if c.Name() == "[" {
-		return asBuiltin(ctx, c, "[")
-	}
-	return asBuiltin(ctx, c, "test")
 }
 
 func pwd(_ context.Context, c *Call) int { c.Printf("%s\n", c.Dir); return 0 }

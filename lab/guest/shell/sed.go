@@ -2,7 +2,6 @@ package shell
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -54,8 +53,6 @@ func (s *sedCommand) hit(n int, last bool, line string) bool {
 	return ok != s.not
 }
 
-var errSed = errors.New("command")
-
 // cutDelimited takes the text up to the delimiter, a backslash protecting it.
 func cutDelimited(s string, d byte) (text, rest string, ok bool) {
 	var b strings.Builder
@@ -81,6 +78,7 @@ func cutDelimited(s string, d byte) (text, rest string, ok bool) {
 }
 
 func parseSed(script string, extended bool) ([]*sedCommand, error) {
+	errSyntax := fmt.Errorf("command in %q", script)
 	var out []*sedCommand
 	s := script
 	for {
@@ -96,7 +94,7 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 		}
 		if c.from != nil && strings.HasPrefix(s, ",") {
 			if c.to, s, err = parseAddress(s[1:], extended); err != nil || c.to == nil {
-				return nil, fmt.Errorf("%w in %q", errSed, script)
+				return nil, errSyntax
 			}
 		}
 
@@ -106,7 +104,7 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 			s = strings.TrimLeft(s[1:], " ")
 		}
 		if s == "" {
-			return nil, fmt.Errorf("%w in %q", errSed, script)
+			return nil, errSyntax
 		}
 
 		c.cmd = s[0]
@@ -115,7 +113,7 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 		case 'd', 'p', 'q', '=':
 		case 's':
 			if s == "" {
-				return nil, fmt.Errorf("%w in %q", errSed, script)
+				return nil, errSyntax
 			}
 			d := s[0]
 			pat, rest, ok := cutDelimited(s[1:], d)
@@ -147,12 +145,12 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 			}
 			c.with = replacement(with)
 		default:
-			return nil, fmt.Errorf("%w %q", errSed, string(c.cmd))
+			return nil, fmt.Errorf("command %q", string(c.cmd))
 		}
 
 		s = strings.TrimLeft(s, " \t")
 		if s != "" && s[0] != ';' && s[0] != '\n' {
-			return nil, fmt.Errorf("%w in %q", errSed, script)
+			return nil, errSyntax
 		}
 		out = append(out, c)
 	}
@@ -175,9 +173,9 @@ func parseAddress(s string, extended bool) (*sedAddress, string, error) {
 		}
 		re, err := regexp.Compile(p)
 		return &sedAddress{re: re}, rest, err
-	case s[0] >= '0' && s[0] <= '9':
+	case isDigit(s[0]):
 		n := 0
-		for n < len(s) && s[n] >= '0' && s[n] <= '9' {
+		for n < len(s) && isDigit(s[n]) {
 			n++
 		}
 		line, err := strconv.Atoi(s[:n])
@@ -194,7 +192,7 @@ func replacement(s string) string {
 		case s[i] == '\\' && i+1 < len(s):
 			i++
 			switch {
-			case s[i] >= '0' && s[i] <= '9':
+			case isDigit(s[i]):
 				b.WriteString("${" + string(s[i]) + "}")
 			case s[i] == 'n':
 				b.WriteByte('\n')
@@ -214,13 +212,7 @@ func replacement(s string) string {
 	return b.String()
 }
 
-func sed(ctx context.Context, c *Call) int {
-	args := c.Argv[1:]
-	o, err := parseOptions(args, "n e: i E r quiet expression: in-place regexp-extended")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func sed(ctx context.Context, c *Call, o options) int {
 	script := strings.Join(append(o.set["e"], o.set["expression"]...), "\n")
 	if script == "" {
 		if len(o.args) == 0 {
@@ -316,11 +308,7 @@ func substitute(c *sedCommand, line string) string {
 
 // awk simulates what is typed most: '{print $1, $3}' with an optional -F and an
 // optional condition (NR==N or /re/).
-func awk(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "F:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func awk(ctx context.Context, c *Call, o options) int {
 	if len(o.args) == 0 {
 		return c.Refuse("no program")
 	}

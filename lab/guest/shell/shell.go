@@ -337,6 +337,6 @@ func (s *Shell) script(ctx context.Context, p Proc, file string, argv []string, 
 		fmt.Fprintf(p.Stderr, "sh: 0: cannot open %s: %s\n", file, why(err))
 		return 126
 	}
-	p.Args = append([]string{argv[0]}, argv[1:]...)
+	p.Args = slices.Clone(argv)
 	return s.Run(ctx, p, string(b), opts...)
 }

@@ -13,9 +13,23 @@ import (
 )
 
 var textTools = map[string]Tool{
-	"cat": cat, "head": head, "tail": tail, "wc": wc, "tee": tee, "cut": cut, "tr": tr,
-	"sort": sortLines, "uniq": uniq, "grep": grep, "sed": sed, "egrep": grep, "fgrep": grep, "awk": awk,
-	"yes": yes, "seq": seq, "xargs": xargs,
+	"cat":   withOptions("n u", cat),
+	"head":  head,
+	"tail":  tail,
+	"wc":    withOptions("l w c m lines words bytes", wc),
+	"tee":   withOptions("a append", tee),
+	"cut":   withOptions("d: f: c: b: s delimiter: fields: characters:", cut),
+	"tr":    withOptions("d s c C delete squeeze-repeats complement", tr),
+	"sort":  withOptions("r n u V k: t: reverse numeric-sort unique version-sort", sortLines),
+	"uniq":  uniq,
+	"grep":  withOptions(grepOptions, grep),
+	"sed":   withOptions("n e: i E r quiet expression: in-place regexp-extended", sed),
+	"egrep": withOptions(grepOptions, grep),
+	"fgrep": withOptions(grepOptions, grep),
+	"awk":   withOptions("F:", awk),
+	"yes":   yes,
+	"seq":   seq,
+	"xargs": xargs,
 }
 
 // Open opens a file, or a device, as the call's user.
@@ -74,12 +88,7 @@ func eachLine(r io.Reader, fn func(line string, nl bool) error) error {
 	}
 }
 
-func cat(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "n u")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func cat(ctx context.Context, c *Call, o options) int {
 	n := 0
 	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
 		if !o.has("n") {
@@ -195,12 +204,7 @@ func tail(ctx context.Context, c *Call) int {
 	})
 }
 
-func wc(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "l w c m lines words bytes")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func wc(ctx context.Context, c *Call, o options) int {
 	all := len(o.set) == 0
 	return c.each(ctx, o.args, func(name string, r io.Reader) error {
 		b, err := io.ReadAll(r)
@@ -226,11 +230,7 @@ func wc(ctx context.Context, c *Call) int {
 	})
 }
 
-func tee(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "a append")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func tee(ctx context.Context, c *Call, o options) int {
 	mode := os.O_WRONLY | os.O_CREATE | os.O_TRUNC
 	if o.has("a", "append") {
 		mode = os.O_WRONLY | os.O_CREATE | os.O_APPEND
@@ -282,11 +282,7 @@ func ranges(s string) (func(int) bool, error) {
 	}, nil
 }
 
-func cut(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "d: f: c: b: s delimiter: fields: characters:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func cut(ctx context.Context, c *Call, o options) int {
 	fields := o.get("", "f", "fields")
 	in, err := ranges(o.get(fields, "c", "b", "characters"))
 	if err != nil {

@@ -1,12 +1,12 @@
 package shell
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 )
@@ -61,11 +61,7 @@ func set(s string) ([]byte, error) {
 	return out, nil
 }
 
-func tr(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "d s c C delete squeeze-repeats complement")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+func tr(ctx context.Context, c *Call, o options) int {
 	if len(o.args) == 0 {
 		return c.Fail("missing operand")
 	}
@@ -127,12 +123,7 @@ func (c *Call) lines(ctx context.Context, names []string) (lines []string, code 
 	return lines, code
 }
 
-func sortLines(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "r n u V k: t: reverse numeric-sort unique version-sort")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
-
+func sortLines(ctx context.Context, c *Call, o options) int {
 	lines, code := c.lines(ctx, o.args)
 	key := func(s string) string { return s }
 	if k := o.get("", "k"); k != "" {
@@ -153,19 +144,18 @@ func sortLines(ctx context.Context, c *Call) int {
 		}
 	}
 
-	less := func(a, b string) bool { return a < b }
+	compare := strings.Compare
 	switch {
 	case o.has("n", "numeric-sort"):
-		less = func(a, b string) bool { return leadingNumber(a) < leadingNumber(b) }
+		compare = func(a, b string) int { return cmp.Compare(leadingNumber(a), leadingNumber(b)) }
 	case o.has("V", "version-sort"):
-		less = func(a, b string) bool { return compareVersion(a, b) < 0 }
+		compare = compareVersion
 	}
-	sort.SliceStable(lines, func(i, j int) bool {
-		a, b := key(lines[i]), key(lines[j])
+	slices.SortStableFunc(lines, func(a, b string) int {
 		if o.has("r", "reverse") {
-			return less(b, a)
+			a, b = b, a
 		}
-		return less(a, b)
+		return compare(key(a), key(b))
 	})
 
 	if o.has("u", "unique") {
@@ -287,12 +277,9 @@ func posix(pat string, extended bool) (string, error) {
 	return b.String(), nil
 }
 
-func grep(ctx context.Context, c *Call) int {
-	o, err := parseOptions(c.Argv[1:], "a q v i c n o l h H E F s x w e: r m: quiet silent invert-match ignore-case count only-matching extended-regexp fixed-strings line-regexp word-regexp max-count:")
-	if err != nil {
-		return c.Refuse(err.Error())
-	}
+const grepOptions = "a q v i c n o l h H E F s x w e: r m: quiet silent invert-match ignore-case count only-matching extended-regexp fixed-strings line-regexp word-regexp max-count:"
 
+func grep(ctx context.Context, c *Call, o options) int {
 	pats := o.set["e"]
 	if len(pats) == 0 {
 		if len(o.args) == 0 {
@@ -305,6 +292,7 @@ func grep(ctx context.Context, c *Call) int {
 
 	var alts []string
 	for _, p := range pats {
+		var err error
 		if o.has("F", "fixed-strings") || c.Name() == "fgrep" {
 			p = regexp.QuoteMeta(p)
 		} else if p, err = posix(p, o.has("E", "extended-regexp") || c.Name() == "egrep"); err != nil {
