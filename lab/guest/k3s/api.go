@@ -65,7 +65,7 @@ func (s *server) handler() http.Handler {
 	})
 
 	mux.HandleFunc("GET /v1-k3s/server-bootstrap", s.supervised("server", s.serverBootstrap))
-	mux.HandleFunc("GET /db/info", s.supervised("server", func(w http.ResponseWriter, r *http.Request) { s.memberInfo(r.Context(), w) }))
+	mux.HandleFunc("GET /db/info", s.supervised("server", s.memberInfo))
 	mux.HandleFunc("GET /v1-k3s/config", s.supervised("", s.agentConfig))
 	mux.HandleFunc("GET /v1-k3s/apiservers", s.supervised("", s.apiservers))
 	mux.HandleFunc("GET /v1-k3s/readyz", s.supervised("", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,16 +26,16 @@ func listOf[T any](kind string, items []T, rev int64) list[T] {
 func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/nodes", s.authorized(s.listNodes))
 	mux.HandleFunc("POST /api/v1/nodes", s.authorized(s.createNode))
-	mux.HandleFunc("GET /api/v1/nodes/{name}", s.authorized(s.getNode))
-	mux.HandleFunc("PATCH /api/v1/nodes/{name}", s.authorized(s.patchNode))
-	mux.HandleFunc("DELETE /api/v1/nodes/{name}", s.authorized(s.deleteNode))
+	mux.HandleFunc("GET /api/v1/nodes/{name}", s.forNode("nodes", s.getNode))
+	mux.HandleFunc("PATCH /api/v1/nodes/{name}", s.forNode("nodes", s.patchNode))
+	mux.HandleFunc("DELETE /api/v1/nodes/{name}", s.forAdmins("nodes", s.deleteNode))
 
-	mux.HandleFunc("GET /api/v1/secrets", s.authorized(s.listSecrets))
-	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets", s.authorized(s.listSecrets))
-	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets/{name}", s.authorized(s.getSecret))
-	mux.HandleFunc("DELETE /api/v1/namespaces/{ns}/secrets/{name}", s.authorized(s.deleteSecret))
-	mux.HandleFunc("PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.authorized(s.renewLease))
-	mux.HandleFunc("GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.authorized(s.getLease))
+	mux.HandleFunc("GET /api/v1/secrets", s.forAdmins("secrets", s.listSecrets))
+	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets", s.forAdmins("secrets", s.listSecrets))
+	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets/{name}", s.forAdmins("secrets", s.getSecret))
+	mux.HandleFunc("DELETE /api/v1/namespaces/{ns}/secrets/{name}", s.forAdmins("secrets", s.deleteSecret))
+	mux.HandleFunc("PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.forNode("leases", s.renewLease))
+	mux.HandleFunc("GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.forNode("leases.coordination.k8s.io", s.getLease))
 
 	s.discovery(mux)
 	s.volumes(mux)
@@ -157,21 +158,16 @@ func (s *server) oneNode(ctx context.Context, name string) (node, error) {
 	return withReady(n, leases[name], s.judgedAt(leases), s.grace(), s.hasCNI(ctx)), nil
 }
 
-func (s *server) getNode(w http.ResponseWriter, r *http.Request) {
+func (s *server) getNode(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if !permitted(w, r, name) {
-		return
-	}
 	n, err := s.oneNode(r.Context(), name)
 	if err != nil {
-		failed(w, "nodes", name, err)
-		return
+		return nil, err
 	}
 	if asTable(r) {
-		reply(w, table(n))
-		return
+		return table(n), nil
 	}
-	reply(w, n)
+	return n, nil
 }
 
 func (s *server) createNode(w http.ResponseWriter, r *http.Request) {
@@ -195,18 +191,14 @@ func (s *server) createNode(w http.ResponseWriter, r *http.Request) {
 }
 
 // patchNode is a JSON merge patch.
-func (s *server) patchNode(w http.ResponseWriter, r *http.Request) {
+func (s *server) patchNode(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if !permitted(w, r, name) {
-		return
-	}
 	var patch map[string]any
 	if err := json.NewDecoder(r.Body).Decode(&patch); err != nil {
-		refuse(w, http.StatusBadRequest, "BadRequest", err.Error())
-		return
+		return nil, badRequest(err.Error())
 	}
 
-	n, err := s.store().changeNode(r.Context(), name, func(n *node) error {
+	return s.store().changeNode(r.Context(), name, func(n *node) error {
 		before := n.Meta
 		b, err := json.Marshal(n)
 		if err != nil {
@@ -235,11 +227,6 @@ func (s *server) patchNode(w http.ResponseWriter, r *http.Request) {
 		n.Meta.Deleted = before.Deleted
 		return nil
 	})
-	if err != nil {
-		failed(w, "nodes", name, err)
-		return
-	}
-	reply(w, n)
 }
 
 // merge is RFC 7396.
@@ -263,74 +250,46 @@ func merge(doc, patch map[string]any) {
 }
 
 // deleteNode marks a node; the controllers do the rest and take it away.
-func (s *server) deleteNode(w http.ResponseWriter, r *http.Request) {
+func (s *server) deleteNode(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if !permitted(w, r, "") {
-		return
-	}
-
-	n, err := s.store().changeNode(r.Context(), name, func(n *node) error {
+	return s.store().changeNode(r.Context(), name, func(n *node) error {
 		if n.Meta.Deleted == nil {
-			now := time.Now().UTC().Truncate(time.Second)
-			zero := 0
-			n.Meta.Deleted = &now
-			n.Meta.Grace = &zero
+			n.Meta.Deleted = new(time.Now().UTC().Truncate(time.Second))
+			n.Meta.Grace = new(0)
 		}
 		return nil
 	})
-	if err != nil {
-		failed(w, "nodes", name, err)
-		return
-	}
-	reply(w, n)
 }
 
-func (s *server) listSecrets(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
+func (s *server) listSecrets(r *http.Request) (any, error) {
+	prefix := secretsKey
+	if namespace := r.PathValue("ns"); namespace != "" {
+		prefix += namespace + "/"
 	}
-	list, rev, err := s.store().secrets(r.Context(), r.PathValue("ns"))
-	if err != nil {
-		failed(w, "secrets", "", err)
-		return
-	}
-	reply(w, listOf("SecretList", list, rev))
+
+	secrets, rev, err := listObjects[secretObject](r.Context(), s.client, prefix)
+	slices.SortFunc(secrets, func(a, b secretObject) int { return strings.Compare(a.Meta.Name, b.Meta.Name) })
+	return listOf("SecretList", secrets, rev), err
 }
 
-func (s *server) getSecret(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
-	}
-	o, err := s.store().secret(r.Context(), r.PathValue("ns"), r.PathValue("name"))
-	if err != nil {
-		failed(w, "secrets", r.PathValue("name"), err)
-		return
-	}
-	reply(w, o)
+func (s *server) getSecret(r *http.Request) (any, error) {
+	return getObject[secretObject](r.Context(), s.client, secretsKey+requestKey(r))
 }
 
-func (s *server) deleteSecret(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
-	}
+func (s *server) deleteSecret(r *http.Request) (any, error) {
 	if err := s.store().dropSecret(r.Context(), r.PathValue("ns"), r.PathValue("name")); err != nil {
-		failed(w, "secrets", r.PathValue("name"), err)
-		return
+		return nil, err
 	}
-	reply(w, status{"v1", "Status", "Success", "", "", http.StatusOK})
+	return status{"v1", "Status", "Success", "", "", http.StatusOK}, nil
 }
 
-func (s *server) renewLease(w http.ResponseWriter, r *http.Request) {
+func (s *server) renewLease(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if !permitted(w, r, name) {
-		return
-	}
 	if err := s.store().renew(r.Context(), name, s.grace()); err != nil {
-		failed(w, "leases", name, err)
-		return
+		return nil, err
 	}
 	if name == s.name {
 		s.outage.note(time.Now(), s.lateBeat())
 	}
-	reply(w, map[string]string{"kind": "Lease"})
+	return map[string]string{"kind": "Lease"}, nil
 }

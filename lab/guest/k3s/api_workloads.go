@@ -76,9 +76,22 @@ func (a workloadAPI[T]) register(mux *http.ServeMux) {
 }
 
 // forAdmins answers an administrator's request with the result of fn. A kubelet may list its own pods.
-func (s *server) forAdmins(resource string, fn func(*http.Request) (any, error)) http.HandlerFunc {
+func (s *server) forAdmins(resource string, fn apiHandler) http.HandlerFunc {
+	return s.answerWith(resource, selectedNode, fn)
+}
+
+// forNode is like forAdmins, and also answers the kubelet of the Node that the path names.
+func (s *server) forNode(resource string, fn apiHandler) http.HandlerFunc {
+	return s.answerWith(resource, func(r *http.Request) string { return r.PathValue("name") }, fn)
+}
+
+// apiHandler returns the object that answers a request.
+type apiHandler func(*http.Request) (any, error)
+
+// answerWith sends the result of fn to an administrator, or to the kubelet of permittedNode.
+func (s *server) answerWith(resource string, permittedNode func(*http.Request) string, fn apiHandler) http.HandlerFunc {
 	return s.authorized(func(w http.ResponseWriter, r *http.Request) {
-		if !permitted(w, r, selectedNode(r)) {
+		if !permitted(w, r, permittedNode(r)) {
 			return
 		}
 		answer, err := fn(r)

@@ -6,36 +6,22 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // configMaps lets ConfigMaps be created and listed. They are stored with those of manifests (deployed.go).
 func (s *server) configMaps(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.authorized(s.listConfigMaps))
+	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.forAdmins("configmaps", s.listConfigMaps))
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.authorized(s.createConfigMap))
 	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.authorized(s.localPathConfig))
 }
 
-func (s *server) listConfigMaps(w http.ResponseWriter, r *http.Request) {
-	s.listDeployed(w, r, "ConfigMap", deployedKey("configmaps", r.PathValue("ns"), ""))
+func (s *server) listConfigMaps(r *http.Request) (any, error) {
+	return s.listDeployed(r, "ConfigMap", deployedKey("configmaps", r.PathValue("ns"), ""))
 }
 
-func (s *server) listDeployed(w http.ResponseWriter, r *http.Request, kind, prefix string) {
-	if !permitted(w, r, "") {
-		return
-	}
-	got, err := s.client.Get(r.Context(), prefix, clientv3.WithPrefix())
-	if err != nil {
-		failed(w, deployedKinds[kind], "", err)
-		return
-	}
-	out := []json.RawMessage{}
-	for _, kv := range got.Kvs {
-		out = append(out, kv.Value)
-	}
-	reply(w, listOf(kind+"List", out, got.Header.Revision))
+func (s *server) listDeployed(r *http.Request, kind, prefix string) (any, error) {
+	objects, rev, err := listObjects[json.RawMessage](r.Context(), s.client, prefix)
+	return listOf(kind+"List", objects, rev), err
 }
 
 func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
@@ -49,8 +35,7 @@ func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
 	}
 
 	sent.Meta.Namespace = r.PathValue("ns")
-	sent.Meta.UID = uuid.NewString()
-	sent.Meta.Created = time.Now().UTC().Truncate(time.Second)
+	sent.Meta.assignIdentity(time.Now())
 	_, err := s.store().changeDeployed(r.Context(), deployedKey("configmaps", sent.Meta.Namespace, sent.Meta.Name), func(o *namespaceObject) error {
 		if o.Meta.UID != "" {
 			return errExists

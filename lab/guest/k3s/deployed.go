@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -82,11 +81,7 @@ func (s *store) changeDeployed(ctx context.Context, key string, change func(*nam
 			return o, err
 		}
 
-		b, err := json.Marshal(o)
-		if err != nil {
-			return o, err
-		}
-		put, err := putAtRevision(ctx, s.c, key, rev, b)
+		put, err := putAtRevision(ctx, s.c, key, rev, o)
 		if err != nil || put.Succeeded {
 			return o, err
 		}
@@ -112,8 +107,7 @@ func (s *store) deploy(ctx context.Context, addon string, objects []object) erro
 				d.Kind = o.Kind
 				d.Meta.Name = o.Meta.Name
 				d.Meta.Namespace = o.Meta.Namespace
-				d.Meta.UID = uuid.NewString()
-				d.Meta.Created = time.Now().UTC().Truncate(time.Second)
+				d.Meta.assignIdentity(time.Now())
 			}
 
 			for label := range strings.FieldsSeq(d.Meta.Annotations[annoApplied]) {
@@ -165,27 +159,16 @@ func (s *store) dropDeployed(ctx context.Context, key string, o namespaceObject)
 
 // deployed lets those objects be read, and their labels be changed.
 func (s *server) deployed(mux *http.ServeMux) {
-	mux.HandleFunc("GET /apis/apps/v1/daemonsets", s.authorized(func(w http.ResponseWriter, r *http.Request) {
-		s.listDeployed(w, r, "DaemonSet", "/registry/daemonsets/")
+	mux.HandleFunc("GET /apis/apps/v1/daemonsets", s.forAdmins("daemonsets", func(r *http.Request) (any, error) {
+		return s.listDeployed(r, "DaemonSet", "/registry/daemonsets/")
 	}))
 
 	for _, resource := range deployedKinds {
 		path := deployedPath(resource, "{ns}", "{name}")
-		mux.HandleFunc("GET "+path, s.authorized(func(w http.ResponseWriter, r *http.Request) {
-			if !permitted(w, r, "") {
-				return
-			}
-			got, err := s.client.Get(r.Context(), deployedKey(resource, r.PathValue("ns"), r.PathValue("name")))
-			if err == nil && len(got.Kvs) == 0 {
-				err = errMissing
-			}
-			if err != nil {
-				failed(w, resource, r.PathValue("name"), err)
-				return
-			}
-			reply(w, json.RawMessage(got.Kvs[0].Value))
+		mux.HandleFunc("GET "+path, s.forAdmins(resource, func(r *http.Request) (any, error) {
+			return getObject[json.RawMessage](r.Context(), s.client, deployedKey(resource, r.PathValue("ns"), r.PathValue("name")))
 		}))
-		mux.HandleFunc("PATCH "+path, s.authorized(func(w http.ResponseWriter, r *http.Request) { s.labelDeployed(w, r, resource) }))
+		mux.HandleFunc("PATCH "+path, s.forAdmins(resource, func(r *http.Request) (any, error) { return s.labelDeployed(r, resource) }))
 	}
 }
 
@@ -221,28 +204,19 @@ func patchMap(old map[string]string, patch map[string]*string) map[string]string
 	return patched
 }
 
-func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource string) {
-	if !permitted(w, r, "") {
-		return
-	}
+func (s *server) labelDeployed(r *http.Request, resource string) (any, error) {
 	var patch labelPatch
 	if err := json.NewDecoder(r.Body).Decode(&patch); err != nil {
-		refuse(w, http.StatusBadRequest, "BadRequest", err.Error())
-		return
+		return nil, badRequest(err.Error())
 	}
 
-	o, err := s.store().changeDeployed(r.Context(), deployedKey(resource, r.PathValue("ns"), r.PathValue("name")), func(o *namespaceObject) error {
+	return s.store().changeDeployed(r.Context(), deployedKey(resource, r.PathValue("ns"), r.PathValue("name")), func(o *namespaceObject) error {
 		if o.Meta.UID == "" {
 			return errMissing
 		}
 		patch.applyTo(&o.Meta)
 		return nil
 	})
-	if err != nil {
-		failed(w, resource, r.PathValue("name"), err)
-		return
-	}
-	reply(w, o)
 }
 
 // errTold ends a command that has printed its errors itself.

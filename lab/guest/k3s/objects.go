@@ -32,10 +32,15 @@ type meta struct {
 // key identifies an object among those of its kind.
 func (m meta) key() string { return m.Namespace + "/" + m.Name }
 
-// stamp sets what the API server gives a new object.
-func (m *meta) stamp(now time.Time) {
+// assignIdentity sets what the API server gives every new object.
+func (m *meta) assignIdentity(now time.Time) {
 	m.UID = uuid.NewString()
 	m.Created = now.UTC().Truncate(time.Second)
+}
+
+// stamp is assignIdentity for an object that counts its generations.
+func (m *meta) stamp(now time.Time) {
+	m.assignIdentity(now)
 	m.Generation = 1
 }
 
@@ -122,6 +127,8 @@ type node struct {
 		Info        nodeInfo          `json:"nodeInfo"`
 	} `json:"status"`
 }
+
+func (n *node) metadata() *meta { return &n.Meta }
 
 func (n node) ready() bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
@@ -214,6 +221,8 @@ type secretObject struct {
 	Immutable  bool              `json:"immutable,omitempty"`
 	Data       map[string][]byte `json:"data"`
 }
+
+func (s *secretObject) metadata() *meta { return &s.Meta }
 
 // status is the object that the API answers failures with.
 type status struct {

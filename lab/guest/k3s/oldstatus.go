@@ -60,22 +60,18 @@ func (s *store) restoreLeases(ctx context.Context) error {
 	return nil
 }
 
-func (s *server) getLease(w http.ResponseWriter, r *http.Request) {
+func (s *server) getLease(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if !permitted(w, r, name) {
-		return
-	}
 	leases, err := s.store().leases(r.Context())
 	if err == nil && leases[name] == nil {
 		err = errMissing
 	}
 	if err != nil {
-		failed(w, "leases.coordination.k8s.io", name, err)
-		return
+		return nil, err
 	}
 
-	reply(w, map[string]any{
+	return map[string]any{
 		"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta{Name: name, Namespace: "kube-node-lease"},
 		"spec": map[string]any{"holderIdentity": name, "renewTime": leases[name].Renew},
-	})
+	}, nil
 }

@@ -3,13 +3,10 @@ package k3s
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	etcdutl "go.etcd.io/etcd/etcdutl/v3/snapshot"
 	"go.uber.org/zap"
 )
@@ -144,33 +141,22 @@ func (s *server) saveBootstrap(ctx context.Context) error {
 		}
 		data[name] = b
 	}
-	b, err := json.Marshal(data)
-	if err != nil {
-		return err
-	}
-
-	key := s.bootstrapKey()
-	_, err = s.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, string(b))).Commit()
+	_, err := putAtRevision(ctx, s.client, s.bootstrapKey(), 0, data)
 	return err
 }
 
 // loadBootstrap writes the authorities that are in etcd to their files.
 func (s *server) loadBootstrap(ctx context.Context) error {
-	r, err := s.client.Get(ctx, s.bootstrapKey())
-	if err != nil {
-		return err
-	}
-	if len(r.Kvs) == 0 {
+	data, err := getObject[map[string][]byte](ctx, s.client, s.bootstrapKey())
+	if errors.Is(err, errMissing) {
 		return errOtherToken
 	}
-	data, err := decode[map[string][]byte](r.Kvs[0].Value)
 	if err != nil {
 		return err
 	}
 
 	for name, file := range caFiles {
-		mode := fs.FileMode(0o600)
-		if err := s.v.Put(file, data[name], mode); err != nil {
+		if err := s.v.Put(file, data[name], 0o600); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -531,8 +530,8 @@ users:
 func (s *server) store() *store { return &store{c: s.client} }
 
 // memberInfo is the answer to /db/info.
-func (s *server) memberInfo(ctx context.Context, w http.ResponseWriter) {
-	list, err := s.client.MemberList(ctx)
+func (s *server) memberInfo(w http.ResponseWriter, r *http.Request) {
+	list, err := s.client.MemberList(r.Context())
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -550,8 +549,7 @@ func (s *server) memberInfo(ctx context.Context, w http.ResponseWriter) {
 		out = append(out, member{strconv.FormatUint(m.ID, 16), m.Name, m.PeerURLs, m.ClientURLs, m.IsLearner})
 	}
 
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]any{"members": out})
+	reply(w, map[string]any{"members": out})
 }
 
 // base is the last part of a request's path.

@@ -6,12 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/crypto/scrypt"
 )
@@ -35,34 +33,51 @@ var (
 
 func version(rev int64) string { return strconv.FormatInt(rev, 10) }
 
-func (s *store) nodes(ctx context.Context) ([]node, int64, error) {
-	r, err := s.c.Get(ctx, nodesKey, clientv3.WithPrefix())
+// decodeStored decodes a value of etcd. An apiObject gets the revision as its resourceVersion.
+func decodeStored[T any](value []byte, rev int64) (T, error) {
+	object, err := decode[T](value)
+	if o, ok := any(&object).(apiObject); ok {
+		o.metadata().Version = version(rev)
+	}
+	return object, err
+}
+
+// getObject returns the object at a key, or errMissing.
+func getObject[T any](ctx context.Context, c *clientv3.Client, key string) (object T, err error) {
+	r, err := c.Get(ctx, key)
+	if err != nil {
+		return object, err
+	}
+	if len(r.Kvs) == 0 {
+		return object, errMissing
+	}
+	return decodeStored[T](r.Kvs[0].Value, r.Kvs[0].ModRevision)
+}
+
+// listObjects returns the objects whose keys have a prefix, and etcd's revision.
+func listObjects[T any](ctx context.Context, c *clientv3.Client, prefix string) ([]T, int64, error) {
+	r, err := c.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
 		return nil, 0, err
 	}
-	out := []node{}
+
+	objects := []T{}
 	for _, kv := range r.Kvs {
-		n, err := decode[node](kv.Value)
+		object, err := decodeStored[T](kv.Value, kv.ModRevision)
 		if err != nil {
 			return nil, 0, fmt.Errorf("%s: %w", kv.Key, err)
 		}
-		n.Meta.Version = version(kv.ModRevision)
-		out = append(out, n)
+		objects = append(objects, object)
 	}
-	return out, r.Header.Revision, nil
+	return objects, r.Header.Revision, nil
+}
+
+func (s *store) nodes(ctx context.Context) ([]node, int64, error) {
+	return listObjects[node](ctx, s.c, nodesKey)
 }
 
 func (s *store) node(ctx context.Context, name string) (node, error) {
-	r, err := s.c.Get(ctx, nodesKey+name)
-	if err != nil {
-		return node{}, err
-	}
-	if len(r.Kvs) == 0 {
-		return node{}, errMissing
-	}
-	n, err := decode[node](r.Kvs[0].Value)
-	n.Meta.Version = version(r.Kvs[0].ModRevision)
-	return n, err
+	return getObject[node](ctx, s.c, nodesKey+name)
 }
 
 // putNode writes a node that was read at its Version; "" means that it must not
@@ -76,17 +91,11 @@ func (s *store) putNode(ctx context.Context, n node) (node, error) {
 			return n, err
 		}
 	} else {
-		n.Meta.UID = uuid.NewString()
-		n.Meta.Created = time.Now().UTC().Truncate(time.Second)
+		n.Meta.assignIdentity(time.Now())
 	}
 
 	n.Meta.Version = ""
-	b, err := json.Marshal(n)
-	if err != nil {
-		return n, err
-	}
-
-	r, err := putAtRevision(ctx, s.c, key, rev, b)
+	r, err := putAtRevision(ctx, s.c, key, rev, n)
 	switch {
 	case err != nil:
 		return n, err
@@ -99,8 +108,13 @@ func (s *store) putNode(ctx context.Context, n node) (node, error) {
 	return n, nil
 }
 
-// putAtRevision writes a key only if it was last changed at rev. With 0, the key must not exist.
-func putAtRevision(ctx context.Context, c *clientv3.Client, key string, rev int64, value []byte) (*clientv3.TxnResponse, error) {
+// putAtRevision writes an object as JSON, only if its key was last changed at rev. With 0, the key must not exist.
+func putAtRevision(ctx context.Context, c *clientv3.Client, key string, rev int64, object any) (*clientv3.TxnResponse, error) {
+	value, err := json.Marshal(object)
+	if err != nil {
+		return nil, err
+	}
+
 	unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", rev)
 	return c.Txn(ctx).If(unchanged).Then(clientv3.OpPut(key, string(value))).Commit()
 }
@@ -169,42 +183,6 @@ func (s *store) renew(ctx context.Context, name string, grace time.Duration) err
 	return err
 }
 
-func (s *store) secrets(ctx context.Context, namespace string) ([]secretObject, int64, error) {
-	prefix := secretsKey
-	if namespace != "" {
-		prefix += namespace + "/"
-	}
-	r, err := s.c.Get(ctx, prefix, clientv3.WithPrefix())
-	if err != nil {
-		return nil, 0, err
-	}
-
-	out := []secretObject{}
-	for _, kv := range r.Kvs {
-		o, err := decode[secretObject](kv.Value)
-		if err != nil {
-			return nil, 0, err
-		}
-		o.Meta.Version = version(kv.ModRevision)
-		out = append(out, o)
-	}
-	slices.SortFunc(out, func(a, b secretObject) int { return strings.Compare(a.Meta.Name, b.Meta.Name) })
-	return out, r.Header.Revision, nil
-}
-
-func (s *store) secret(ctx context.Context, namespace, name string) (secretObject, error) {
-	r, err := s.c.Get(ctx, secretsKey+namespace+"/"+name)
-	if err != nil {
-		return secretObject{}, err
-	}
-	if len(r.Kvs) == 0 {
-		return secretObject{}, errMissing
-	}
-	o, err := decode[secretObject](r.Kvs[0].Value)
-	o.Meta.Version = version(r.Kvs[0].ModRevision)
-	return o, err
-}
-
 func (s *store) dropSecret(ctx context.Context, namespace, name string) error {
 	r, err := s.c.Delete(ctx, secretsKey+namespace+"/"+name)
 	if err == nil && r.Deleted == 0 {
@@ -224,13 +202,9 @@ type namespaceObject struct {
 // found makes what every cluster has from its first moment on.
 func (s *store) found(ctx context.Context) error {
 	n := namespaceObject{APIVersion: "v1", Kind: "Namespace"}
-	n.Meta = meta{Name: "kube-system", UID: uuid.NewString(), Created: time.Now().UTC().Truncate(time.Second)}
-	b, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	key := spacesKey + n.Meta.Name
-	_, err = s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(clientv3.OpPut(key, string(b))).Commit()
+	n.Meta = meta{Name: "kube-system"}
+	n.Meta.assignIdentity(time.Now())
+	_, err := putAtRevision(ctx, s.c, spacesKey+n.Meta.Name, 0, n)
 	return err
 }
 
@@ -263,11 +237,7 @@ func (s *store) acquireLease(ctx context.Context, key, name string, lasts time.D
 		}
 	}
 
-	b, err := json.Marshal(leaderLease{name, now.UTC()})
-	if err != nil {
-		return false, err
-	}
-	got, err := putAtRevision(ctx, s.c, key, rev, b)
+	got, err := putAtRevision(ctx, s.c, key, rev, leaderLease{name, now.UTC()})
 	if err == nil && !got.Succeeded {
 		return s.acquireLease(ctx, key, name, lasts) // somebody was faster
 	}
@@ -290,7 +260,8 @@ func (s *store) checkPassword(ctx context.Context, nodeName, password string) er
 	hash := fmt.Appendf(nil, "$1:%x:4:8:1:%s", nodeName, base64.RawStdEncoding.EncodeToString(derived))
 
 	o := secretObject{APIVersion: "v1", Kind: "Secret", Type: "Opaque", Immutable: true, Data: map[string][]byte{"hash": hash}}
-	o.Meta = meta{Name: name, Namespace: "kube-system", UID: uuid.NewString(), Created: time.Now().UTC().Truncate(time.Second)}
+	o.Meta = meta{Name: name, Namespace: "kube-system"}
+	o.Meta.assignIdentity(time.Now())
 	b, err := json.Marshal(o)
 	if err != nil {
 		return err

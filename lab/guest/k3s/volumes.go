@@ -6,9 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const volumesKey = "/registry/persistentvolumes/"
@@ -25,6 +22,8 @@ type volume struct {
 	} `json:"status"`
 }
 
+func (v *volume) metadata() *meta { return &v.Meta }
+
 // localVolume is what the scheduler reads of a PersistentVolume.
 type localVolume struct {
 	Metadata meta
@@ -37,60 +36,34 @@ type localVolume struct {
 }
 
 func (s *store) localVolumes(ctx context.Context) ([]localVolume, error) {
-	got, err := s.c.Get(ctx, volumesKey, clientv3.WithPrefix())
-	if err != nil {
-		return nil, err
-	}
-	var volumes []localVolume
-	for _, kv := range got.Kvs {
-		v, err := decode[localVolume](kv.Value)
-		if err != nil {
-			return nil, err
-		}
-		volumes = append(volumes, v)
-	}
-	return volumes, nil
+	volumes, _, err := listObjects[localVolume](ctx, s.c, volumesKey)
+	return volumes, err
 }
 
 func (s *server) volumes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1/persistentvolumes", s.authorized(s.listVolumes))
+	mux.HandleFunc("GET /api/v1/persistentvolumes", s.forAdmins("persistentvolumes", s.listVolumes))
 	mux.HandleFunc("POST /api/v1/persistentvolumes", s.authorized(s.createVolume))
-	mux.HandleFunc("GET /api/v1/persistentvolumes/{name}", s.authorized(s.getOrDeleteVolume))
-	mux.HandleFunc("DELETE /api/v1/persistentvolumes/{name}", s.authorized(s.getOrDeleteVolume))
-	mux.HandleFunc("DELETE "+deployedPath("persistentvolumeclaims", "{ns}", "{name}"), s.authorized(s.deleteClaim))
+	mux.HandleFunc("GET /api/v1/persistentvolumes/{name}", s.forAdmins("persistentvolumes", s.getOrDeleteVolume))
+	mux.HandleFunc("DELETE /api/v1/persistentvolumes/{name}", s.forAdmins("persistentvolumes", s.getOrDeleteVolume))
+	mux.HandleFunc("DELETE "+deployedPath("persistentvolumeclaims", "{ns}", "{name}"), s.forAdmins("persistentvolumeclaims", s.deleteClaim))
 }
 
 // getOrDeleteVolume deletes at once, whereas Kubernetes waits until the volume's claim is gone.
-func (s *server) getOrDeleteVolume(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
-	}
-
-	name := r.PathValue("name")
-	got, err := s.client.Get(r.Context(), volumesKey+name)
-	if err == nil && got.Count == 0 {
-		err = errMissing
-	}
+func (s *server) getOrDeleteVolume(r *http.Request) (any, error) {
+	key := volumesKey + r.PathValue("name")
+	object, err := getObject[json.RawMessage](r.Context(), s.client, key)
 	if err == nil && r.Method == http.MethodDelete {
-		_, err = s.client.Delete(r.Context(), volumesKey+name)
+		_, err = s.client.Delete(r.Context(), key)
 	}
-	if err != nil {
-		failed(w, "persistentvolumes", name, err)
-		return
-	}
-	reply(w, json.RawMessage(got.Kvs[0].Value))
+	return object, err
 }
 
-func (s *server) deleteClaim(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
-	}
+func (s *server) deleteClaim(r *http.Request) (any, error) {
 	claim := meta{Namespace: r.PathValue("ns"), Name: r.PathValue("name")}
 	if err := s.store().dropClaim(r.Context(), claim); err != nil {
-		failed(w, "persistentvolumeclaims", claim.Name, err)
-		return
+		return nil, err
 	}
-	reply(w, namespaceObject{APIVersion: "v1", Kind: "PersistentVolumeClaim", Meta: claim})
+	return namespaceObject{APIVersion: "v1", Kind: "PersistentVolumeClaim", Meta: claim}, nil
 }
 
 // dropClaim deletes a claim and its volume, and leaves the files. A claim exists here as soon as a volume names it.
@@ -119,27 +92,9 @@ func (s *store) dropClaim(ctx context.Context, claim meta) error {
 	return result
 }
 
-func (s *server) listVolumes(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
-		return
-	}
-	got, err := s.client.Get(r.Context(), volumesKey, clientv3.WithPrefix())
-	if err != nil {
-		failed(w, "persistentvolumes", "", err)
-		return
-	}
-
-	out := []volume{}
-	for _, kv := range got.Kvs {
-		v, err := decode[volume](kv.Value)
-		if err != nil {
-			failed(w, "persistentvolumes", "", err)
-			return
-		}
-		v.Meta.Version = version(kv.ModRevision)
-		out = append(out, v)
-	}
-	reply(w, listOf("PersistentVolumeList", out, got.Header.Revision))
+func (s *server) listVolumes(r *http.Request) (any, error) {
+	volumes, rev, err := listObjects[volume](r.Context(), s.client, volumesKey)
+	return listOf("PersistentVolumeList", volumes, rev), err
 }
 
 // createVolume also does what the volume controller does: one that names a claim is
@@ -156,20 +111,12 @@ func (s *server) createVolume(w http.ResponseWriter, r *http.Request) {
 
 	v.APIVersion = "v1"
 	v.Kind = "PersistentVolume"
-	v.Meta.UID = uuid.NewString()
-	v.Meta.Created = time.Now().UTC().Truncate(time.Second)
+	v.Meta.assignIdentity(time.Now())
 	v.Status.Phase = "Available"
 	if v.Spec["claimRef"] != nil {
 		v.Status.Phase = "Bound"
 	}
-	b, err := json.Marshal(v)
-	if err != nil {
-		refuse(w, http.StatusBadRequest, "BadRequest", err.Error())
-		return
-	}
-
-	key := volumesKey + v.Meta.Name
-	put, err := putAtRevision(r.Context(), s.client, key, 0, b)
+	put, err := putAtRevision(r.Context(), s.client, volumesKey+v.Meta.Name, 0, v)
 	if err == nil && !put.Succeeded {
 		err = errExists
 	}

@@ -34,7 +34,7 @@ func (c cluster) node(name string) (node, bool) {
 	return c.nodes[i], true
 }
 
-// apiObject is a pod, a Deployment or a budget.
+// apiObject is an object of the API with metadata.
 type apiObject interface{ metadata() *meta }
 
 // find returns the object with the key NAMESPACE/NAME.
