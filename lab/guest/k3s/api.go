@@ -81,7 +81,7 @@ func (s *server) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestLimit)
 		defer cancel()
-		if s.hangs() {
+		if s.hung.Load() {
 			<-ctx.Done()
 			return
 		}
@@ -93,7 +93,7 @@ func (s *server) handler() http.Handler {
 // supervised lets in who knows the token: any node, or only servers.
 func (s *server) supervised(role string, fn http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !s.isReady() {
+		if !s.ready.Load() {
 			http.Error(w, "starting", http.StatusServiceUnavailable)
 			return
 		}
@@ -126,7 +126,7 @@ func (s *server) authorized(fn http.HandlerFunc) http.HandlerFunc {
 
 		c := r.TLS.PeerCertificates[0].Subject
 		u := user{name: c.CommonName, admin: slices.Contains(c.Organization, "system:masters")}
-		if !s.isReady() {
+		if !s.ready.Load() {
 			refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable", "apiserver not ready")
 			return
 		}

@@ -62,11 +62,7 @@ func (c config) get(name string) string {
 }
 
 func (c config) on(name string) bool {
-	v := c[name]
-	if len(v) == 0 {
-		return false
-	}
-	b, err := strconv.ParseBool(v[len(v)-1])
+	b, err := strconv.ParseBool(c.get(name))
 	return err == nil && b
 }
 

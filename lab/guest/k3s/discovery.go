@@ -58,10 +58,8 @@ func tableOf(headers []string, rows []any) map[string]any {
 // nodeState is a Node's status in a word.
 func nodeState(n node) string {
 	state := "NotReady"
-	for _, c := range n.Status.Conditions {
-		if c.Type == "Ready" && c.Status == "True" {
-			state = "Ready"
-		}
+	if n.ready() {
+		state = "Ready"
 	}
 	if n.Spec.Unschedulable {
 		state += ",SchedulingDisabled"

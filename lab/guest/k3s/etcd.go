@@ -97,10 +97,7 @@ func (p *process) memberName() (string, error) {
 	if b, err := p.v.ReadFile(p.storeDir() + "/name"); err == nil && len(b) > 0 {
 		return strings.TrimSpace(string(b)), nil
 	}
-	id, err := randomHex(4)
-	if err != nil {
-		return "", err
-	}
+	id := randomHex(4)
 	name := p.name + "-" + id
 	return name, p.v.Put(p.storeDir()+"/name", []byte(name), 0o600)
 }

@@ -286,6 +286,15 @@ func (k *kube) call(ctx context.Context, method, path string, body any) ([]byte,
 	return b, nil
 }
 
+// fetchObject gets an object from the API.
+func fetchObject[T any](ctx context.Context, k *kube, path string) (object T, err error) {
+	b, err := k.call(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return object, err
+	}
+	return decode[T](b)
+}
+
 var errUnsupported = errors.New("not simulated")
 
 func (k *kube) run(ctx context.Context, w []string) error {
@@ -317,11 +326,7 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	case "wait":
 		return k.awaitReady(ctx, w[1:])
 	case "version":
-		b, err := k.call(ctx, http.MethodGet, "/version", nil)
-		if err != nil {
-			return err
-		}
-		v, err := decode[map[string]string](b)
+		v, err := fetchObject[map[string]string](ctx, k, "/version")
 		if err != nil {
 			return err
 		}
@@ -478,11 +483,7 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(k.timeout, 30*time.Second))
 	defer cancel()
 	for {
-		b, err := k.call(ctx, http.MethodGet, k.path(res)+"/"+names[0], nil)
-		if err != nil {
-			return err
-		}
-		n, err := decode[node](b)
+		n, err := fetchObject[node](ctx, k, k.path(res)+"/"+names[0])
 		if err != nil {
 			return err
 		}
@@ -565,11 +566,7 @@ func (k *kube) label(ctx context.Context, verb string, w []string) error {
 		field = "annotations"
 	}
 
-	b, err := k.call(ctx, http.MethodGet, path, nil)
-	if err != nil {
-		return err
-	}
-	n, err := decode[named](b)
+	n, err := fetchObject[named](ctx, k, path)
 	if err != nil {
 		return err
 	}

@@ -68,13 +68,9 @@ func (k *kube) drain(ctx context.Context, node string) error {
 
 // podsToDrain returns the pods of a Node, except mirror pods and those of DaemonSets.
 func (k *kube) podsToDrain(ctx context.Context, node string) ([]*drainedPod, error) {
-	text, err := k.call(ctx, http.MethodGet, "/api/v1/pods?fieldSelector="+url.QueryEscape("spec.nodeName="+node), nil)
-	if err != nil {
-		return nil, err
-	}
-	pods, err := items[*pod](text, true)
+	pods, err := fetchObject[list[*pod]](ctx, k, "/api/v1/pods?fieldSelector="+url.QueryEscape("spec.nodeName="+node))
 	var drained []*drainedPod
-	for _, p := range pods {
+	for _, p := range pods.Items {
 		_, mirror := p.Meta.Annotations["kubernetes.io/config.mirror"]
 		daemon := slices.ContainsFunc(p.Meta.Owners, func(o owner) bool { return o.Controller && o.Kind == "DaemonSet" })
 		if !mirror && !daemon {

@@ -12,11 +12,7 @@ import (
 )
 
 func (k *kube) node(ctx context.Context, name string) (node, error) {
-	b, err := k.call(ctx, http.MethodGet, "/api/v1/nodes/"+name, nil)
-	if err != nil {
-		return node{}, err
-	}
-	return decode[node](b)
+	return fetchObject[node](ctx, k, "/api/v1/nodes/"+name)
 }
 
 // mergePatch is "patch node|pod NAME --type=merge -p JSON".

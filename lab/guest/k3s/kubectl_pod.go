@@ -21,11 +21,8 @@ const (
 
 // pods returns the pods of a namespace that have those labels.
 func (k *kube) pods(ctx context.Context, namespace, selector string) ([]pod, error) {
-	b, err := k.call(ctx, http.MethodGet, "/api/v1/namespaces/"+namespace+"/pods?labelSelector="+url.QueryEscape(selector), nil)
-	if err != nil {
-		return nil, err
-	}
-	return items[pod](b, true)
+	pods, err := fetchObject[list[pod]](ctx, k, "/api/v1/namespaces/"+namespace+"/pods?labelSelector="+url.QueryEscape(selector))
+	return pods.Items, err
 }
 
 // deletePods is "delete pods -l SELECTOR".
@@ -74,7 +71,7 @@ func (k *kube) exec(ctx context.Context, w []string) error {
 	}
 	i := slices.IndexFunc(pods, func(p pod) bool { return p.Meta.Name == w[0] })
 	if i < 0 {
-		return &apiError{status: status{Reason: "NotFound", Message: fmt.Sprintf("pods %q not found", w[0])}}
+		return failure(http.StatusNotFound, "NotFound", fmt.Sprintf("pods %q not found", w[0]))
 	}
 	own, err := k.node(ctx, pods[i].Spec.Node)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"net"
 	"slices"
 	"time"
@@ -32,36 +31,33 @@ var caFiles = map[string]string{
 // authority is a CA that can sign.
 type authority struct {
 	cert *x509.Certificate
-	pem  []byte
 	key  *ecdsa.PrivateKey
 }
 
-func serial() (*big.Int, error) { return rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)) }
-
 // newCA makes an authority's certificate and key in PEM.
 func newCA(name string) (cert, key []byte, err error) {
+	t := &x509.Certificate{
+		Subject:   pkix.Name{CommonName: fmt.Sprintf("%s@%d", name, time.Now().Unix())},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(10, 0, 0),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
+	}
+	return issueCertificate(t, nil)
+}
+
+// issueCertificate makes a key and its certificate in PEM. Without an issuer, the certificate is self-signed.
+func issueCertificate(template *x509.Certificate, issuer *authority) (cert, key []byte, err error) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
-	n, err := serial()
+	if issuer == nil {
+		issuer = &authority{cert: template, key: k}
+	}
+
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer.cert, k.Public(), issuer.key) // chooses a random serial number
 	if err != nil {
 		return nil, nil, err
 	}
-
-	t := &x509.Certificate{
-		SerialNumber: n, Subject: pkix.Name{CommonName: fmt.Sprintf("%s@%d", name, time.Now().Unix())},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(10, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, t, t, k.Public(), k)
-	if err != nil {
-		return nil, nil, err
-	}
-	return encode(der, k)
-}
-
-func encode(der []byte, k *ecdsa.PrivateKey) (cert, key []byte, err error) {
 	kb, err := x509.MarshalECPrivateKey(k)
 	if err != nil {
 		return nil, nil, err
@@ -87,27 +83,14 @@ func loadCA(v *tree.View, name string) (*authority, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s: not an ECDSA key", caFiles[name+"Key"])
 	}
-	cert, err := x509.ParseCertificate(pair.Certificate[0])
-	if err != nil {
-		return nil, err
-	}
-	return &authority{cert: cert, pem: cp, key: key}, nil
+	return &authority{cert: pair.Leaf, key: key}, nil
 }
 
 // sign makes a certificate and its key in PEM, for a year, good for both ends of
 // a connection.
 func (a *authority) sign(cn string, orgs, names []string) (cert, key []byte, err error) {
-	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, nil, err
-	}
-	n, err := serial()
-	if err != nil {
-		return nil, nil, err
-	}
-
 	t := &x509.Certificate{
-		SerialNumber: n, Subject: pkix.Name{CommonName: cn, Organization: orgs},
+		Subject:   pkix.Name{CommonName: cn, Organization: orgs},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -120,11 +103,7 @@ func (a *authority) sign(cn string, orgs, names []string) (cert, key []byte, err
 		}
 	}
 
-	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, k.Public(), a.key)
-	if err != nil {
-		return nil, nil, err
-	}
-	return encode(der, k)
+	return issueCertificate(t, a)
 }
 
 // makeCAs makes the authorities of a new cluster; those that an administrator

@@ -94,10 +94,7 @@ func (p *process) nodeID() (string, error) {
 	if b, err := p.v.ReadFile(file); err == nil {
 		return strings.TrimSpace(string(b)), nil
 	}
-	id, err := randomHex(4)
-	if err != nil {
-		return "", err
-	}
+	id := randomHex(4)
 	return id, p.v.Put(file, []byte(id+"\n"), 0o600)
 }
 
@@ -106,10 +103,7 @@ func (p *process) nodePassword() (string, error) {
 	if b, err := p.v.ReadFile(passwordFile); err == nil && strings.TrimSpace(string(b)) != "" {
 		return strings.TrimSpace(string(b)), nil
 	}
-	s, err := randomHex(16)
-	if err != nil {
-		return "", err
-	}
+	s := randomHex(16)
 	return s, p.v.Put(passwordFile, []byte(s+"\n"), 0o600)
 }
 

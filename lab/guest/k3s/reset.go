@@ -104,13 +104,12 @@ func (p *process) restoreEtcd(file string) (name string, err error) {
 
 	from, err1 := p.v.Tree().HostPath(file)
 	to, err2 := p.v.Tree().HostPath(etcdDir)
-	id, err3 := randomHex(4)
-	if err := errors.Join(err1, err2, err3); err != nil {
+	if err := errors.Join(err1, err2); err != nil {
 		return "", err
 	}
 
 	smallLogs()
-	name = p.name + "-" + id
+	name = p.name + "-" + randomHex(4)
 	return name, etcdutl.NewV3(zap.NewNop()).Restore(etcdutl.RestoreConfig{
 		SnapshotPath: from, Name: name, OutputDataDir: to, PeerURLs: []string{peerURL(p.addr)}, InitialCluster: name + "=" + peerURL(p.addr),
 	})

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -38,9 +39,9 @@ type server struct {
 	outage    outage
 	started   time.Time // when the API became ready
 
-	mu    sync.Mutex
-	ready bool // the API may be used
-	hung  bool // it answers nobody any more
+	mu    sync.Mutex  // guards podListsFile
+	ready atomic.Bool // the API may be used
+	hung  atomic.Bool // it answers nobody any more
 }
 
 // serve is the life of a server; it returns nil when ctx ends.
@@ -115,7 +116,7 @@ func (p *process) serve(ctx context.Context) error {
 	}
 
 	s.started = time.Now()
-	s.setReady(true)
+	s.ready.Store(true)
 	wg.Go(func() { s.runDeployments(run) })
 	wg.Go(func() { (&deployer{server: s, done: map[string]string{}}).run(run) })
 	wg.Go(func() { s.shareAddress(run, api) })
@@ -141,7 +142,7 @@ func (p *process) serve(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		p.info("Shutdown request received")
-		s.setReady(false)
+		s.ready.Store(false)
 		return nil
 	case err := <-failed:
 		return err
@@ -156,35 +157,10 @@ func (p *process) serve(ctx context.Context) error {
 
 	// It does not end: it asks for a restart in its log, and its API hangs.
 	p.removed()
-	s.hang()
+	s.hung.Store(true)
 	s.etcd.Close()
 	<-ctx.Done()
 	return nil
-}
-
-// hang leaves the API's requests without an answer from now on.
-func (s *server) hang() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hung = true
-}
-
-func (s *server) hangs() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.hung
-}
-
-func (s *server) setReady(on bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ready = on
-}
-
-func (s *server) isReady() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ready
 }
 
 // voter waits until a learner has been promoted: k3s does not start its API on
@@ -322,10 +298,7 @@ func (s *server) readCredentials() error {
 func (s *server) first(text string) error {
 	s.pass = text
 	if text == "" {
-		var err error
-		if s.pass, err = randomHex(16); err != nil {
-			return err
-		}
+		s.pass = randomHex(16)
 	} else if t, err := parseToken(text); err != nil || t.hash != "" {
 		return errors.New("starting kubernetes: preparing server: " + errTokenFormat.Error())
 	}

@@ -42,10 +42,8 @@ func formatToken(ca []byte, user, pass string) string {
 	return "K10" + hashCA(ca) + "::" + user + ":" + pass
 }
 
-func randomHex(bytes int) (string, error) {
+func randomHex(bytes int) string {
 	b := make([]byte, bytes)
-	if _, err := rand.Read(b); err != nil {
-		return "", err
-	}
-	return hex.EncodeToString(b), nil
+	rand.Read(b)
+	return hex.EncodeToString(b)
 }

@@ -136,11 +136,7 @@ func (k *kube) several(ctx context.Context, kinds string) error {
 		if res == "" || k.output != "json" {
 			return errUnsupported
 		}
-		b, err := k.call(ctx, http.MethodGet, k.path(res), nil)
-		if err != nil {
-			return err
-		}
-		one, err := decode[list[json.RawMessage]](b)
+		one, err := fetchObject[list[json.RawMessage]](ctx, k, k.path(res))
 		if err != nil {
 			return err
 		}
