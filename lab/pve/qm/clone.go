@@ -29,10 +29,8 @@ func (r *VMs) clone(p schema.Params) error {
 		return err
 	}
 
-	return r.task("qmclone", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			return t.WithLock(newid, func() error { return t.cloneLocked(s, p, full) })
-		})
+	return r.runLockedTask("qmclone", vmid, func(t *VMs) error {
+		return t.WithLock(newid, func() error { return t.cloneLocked(s, p, full) })
 	})
 }
 
@@ -58,11 +56,8 @@ func (r *VMs) checkClone(p schema.Params) (s section, full bool, err error) {
 	if err := r.CheckQuorum(); err != nil {
 		return nil, false, err
 	}
-	c, err := r.load(vmid)
+	c, err := r.loadUnlocked(vmid)
 	if err != nil {
-		return nil, false, err
-	}
-	if err := c.checkLock(); err != nil {
 		return nil, false, err
 	}
 
@@ -116,7 +111,7 @@ func (r *VMs) handOver(vmid string, c *conf, target string) error {
 	if err != nil {
 		return err
 	}
-	if err := r.RemovePVE("nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf"); err != nil {
+	if err := r.RemovePVE(r.confName(vmid)); err != nil {
 		return err
 	}
 	return New(other.NewCall(r.Context(), r.Stdin, r.Out, r.Out)).store(vmid, c)
@@ -157,7 +152,7 @@ func (r *VMs) cloneLocked(s section, p schema.Params, full bool) error {
 	r.Printf("creating a clone of VM %s with ID %s\n", vmid, newid)
 	// Not what the real parser would write: this one is put there as it is
 	// (PVE/API2/Qemu.pm).
-	if err := r.WritePVE("nodes/"+r.Config().NodeName+"/qemu-server/"+newid+".conf", []byte("# qmclone temporary file\nlock: clone\n")); err != nil {
+	if err := r.WritePVE(r.confName(newid), []byte("# qmclone temporary file\nlock: clone\n")); err != nil {
 		return err
 	}
 	r.Reached("clone reserved")
@@ -181,8 +176,8 @@ func (r *VMs) cloneLocked(s section, p schema.Params, full bool) error {
 		return cluster.JoinPool(r.Node, newid, p["pool"])
 	}
 
-	r.freeAll(m)
-	for _, name := range []string{"firewall/" + newid + ".fw", "nodes/" + r.Config().NodeName + "/qemu-server/" + newid + ".conf"} {
+	r.freeOrWarn(m...)
+	for _, name := range []string{"firewall/" + newid + ".fw", r.confName(newid)} {
 		if rerr := r.RemovePVE(name); rerr != nil {
 			r.Warnf("%v\n", rerr)
 		}
@@ -259,14 +254,7 @@ func (r *VMs) cloneSettings(s, main section, p schema.Params) {
 	main["vmgenid"] = randomUUID()
 	main.renewIdentity()
 
-	switch {
-	case p["name"] != "":
-		main["name"] = p["name"]
-	case s["name"] != "":
-		main["name"] = "Copy-of-VM-" + s["name"]
-	default:
-		main["name"] = "Copy-of-VM-" + p["vmid"]
-	}
+	main["name"] = cmp.Or(p["name"], "Copy-of-VM-"+cmp.Or(s["name"], p["vmid"]))
 	if d, ok := p["description"]; ok {
 		main["description"] = d
 	}
@@ -377,11 +365,8 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 // template is qm template: the VM's volumes become base volumes.
 func (r *VMs) template(p schema.Params) error {
 	vmid := p["vmid"]
-	c, err := r.load(vmid)
+	c, err := r.loadUnlocked(vmid)
 	if err != nil {
-		return err
-	}
-	if err := c.checkLock(); err != nil {
 		return err
 	}
 	switch {
@@ -393,9 +378,7 @@ func (r *VMs) template(p schema.Params) error {
 		return fail.With(25, "you can't convert a VM to template if VM is running")
 	}
 
-	return r.task("qmtemplate", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return t.templateLocked(vmid, p["disk"], c) })
-	})
+	return r.runLockedTask("qmtemplate", vmid, func(t *VMs) error { return t.templateLocked(vmid, p["disk"], c) })
 }
 
 // templateLocked marks the VM first and renames its volumes then, one after the other

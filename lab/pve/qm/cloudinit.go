@@ -301,11 +301,8 @@ func (r *VMs) cloudInitDump(p schema.Params) error {
 func (r *VMs) cloudInitUpdate(p schema.Params) error {
 	vmid := p["vmid"]
 	return r.WithLock(vmid, func() error {
-		c, err := r.load(vmid)
+		c, err := r.loadUnlocked(vmid)
 		if err != nil {
-			return err
-		}
-		if err := c.checkLock(); err != nil {
 			return err
 		}
 		if _, ok := c.cloudInitDrive(); !ok {

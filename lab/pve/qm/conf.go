@@ -162,11 +162,25 @@ func (r *VMs) load(vmid string) (*conf, error) {
 	return parseConf(vmid, data), nil
 }
 
+// loadUnlocked is like load, but refuses a VM that has a lock in its configuration.
+func (r *VMs) loadUnlocked(vmid string) (*conf, error) {
+	c, err := r.load(vmid)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.checkLock()
+}
+
+// confName returns the path of a VM's configuration below /etc/pve.
+func (r *VMs) confName(vmid string) string {
+	return "nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf"
+}
+
 // store writes a VM's configuration and reads it back, as the real code does
 // between its steps: what an empty value becomes on the way shows later.
 func (r *VMs) store(vmid string, c *conf) error {
 	text := c.format()
-	if err := r.WritePVE(fmt.Sprintf("nodes/%s/qemu-server/%s.conf", r.Config().NodeName, vmid), []byte(text)); err != nil {
+	if err := r.WritePVE(r.confName(vmid), []byte(text)); err != nil {
 		return err
 	}
 	*c = *parseConf(vmid, []byte(text))

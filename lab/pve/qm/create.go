@@ -90,8 +90,8 @@ func (r *VMs) build(vmid string, p schema.Params) error {
 	if err == nil {
 		return cluster.JoinPool(r.Node, vmid, p["pool"])
 	}
-	r.freeAll(m)
-	if rerr := r.RemovePVE("nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf"); rerr != nil {
+	r.freeOrWarn(m...)
+	if rerr := r.RemovePVE(r.confName(vmid)); rerr != nil {
 		r.Warnf("%v\n", rerr)
 	}
 	return fail.With(255, "unable to create VM %s - %v", vmid, err)

@@ -17,9 +17,7 @@ func (r *VMs) destroy(p schema.Params) error {
 	if err := r.checkDestroy(vmid, p); err != nil {
 		return err
 	}
-	return r.task("qmdestroy", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return t.destroyLocked(vmid, p) })
-	})
+	return r.runLockedTask("qmdestroy", vmid, func(t *VMs) error { return t.destroyLocked(vmid, p) })
 }
 
 // checkDestroy is what speaks against a destroy; it is looked at before the task and
@@ -86,7 +84,7 @@ func (r *VMs) destroyLocked(vmid string, p schema.Params) error {
 			return err
 		}
 	}
-	return r.RemovePVE("nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf")
+	return r.RemovePVE(r.confName(vmid))
 }
 
 // checkClones refuses to destroy a template whose disks have linked clones.
@@ -121,7 +119,7 @@ func (c *conf) volumes() []string {
 
 	for _, s := range c.sections() {
 		for _, d := range append(s.drives(), s.unused()...) {
-			if !d.cdrom() || d.cloudInit() {
+			if !d.realCD() {
 				add(d.file)
 			}
 		}
@@ -129,7 +127,7 @@ func (c *conf) volumes() []string {
 	}
 	for key, value := range c.pending {
 		if schema.IsDrive(key) {
-			if d := parseDrive(key, value); !d.cdrom() || d.cloudInit() {
+			if d := parseDrive(key, value); !d.realCD() {
 				add(d.file)
 			}
 		}

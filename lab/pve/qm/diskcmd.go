@@ -23,9 +23,7 @@ func (r *VMs) resize(p schema.Params) error {
 }
 
 func (r *VMs) resizeTask(p schema.Params) error {
-	return r.task("resize", p["vmid"], func(t *VMs) error {
-		return t.WithLock(p["vmid"], func() error { return t.resizeLocked(p) })
-	})
+	return r.runLockedTask("resize", p["vmid"], func(t *VMs) error { return t.resizeLocked(p) })
 }
 
 func (r *VMs) resizeLocked(p schema.Params) error {
@@ -107,11 +105,7 @@ func (r *VMs) importDisk(p schema.Params) error {
 		return fail.With(255, "%s: non-existent or non-regular file", src)
 	}
 
-	c, err := r.load(vmid)
-	if err != nil {
-		return err
-	}
-	if err := c.checkLock(); err != nil {
+	if _, err := r.loadUnlocked(vmid); err != nil {
 		return err
 	}
 	if _, err := r.FindStorage(p["storage"]); err != nil {
@@ -142,7 +136,7 @@ func (r *VMs) importLocked(vmid string, p schema.Params) error {
 		return err
 	}
 	if err := r.CopyFile(v, file, p["source"], srcFormat); err != nil {
-		r.freeAll(made{v.ID})
+		r.freeOrWarn(v.ID)
 		return err
 	}
 
@@ -152,7 +146,7 @@ func (r *VMs) importLocked(vmid string, p schema.Params) error {
 	}
 	key := p["target-disk"]
 	if key != "" && c.main[key] != "" {
-		r.freeAll(made{v.ID})
+		r.freeOrWarn(v.ID)
 		return fail.With(39, "cowardly refusing to overwrite existing entry: %s", key)
 	}
 	if key == "" {
@@ -196,11 +190,8 @@ func (r *VMs) rescan(p schema.Params) error {
 }
 
 func (r *VMs) rescanVM(vmid string, dry bool) error {
-	c, err := r.load(vmid)
+	c, err := r.loadUnlocked(vmid)
 	if err != nil {
-		return err
-	}
-	if err := c.checkLock(); err != nil {
 		return err
 	}
 

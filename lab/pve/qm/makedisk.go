@@ -118,9 +118,9 @@ func cdromAlias(p schema.Params) {
 // made are volumes that a command has made so far, to be freed if it fails.
 type made []string
 
-// freeAll removes the volumes of a command that failed.
-func (r *VMs) freeAll(m made) {
-	for _, v := range m {
+// freeOrWarn removes volumes. A failure is only a warning.
+func (r *VMs) freeOrWarn(volumes ...string) {
+	for _, v := range volumes {
 		if err := r.FreeVolume(v); err != nil {
 			r.Warnf("%v\n", err)
 		}

@@ -29,11 +29,7 @@ func (r *VMs) migrate(p schema.Params) error {
 		return fail.With(2, "no such cluster node '%s'", target)
 	}
 
-	c, err := r.load(vmid)
-	if err != nil {
-		return err
-	}
-	if err := c.checkLock(); err != nil {
+	if _, err := r.loadUnlocked(vmid); err != nil {
 		return err
 	}
 
@@ -160,9 +156,7 @@ func (m *migration) run() error {
 		return err
 	}
 	for _, v := range local {
-		if err := m.FreeVolume(v.ID); err != nil {
-			m.Warnf("%v\n", err)
-		}
+		m.freeOrWarn(v.ID)
 	}
 
 	otherCPU := m.Config().Faults.OtherCPU != m.there.Config().Faults.OtherCPU
@@ -190,7 +184,7 @@ func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) 
 	var copies made
 	defer func() {
 		if err != nil {
-			m.there.freeAll(copies)
+			m.there.freeOrWarn(copies...)
 		}
 	}()
 
@@ -212,7 +206,7 @@ func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) 
 
 	text := strings.NewReplacer(renames...).Replace(c.format())
 	moved = parseConf(m.vmid, []byte(text))
-	return moved, m.RemovePVE("nodes/" + m.Config().NodeName + "/qemu-server/" + m.vmid + ".conf")
+	return moved, m.RemovePVE(m.confName(m.vmid))
 }
 
 // allocate makes the volume on the other node that src is copied to.

@@ -1,6 +1,7 @@
 package qm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -30,11 +31,8 @@ func (r *VMs) move(p schema.Params) error {
 // moveStorage copies a volume and leaves the old one as unusedN, or frees it.
 func (r *VMs) moveStorage(p schema.Params) error {
 	vmid, key := p["vmid"], p["disk"]
-	c, err := r.load(vmid)
+	c, err := r.loadUnlocked(vmid)
 	if err != nil {
-		return err
-	}
-	if err := c.checkLock(); err != nil {
 		return err
 	}
 	if d := p["digest"]; d != "" && d != c.digest {
@@ -65,18 +63,16 @@ func (r *VMs) moveStorage(p schema.Params) error {
 		return fail.With(255, "you can't move a disk with snapshots and delete the source")
 	}
 
-	return r.task("qmmove", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			if t.Running(vmid) == 0 {
-				return t.moveLocked(c, d, v, p)
-			}
-			// The lab's guest starts again on the new disk, where the real one goes on.
-			if err := t.end(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
-				return err
-			}
-			err := t.moveLocked(c, d, v, p)
-			return errors.Join(err, t.boot(vmid, c.main))
-		})
+	return r.runLockedTask("qmmove", vmid, func(t *VMs) error {
+		if t.Running(vmid) == 0 {
+			return t.moveLocked(c, d, v, p)
+		}
+		// The lab's guest starts again on the new disk, where the real one goes on.
+		if err := t.end(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
+			return err
+		}
+		err := t.moveLocked(c, d, v, p)
+		return errors.Join(err, t.boot(vmid, c.main))
 	})
 }
 
@@ -85,7 +81,7 @@ func (r *VMs) moveLocked(c *conf, d drive, old *storage.Volume, p schema.Params)
 	r.Printf("copying volume '%s' from current storage '%s' to target storage '%s'\n", old.ID, old.Store.ID, p["storage"])
 	m := made{}
 	if err := r.cloneFull(&d, schema.Params{"newid": vmid, "storage": p["storage"], "format": p["format"]}, &m); err != nil {
-		r.freeAll(m)
+		r.freeOrWarn(m...)
 		return fail.With(255, "storage migration failed: %v", err)
 	}
 
@@ -101,15 +97,13 @@ func (r *VMs) moveLocked(c *conf, d drive, old *storage.Volume, p schema.Params)
 		return nil
 	}
 	r.Printf("removing source volume '%s' after successful copy\n", old.ID)
-	if err := r.FreeVolume(old.ID); err != nil {
-		r.Warnf("%v\n", err)
-	}
+	r.freeOrWarn(old.ID)
 	return nil
 }
 
 // reassign renames a volume into another VM of the node.
 func (r *VMs) reassign(p schema.Params) error {
-	if _, _, _, err := r.checkReassign(p); err != nil {
+	if _, _, err := r.checkReassign(p); err != nil {
 		return err
 	}
 	vmid, to := p["vmid"], p["target-vmid"]
@@ -123,76 +117,71 @@ func (r *VMs) reassign(p schema.Params) error {
 }
 
 // targetKey is the slot a reassigned disk gets: its own unless another is named.
-func targetKey(p schema.Params) string {
-	if k := p["target-disk"]; k != "" {
-		return k
-	}
-	return p["disk"]
-}
+func targetKey(p schema.Params) string { return cmp.Or(p["target-disk"], p["disk"]) }
 
-func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, d drive, err error) {
+func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {
 	vmid := p["vmid"]
 	to := p["target-vmid"]
 	key := p["disk"]
 	if _, ok := r.WhereIs(vmid); !ok {
-		return nil, nil, d, fail.With(255, "could not find VM %s", vmid)
+		return nil, nil, fail.With(255, "could not find VM %s", vmid)
 	}
 	g, ok := r.WhereIs(to)
 	switch {
 	case !ok:
-		return nil, nil, d, fail.With(255, "could not find target VM %s", to)
+		return nil, nil, fail.With(255, "could not find target VM %s", to)
 	case g.Node != r.Config().NodeName:
-		return nil, nil, d, fail.With(255, "Both VMs need to be on the same node (%s) but target VM is on %s.", r.Config().NodeName, g.Node)
+		return nil, nil, fail.With(255, "Both VMs need to be on the same node (%s) but target VM is on %s.", r.Config().NodeName, g.Node)
 	}
 
 	if src, err = r.load(vmid); err != nil {
-		return nil, nil, d, err
+		return nil, nil, err
 	}
 	if dst, err = r.load(to); err != nil {
-		return nil, nil, d, err
+		return nil, nil, err
 	}
 	for _, c := range []*conf{src, dst} {
 		if err := c.checkLock(); err != nil {
-			return nil, nil, d, err
+			return nil, nil, err
 		}
 		if c.main["template"] == "1" {
-			return nil, nil, d, fail.With(255, "Can't move disks from or to template VMs")
+			return nil, nil, fail.With(255, "Can't move disks from or to template VMs")
 		}
 	}
 	for _, x := range []struct{ c, want, id string }{{src.digest, p["digest"], vmid}, {dst.digest, p["target-digest"], to}} {
 		if x.want != "" && x.want != x.c {
-			return nil, nil, d, fail.With(255, "VM %s: checksum mismatch (file change by other user?)", x.id)
+			return nil, nil, fail.With(255, "VM %s: checksum mismatch (file change by other user?)", x.id)
 		}
 	}
 
 	if src.main[key] == "" {
-		return nil, nil, d, fail.With(255, "Disk '%s' for VM '%s' does not exist", key, vmid)
+		return nil, nil, fail.With(255, "Disk '%s' for VM '%s' does not exist", key, vmid)
 	}
 	if dst.main[targetKey(p)] != "" {
-		return nil, nil, d, fail.With(255, "Target disk key '%s' is already in use for VM '%s'", targetKey(p), to)
+		return nil, nil, fail.With(255, "Target disk key '%s' is already in use for VM '%s'", targetKey(p), to)
 	}
-	d = parseDrive(key, src.main[key])
+	d := parseDrive(key, src.main[key])
 	if d.cdrom() {
-		return nil, nil, d, fail.With(255, "CD drive contents can't be moved to another VM")
+		return nil, nil, fail.With(255, "CD drive contents can't be moved to another VM")
 	}
 
 	for _, s := range src.snapshots {
 		for _, sd := range s.drives() {
 			if sd.file == d.file {
-				return nil, nil, d, fail.With(255, "Can't move disk used by a snapshot to another VM")
+				return nil, nil, fail.With(255, "Can't move disk used by a snapshot to another VM")
 			}
 		}
 	}
 	v, err := r.ParseVolume(d.file)
 	switch {
 	case err != nil:
-		return nil, nil, d, err
+		return nil, nil, err
 	case !v.Has("rename", false):
-		return nil, nil, d, fail.With(255, "Storage does not support moving of this disk to another VM")
+		return nil, nil, fail.With(255, "Storage does not support moving of this disk to another VM")
 	case r.Running(vmid) != 0 && !schema.UnusedKey.MatchString(key):
-		return nil, nil, d, fail.With(255, "Cannot move disk to another VM while the source VM is running - detach first")
+		return nil, nil, fail.With(255, "Cannot move disk to another VM while the source VM is running - detach first")
 	}
-	return src, dst, d, nil
+	return src, dst, nil
 }
 
 func (r *VMs) reassignLocked(p schema.Params) error {
@@ -200,10 +189,11 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	to := p["target-vmid"]
 	key := p["disk"]
 	slot := targetKey(p)
-	src, dst, d, err := r.checkReassign(p)
+	src, dst, err := r.checkReassign(p)
 	if err != nil {
 		return err
 	}
+	d := parseDrive(key, src.main[key])
 	v, err := r.ParseVolume(d.file)
 	if err != nil {
 		return err

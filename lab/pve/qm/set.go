@@ -72,10 +72,8 @@ func (r *VMs) setLocked(vmid string, p, options schema.Params) error {
 	if d := p["digest"]; d != "" && d != c.digest {
 		return fail.With(255, "checksum mismatch (file change by other user?)")
 	}
-	if !p.On("skiplock") {
-		if err := c.checkLock(); err != nil {
-			return err
-		}
+	if err := c.lockUnless(p.On("skiplock")); err != nil {
+		return err
 	}
 	if err := checkBalloon(c, p); err != nil {
 		return err
@@ -148,7 +146,7 @@ func (r *VMs) update(vmid string, c *conf, p schema.Params) error {
 	var m made
 	values, m, cloudInit, err := r.createDisks(vmid, c.main, p)
 	if err != nil {
-		r.freeAll(m)
+		r.freeOrWarn(m...)
 		return err
 	}
 	r.Reached("set disks")
@@ -205,9 +203,7 @@ func (r *VMs) registerDeletes(vmid string, c *conf, p schema.Params) error {
 		case schema.UnusedKey.MatchString(opt):
 			volid := parseDrive(opt, c.main[opt]).file
 			delete(c.main, opt)
-			if err := r.FreeVolume(volid); err != nil {
-				r.Warnf("%v\n", err)
-			}
+			r.freeOrWarn(volid)
 			continue
 		case schema.IsDrive(opt) && c.main["protection"] == "1":
 			return fail.With(255, "can't remove drive '%s' - protection mode enabled", opt)
@@ -295,9 +291,7 @@ func (r *VMs) keepOrFree(vmid string, c *conf, d drive, force bool) {
 		if d.cloudInit() {
 			c.cloudinit = section{}
 		}
-		if err := r.FreeVolume(d.file); err != nil {
-			r.Warnf("%v\n", err)
-		}
+		r.freeOrWarn(d.file)
 		return
 	}
 	if v, err := r.ParseVolume(d.file); err == nil && !d.cdrom() && v.VMID == vmid {
@@ -312,9 +306,6 @@ func (c *conf) uses(volid string) bool {
 
 // applyPending puts everything pending in force: the VM is stopped.
 func (r *VMs) applyPending(vmid string, c *conf) error {
-	if len(c.pending) == 0 && len(c.deleting) == 0 {
-		return r.store(vmid, c)
-	}
 	for _, opt := range slices.Sorted(maps.Keys(c.deleting)) {
 		r.applyDelete(vmid, c, opt, c.deleting[opt])
 	}

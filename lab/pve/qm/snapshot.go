@@ -42,9 +42,7 @@ func (r *VMs) snapshot(p schema.Params) error {
 	if _, err := r.load(vmid); err != nil {
 		return err
 	}
-	return r.task("qmsnapshot", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return t.snapshotLocked(vmid, name, p) })
-	})
+	return r.runLockedTask("qmsnapshot", vmid, func(t *VMs) error { return t.snapshotLocked(vmid, name, p) })
 }
 
 func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
@@ -160,43 +158,41 @@ func (r *VMs) delSnapshot(p schema.Params) error {
 		return err
 	}
 
-	return r.task("qmdelsnapshot", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			c, snap, err := t.loadSnapshot(vmid, name)
-			if err != nil {
+	return r.runLockedTask("qmdelsnapshot", vmid, func(t *VMs) error {
+		c, snap, err := t.loadSnapshot(vmid, name)
+		if err != nil {
+			return err
+		}
+
+		if v := snap["vmstate"]; v != "" {
+			if err := t.FreeVolume(v); err != nil {
 				return err
 			}
-
-			if v := snap["vmstate"]; v != "" {
-				if err := t.FreeVolume(v); err != nil {
-					return err
-				}
+		}
+		_, volumes, err := t.disksOf(snap)
+		if err != nil {
+			return err
+		}
+		for _, v := range volumes {
+			drop := disk.DropSnapshot
+			if v.Store.Chained() {
+				drop = disk.ChainDrop
 			}
-			_, volumes, err := t.disksOf(snap)
-			if err != nil {
+			if err := drop(t.Path(v.Path()), name); err != nil {
 				return err
 			}
-			for _, v := range volumes {
-				drop := disk.DropSnapshot
-				if v.Store.Chained() {
-					drop = disk.ChainDrop
-				}
-				if err := drop(t.Path(v.Path()), name); err != nil {
-					return err
-				}
-			}
+		}
 
-			delete(c.snapshots, name)
-			for _, s := range c.sections() {
-				if s["parent"] == name {
-					delete(s, "parent")
-					if snap["parent"] != "" {
-						s["parent"] = snap["parent"]
-					}
+		delete(c.snapshots, name)
+		for _, s := range c.sections() {
+			if s["parent"] == name {
+				delete(s, "parent")
+				if snap["parent"] != "" {
+					s["parent"] = snap["parent"]
 				}
 			}
-			return t.store(vmid, c)
-		})
+		}
+		return t.store(vmid, c)
 	})
 }
 
@@ -218,9 +214,7 @@ func (r *VMs) rollback(p schema.Params) error {
 	if _, err := r.load(vmid); err != nil {
 		return err
 	}
-	return r.task("qmrollback", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return t.rollbackLocked(vmid, name) })
-	})
+	return r.runLockedTask("qmrollback", vmid, func(t *VMs) error { return t.rollbackLocked(vmid, name) })
 }
 
 func (r *VMs) rollbackLocked(vmid, name string) error {
@@ -285,27 +279,25 @@ func (r *VMs) migrationNotes(s section) {
 // suspendToDisk is qm suspend --todisk 1.
 func (r *VMs) suspendToDisk(p schema.Params) error {
 	vmid := p["vmid"]
-	return r.task("qmsuspend", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			c, err := t.load(vmid)
-			if err != nil {
-				return err
-			}
-			if err := c.lockUnless(p.On("skiplock")); err != nil {
-				return err
-			}
+	return r.runLockedTask("qmsuspend", vmid, func(t *VMs) error {
+		c, err := t.load(vmid)
+		if err != nil {
+			return err
+		}
+		if err := c.lockUnless(p.On("skiplock")); err != nil {
+			return err
+		}
 
-			name := "suspend-" + t.Now().UTC().Format("2006-01-02")
-			if err := t.saveState(vmid, name, c.main, c.main); err != nil {
-				return err
-			}
-			c.main["lock"] = "suspended"
-			if err := t.store(vmid, c); err != nil {
-				return err
-			}
-			t.Printf("State saved, quitting\n")
-			return t.end(vmid, stopOptions{force: true, skiplock: true, timeout: 5 * time.Second})
-		})
+		name := "suspend-" + t.Now().UTC().Format("2006-01-02")
+		if err := t.saveState(vmid, name, c.main, c.main); err != nil {
+			return err
+		}
+		c.main["lock"] = "suspended"
+		if err := t.store(vmid, c); err != nil {
+			return err
+		}
+		t.Printf("State saved, quitting\n")
+		return t.end(vmid, stopOptions{force: true, skiplock: true, timeout: 5 * time.Second})
 	})
 }
 
@@ -328,9 +320,7 @@ func (r *VMs) resumeSuspended(vmid string, c *conf) error {
 	}
 
 	r.Printf("Resumed VM, removing state\n")
-	if err := r.FreeVolume(state); err != nil {
-		r.Warnf("%v\n", err)
-	}
+	r.freeOrWarn(state)
 	c.main = main
 	if err := r.store(vmid, c); err != nil {
 		// A guest whose configuration still says suspended must not run.

@@ -27,9 +27,7 @@ func (r *VMs) start(p schema.Params) error {
 	if done, err := r.haRequest("start", vmid, start); done || err != nil {
 		return err
 	}
-	return r.task("qmstart", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return start(t) })
-	})
+	return r.runLockedTask("qmstart", vmid, start)
 }
 
 func (r *VMs) startLocked(vmid string, skiplock bool) error {

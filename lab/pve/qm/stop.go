@@ -170,21 +170,15 @@ func (r *VMs) reboot(p schema.Params) error {
 		return fail.With(2, "%v\n\n%v", err, err)
 	}
 
-	return r.task("qmreboot", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			c, err := t.load(vmid)
-			if err != nil {
-				return err
-			}
-			if err := c.checkLock(); err != nil {
-				return err
-			}
+	return r.runLockedTask("qmreboot", vmid, func(t *VMs) error {
+		if _, err := t.loadUnlocked(vmid); err != nil {
+			return err
+		}
 
-			if err := t.end(vmid, stopOptions{shutdown: true, timeout: seconds(p["timeout"], 60*time.Second)}); err != nil {
-				return err
-			}
-			return t.quietly(func(q *VMs) error { return q.startLocked(vmid, false) })
-		})
+		if err := t.end(vmid, stopOptions{shutdown: true, timeout: seconds(p["timeout"], 60*time.Second)}); err != nil {
+			return err
+		}
+		return t.quietly(func(q *VMs) error { return q.startLocked(vmid, false) })
 	})
 }
 
@@ -202,20 +196,18 @@ func (r *VMs) mustRun(vmid string) error {
 // simple runs one QMP command as a task, under the VM's lock. Locks that are
 // in allowed do not stop it.
 func (r *VMs) simple(vmid, typ, command string, skiplock bool, allowed ...string) error {
-	return r.task(typ, vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error {
-			c, err := t.load(vmid)
-			if err != nil {
+	return r.runLockedTask(typ, vmid, func(t *VMs) error {
+		c, err := t.load(vmid)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(allowed, c.main["lock"]) {
+			if err := c.lockUnless(skiplock); err != nil {
 				return err
 			}
-			if !slices.Contains(allowed, c.main["lock"]) {
-				if err := c.lockUnless(skiplock); err != nil {
-					return err
-				}
-			}
-			_, err = t.monitor(vmid, command, nil)
-			return err
-		})
+		}
+		_, err = t.monitor(vmid, command, nil)
+		return err
 	})
 }
 
@@ -247,9 +239,7 @@ func (r *VMs) resume(p schema.Params) error {
 		return err
 	}
 	if c.main["lock"] == "suspended" {
-		return r.task("qmresume", vmid, func(t *VMs) error {
-			return t.WithLock(vmid, func() error { return t.resumeSuspended(vmid, c) })
-		})
+		return r.runLockedTask("qmresume", vmid, func(t *VMs) error { return t.resumeSuspended(vmid, c) })
 	}
 	if err := r.mustRun(vmid); err != nil {
 		return err

@@ -44,6 +44,13 @@ func (r *VMs) task(typ, vmid string, work func(*VMs) error) error {
 	return r.Call.Task(typ, vmid, func(t *node.Call) error { return work(New(t)) })
 }
 
+// runLockedTask runs work as a task that holds the VM's lock file.
+func (r *VMs) runLockedTask(typ, vmid string, work func(*VMs) error) error {
+	return r.task(typ, vmid, func(t *VMs) error {
+		return t.WithLock(vmid, func() error { return work(t) })
+	})
+}
+
 // quietly drops the output of work: a rebooted VM is started by qmeventd.
 func (r *VMs) quietly(work func(*VMs) error) error {
 	return r.Call.Quietly(func(q *node.Call) error { return work(New(q)) })
