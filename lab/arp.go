@@ -2,10 +2,8 @@ package lab
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"net/netip"
 	"os"
@@ -101,19 +99,12 @@ func (l *Lab) addGuests(macs map[netip.Addr]string, host string) error {
 	return err
 }
 
-func (l *Lab) faultAddressTaken(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultAddressTaken(target string, off bool) error {
 	if a, err := netip.ParseAddr(target); err != nil || !a.Is4() {
 		return fmt.Errorf("takes an IPv4 address, such as %s", l.address(20))
 	}
 	if !off {
 		return writeFile(l.path("taken", target), nil, 0o644)
 	}
-	if err := os.Remove(l.path("taken", target)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return os.RemoveAll(l.path("taken", target))
 }

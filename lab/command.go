@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 // exitError carries the exit code of a simulated program through cobra.
@@ -51,6 +53,19 @@ func dirFlag(cmd *cobra.Command) *string {
 		panic(err) // the flag was defined one line above
 	}
 	return dir
+}
+
+// runInLab adds --dir to a command, and makes the command call run with the lab in that folder.
+func runInLab(cmd *cobra.Command, run func(ctx context.Context, l *Lab, args []string) error) *cobra.Command {
+	dir := dirFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		l, err := Open(*dir)
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), l, args)
+	}
+	return cmd
 }
 
 func upCommand() *cobra.Command {
@@ -101,14 +116,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 
 // awaitEnd returns when ctx ends or somebody else has ended the lab.
 func (l *Lab) awaitEnd(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep.For(ctx, time.Second) {
 		if list, err := l.processes(l.Dir); err == nil && len(withoutCallers(list)) == 0 {
 			return
 		}
@@ -117,15 +125,9 @@ func (l *Lab) awaitEnd(ctx context.Context) {
 
 func downCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "down --dir DIR", Short: "End a lab's processes; its folder stays", Args: cobra.NoArgs}
-	dir := dirFlag(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
+	return runInLab(cmd, func(_ context.Context, l *Lab, _ []string) error {
 		return l.Down()
-	}
-	return cmd
+	})
 }
 
 func qmCommand() *cobra.Command {
@@ -175,15 +177,9 @@ func faultCommand() *cobra.Command {
 		Long: "fault breaks something; the value off mends what has no opposite of its own.\n\n  " + strings.Join(FaultKinds(), "\n  "),
 		Args: cobra.MinimumNArgs(2),
 	}
-	dir := dirFlag(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
+	return runInLab(cmd, func(_ context.Context, l *Lab, args []string) error {
 		return l.Fault(args[0], args[1], args[2:]...)
-	}
-	return cmd
+	})
 }
 
 func tourCommand() *cobra.Command {
@@ -233,14 +229,9 @@ func networkCommand() *cobra.Command {
 
 func hostCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "host --dir DIR NAME", Hidden: true, Args: cobra.ExactArgs(1)}
-	dir := dirFlag(cmd)
 	own := cmd.Flags().Bool("own", false, "this machine is the host; its /etc/pve and Proxmox's programs are made first")
 
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
+	return runInLab(cmd, func(ctx context.Context, l *Lab, args []string) error {
 		if *own {
 			if err := l.layOwnHost(args[0], time.Now()); err != nil {
 				return fmt.Errorf("make %s of this machine: %w", args[0], err)
@@ -251,33 +242,20 @@ func hostCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return m.Run(cmd.Context())
-	}
-	return cmd
+		return m.Run(ctx)
+	})
 }
 
 func impostorCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "impostor --dir DIR GUEST", Hidden: true, Args: cobra.ExactArgs(1)}
-	dir := dirFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
-		return l.RunImpostor(cmd.Context(), args[0])
-	}
-	return cmd
+	return runInLab(cmd, func(ctx context.Context, l *Lab, args []string) error {
+		return l.RunImpostor(ctx, args[0])
+	})
 }
 
 func etcdCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "etcd --dir DIR", Hidden: true, Args: cobra.NoArgs}
-	dir := dirFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
-		return l.RunEtcd(cmd.Context())
-	}
-	return cmd
+	return runInLab(cmd, func(ctx context.Context, l *Lab, _ []string) error {
+		return l.RunEtcd(ctx)
+	})
 }

@@ -209,6 +209,14 @@ func (d *demo) apply(ctx context.Context, spec string) (called, error) {
 	return d.hlctl(ctx, "apply", "-f", spec, "--yes")
 }
 
+// applyAndSettle applies a Spec, and waits until its n guests are healthy.
+func (d *demo) applyAndSettle(ctx context.Context, spec string, n int) error {
+	if _, err := d.apply(ctx, spec); err != nil {
+		return err
+	}
+	return d.settle(ctx, n)
+}
+
 // ask reads what hlctl prints as JSON.
 func ask[T any](ctx context.Context, d *demo, args ...string) (T, error) {
 	var v T

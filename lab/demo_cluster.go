@@ -32,28 +32,29 @@ func (d *demo) upgradeCluster(ctx context.Context) error {
 		return err
 	}
 
-	if _, err := d.apply(ctx, d.spec()); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
 		return err
 	}
 
+	_, err = d.checkNodeVersions(ctx, next)
+	return err
+}
+
+// checkNodeVersions returns the number of nodes, or an error if a node has another version of k3s.
+func (d *demo) checkNodeVersions(ctx context.Context, version string) (int, error) {
 	c, err := d.openCluster()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer c.Close()
+
 	nodes, err := c.nodes(ctx)
-	if err != nil {
-		return err
-	}
 	for name, n := range nodes {
-		if n.Status.Info.Version != next {
-			return fmt.Errorf("node %s has k3s %s, not %s", name, n.Status.Info.Version, next)
+		if n.Status.Info.Version != version {
+			return 0, fmt.Errorf("node %s has k3s %s, not %s", name, n.Status.Info.Version, version)
 		}
 	}
-	return nil
+	return len(nodes), err
 }
 
 // restoreCluster destroys all servers with their disks after a snapshot was taken.

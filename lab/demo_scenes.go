@@ -44,20 +44,8 @@ func (d *demo) visits() error {
 	return nil
 }
 
-// addHost adds host n and applies the Spec that names it.
-func (d *demo) addHost(ctx context.Context, n int) error {
-	if err := d.up(ctx, n); err != nil {
-		return err
-	}
-	_, err := d.apply(ctx, d.path(fmt.Sprintf("homelab-%d.yaml", n)))
-	return err
-}
-
 func (d *demo) newNode(ctx context.Context) error {
-	if _, err := d.apply(ctx, d.spec()); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
 		return err
 	}
 
@@ -70,10 +58,10 @@ func (d *demo) newNode(ctx context.Context) error {
 		return err
 	}
 
-	if err := d.addHost(ctx, 4); err != nil {
+	if err := d.up(ctx, 4); err != nil {
 		return err
 	}
-	if err := d.settle(ctx, 4); err != nil {
+	if err := d.applyAndSettle(ctx, d.path("homelab-4.yaml"), 4); err != nil {
 		return err
 	}
 
@@ -104,10 +92,7 @@ func (d *demo) newNode(ctx context.Context) error {
 }
 
 func (d *demo) secondRun(ctx context.Context) error {
-	if _, err := d.apply(ctx, d.spec()); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 5); err != nil {
+	if err := d.applyAndSettle(ctx, d.spec(), 5); err != nil {
 		return err
 	}
 	earlier, err := d.calls()
@@ -164,10 +149,7 @@ func (d *demo) apiClosed(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := d.apply(ctx, d.path("homelab-4.yaml")); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 4); err != nil {
+	if err := d.applyAndSettle(ctx, d.path("homelab-4.yaml"), 4); err != nil {
 		return err
 	}
 
@@ -182,10 +164,7 @@ func (d *demo) apiClosed(ctx context.Context) error {
 }
 
 func (d *demo) joinCluster(ctx context.Context) error {
-	if _, err := d.apply(ctx, d.spec()); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
 		return err
 	}
 
@@ -197,22 +176,12 @@ func (d *demo) joinCluster(ctx context.Context) error {
 		return fmt.Errorf("%d guests have files, not 3", len(trees))
 	}
 
-	c, err := d.openCluster()
+	nodes, err := d.checkNodeVersions(ctx, d.K3sVersion)
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	nodes, err := c.nodes(ctx)
-	if err != nil {
-		return err
-	}
-	for name, n := range nodes {
-		if n.Status.Info.Version != d.K3sVersion {
-			return fmt.Errorf("node %s has k3s %s, not %s", name, n.Status.Info.Version, d.K3sVersion)
-		}
-	}
-	if len(nodes) != 3 {
-		return fmt.Errorf("there are %d nodes, not 3", len(nodes))
+	if nodes != 3 {
+		return fmt.Errorf("there are %d nodes, not 3", nodes)
 	}
 
 	token, err := os.ReadFile(filepath.Join(trees[0], "var/lib/rancher/k3s/server/token"))

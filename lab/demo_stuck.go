@@ -39,10 +39,7 @@ func (d *demo) stuckVM(ctx context.Context) error {
 		return err
 	}
 
-	if _, err := d.apply(ctx, d.spec()); err != nil {
-		return err
-	}
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
 		return err
 	}
 

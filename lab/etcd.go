@@ -13,7 +13,6 @@ import (
 	"math/big"
 	"net"
 	"net/url"
-	"os"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
@@ -60,7 +59,7 @@ func (l *Lab) RunEtcd(ctx context.Context) error {
 // makeEtcdTrust makes the etcd's own CA with a server and a client certificate,
 // which name addresses as etcd's clients expect it.
 func (l *Lab) makeEtcdTrust(now time.Time) error {
-	if _, err := os.Stat(l.path("pki", "etcd-client.key")); err == nil {
+	if exists(l.path("pki", "etcd-client.key")) {
 		return nil
 	}
 

@@ -36,23 +36,23 @@ var faults = map[string]fault{
 	"controller-kill":  {"controller-N", "kill -9 a controller", (*Lab).faultControllerKill},
 	"controller-start": {"controller-N", "start it again, or the one in the [FOLDER] of hlctl recover --no-ssh in its place", (*Lab).faultControllerStart},
 	"guest-stop":       {"GUEST", "qm stop, as an administrator would", (*Lab).faultGuestStop},
-	"guest-pause":      {"GUEST", "qm suspend, as an administrator would (off: qm resume)", (*Lab).faultGuestPause},
-	"guest-console":    {"GUEST", "somebody has its console open on Proxmox's web page (off: closed)", (*Lab).faultGuestConsole},
-	"guest-hang":       {"GUEST", "guest agent, SSH and k3s mute, QMP says running (off: it goes on)", (*Lab).faultGuestHang},
-	"kvm-hang":         {"GUEST", "the kvm process hangs, its monitor too (off: it goes on)", (*Lab).faultKVMHang},
+	"guest-pause":      {"GUEST", "qm suspend, as an administrator would (off: qm resume)", switchable((*Lab).faultGuestPause)},
+	"guest-console":    {"GUEST", "somebody has its console open on Proxmox's web page (off: closed)", switchable((*Lab).faultGuestConsole)},
+	"guest-hang":       {"GUEST", "guest agent, SSH and k3s mute, QMP says running (off: it goes on)", switchable((*Lab).faultGuestHang)},
+	"kvm-hang":         {"GUEST", "the kvm process hangs, its monitor too (off: it goes on)", switchable((*Lab).faultKVMHang)},
 	"guest-crash":      {"GUEST", "kill -9 the kvm process", (*Lab).faultGuestCrash},
 	"vzdump":           {"GUEST", "back its VM up to the storage local and into DIR/vzdump, as an administrator would; snippets are in no backup", (*Lab).faultVzdump},
 	"qmrestore":        {"GUEST", "stop the VM with the VMID of that backup, and restore the backup over it; it stays stopped", (*Lab).faultQMRestore},
-	"ssh-refuse":       {"GUEST", "its SSH port refuses, all else goes on (off: it listens again)", (*Lab).faultSSHRefuse},
-	"ssh-filter":       {"GUEST", "connecting to its SSH port times out (off: it answers again)", (*Lab).faultSSHFilter},
-	"ssh-wrong":        {"GUEST", "another machine answers there, and notes what it is told in DIR/impostors/GUEST.jsonl (off: gone)", (*Lab).faultSSHWrong},
-	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", (*Lab).faultK3sSilent},
+	"ssh-refuse":       {"GUEST", "its SSH port refuses, all else goes on (off: it listens again)", switchable((*Lab).faultSSHRefuse)},
+	"ssh-filter":       {"GUEST", "connecting to its SSH port times out (off: it answers again)", switchable((*Lab).faultSSHFilter)},
+	"ssh-wrong":        {"GUEST", "another machine answers there, and notes what it is told in DIR/impostors/GUEST.jsonl (off: gone)", switchable((*Lab).faultSSHWrong)},
+	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", switchable((*Lab).faultK3sSilent)},
 	"etcd-full":        {"GUEST", "this server fills etcd with history, or with [data] in use, and NOSPACE is raised (off: emptied)", (*Lab).faultEtcdFull},
 	"etcd-slow":        {"GUEST", "the metrics of its etcd say that each write takes [2s] or another DURATION; nothing is slowed down (off: 3ms)", (*Lab).faultEtcdSlow},
-	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the shared address until its holder boots (off: it answers)", (*Lab).faultVIPSilent},
-	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", (*Lab).faultNodeCordon},
+	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the shared address until its holder boots (off: it answers)", switchable((*Lab).faultVIPSilent)},
+	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", switchable((*Lab).faultNodeCordon)},
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},
-	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", (*Lab).faultAddressTaken},
+	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", switchable((*Lab).faultAddressTaken)},
 	"bridge-down":      {"HOST/BRIDGE", "the bridge goes down (off: up again)", (*Lab).faultBridgeDown},
 	"path-mtu":         {"HOST", "between pods, its VMs lose packets of more than BYTES; with 0 all (off: none)", (*Lab).faultPathMTU},
 	"storage-full":     {"HOST/STORAGE", "something else fills the storage; guests that are [writing] pause (off: it is emptied)", (*Lab).faultStorageFull},
@@ -67,13 +67,13 @@ var faults = map[string]fault{
 	"other-cpu":        {"HOST", "its CPU is another: a guest with cpu host dies in a live migration (off: the same again)", (*Lab).faultOtherCPU},
 	"clock-skew":       {"HOST", "its clock is off by DURATION, as 3s or -1h (off: right again)", (*Lab).faultClockSkew},
 	"api-cert":         {"HOST", "the certificate of port 8006 is [expired], replaced or for an other-name (off: the first again)", (*Lab).faultAPICert},
-	"wan-down":         {"HOST", "it, or all, has no internet: no named image, release or channel of k3s (off: connected again)", (*Lab).faultWANDown},
+	"wan-down":         {"HOST", "it, or all, has no internet: no named image, release or channel of k3s (off: connected again)", switchable((*Lab).faultWANDown)},
 	"k3s-channel":      {"CHANNEL", "k3s's channel server names that VERSION for stable, latest or v1.35 (off: as before)", (*Lab).faultK3sChannel},
 	"updates":          {"HOST|GUEST", "it has new updates: a comma list of [plain], kernel, older-kernel, dbus, removal, conflict, release, fails, download=DURATION, install=DURATION (off: none)", (*Lab).faultUpdates},
-	"repo-401":         {"HOST|GUEST", "it has a repository that answers 401, like Proxmox's enterprise one (off: removed)", (*Lab).faultRepo401},
-	"repo-down":        {"HOST|GUEST", "it has a repository that cannot be reached (off: removed)", (*Lab).faultRepoDown},
-	"repo-missing":     {"HOST|GUEST", "no repository offers the packages of its system (off: one does)", (*Lab).faultRepoMissing},
-	"dkms-fails":       {"HOST|GUEST", "it has a DKMS module that is built only for the running kernel (off: removed)", (*Lab).faultDKMSFails},
+	"repo-401":         {"HOST|GUEST", "it has a repository that answers 401, like Proxmox's enterprise one (off: removed)", switchable((*Lab).faultRepo401)},
+	"repo-down":        {"HOST|GUEST", "it has a repository that cannot be reached (off: removed)", switchable((*Lab).faultRepoDown)},
+	"repo-missing":     {"HOST|GUEST", "no repository offers the packages of its system (off: one does)", switchable((*Lab).faultRepoMissing)},
+	"dkms-fails":       {"HOST|GUEST", "it has a DKMS module that is built only for the running kernel (off: removed)", switchable((*Lab).faultDKMSFails)},
 	"ceph":             {"HOST", "it has the folders of an OSD and a monitor of Ceph (off: removed)", (*Lab).faultCeph},
 	"no-return":        {"HOST", "it stays off at its next reboot, until host-on (off: it will return)", (*Lab).faultNoReturn},
 	"controller-on":    {"HOST", "controller-1 is killed when this host goes off, and starts with it (off: it runs elsewhere)", (*Lab).faultControllerOn},
@@ -109,6 +109,17 @@ func offValue(values []string) (off bool, err error) {
 		return false, fmt.Errorf("takes no value but off, got %q", values)
 	}
 	return off, nil
+}
+
+// switchable adapts a fault whose only value is off.
+func switchable(set func(l *Lab, target string, off bool) error) func(*Lab, string, []string) error {
+	return func(l *Lab, target string, values []string) error {
+		off, err := offValue(values)
+		if err != nil {
+			return err
+		}
+		return set(l, target, off)
+	}
 }
 
 func noValue(values []string) error {

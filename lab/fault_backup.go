@@ -48,10 +48,7 @@ func (l *Lab) faultQMRestore(target string, values []string) error {
 
 	host := filepath.Base(filepath.Dir(found[0]))
 	vmid := filepath.Base(found[0])
-	hasVMID := func(h string) bool {
-		_, err := os.Stat(filepath.Join(l.confDir(h), vmid+".conf"))
-		return err == nil
-	}
+	hasVMID := func(h string) bool { return exists(filepath.Join(l.confDir(h), vmid+".conf")) }
 	if i := slices.IndexFunc(l.HostNames(), hasVMID); i >= 0 {
 		host = l.HostNames()[i]
 		l.QM(context.Background(), host, []string{"stop", vmid}, nil, io.Discard, io.Discard) // Restore refuses a VM that still runs

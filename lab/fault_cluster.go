@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -35,7 +34,7 @@ func (l *Lab) treesOn(host, pattern string) ([]string, error) {
 			return nil, err
 		}
 		for _, f := range found {
-			if _, err := os.Stat(filepath.Join(f, "etc/hostname")); err == nil {
+			if exists(filepath.Join(f, "etc/hostname")) {
 				list = append(list, f)
 			}
 		}
@@ -243,11 +242,7 @@ func (l *Lab) faultEtcdSlow(target string, values []string) error {
 	return os.WriteFile(file, []byte(took+"\n"), 0o600)
 }
 
-func (l *Lab) faultVIPSilent(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultVIPSilent(target string, off bool) error {
 	servers, err := l.k3sServers(target)
 	if err != nil {
 		return err
@@ -255,7 +250,7 @@ func (l *Lab) faultVIPSilent(target string, values []string) error {
 
 	if off {
 		for _, s := range servers {
-			if err := os.Remove(filepath.Join(s.tree, k3s.SilentVIPFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.RemoveAll(filepath.Join(s.tree, k3s.SilentVIPFile)); err != nil {
 				return err
 			}
 		}
@@ -282,11 +277,7 @@ func (l *Lab) faultVIPSilent(target string, values []string) error {
 	})
 }
 
-func (l *Lab) faultNodeCordon(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultNodeCordon(target string, off bool) error {
 	servers, err := l.k3sServers(target)
 	if err != nil {
 		return err

@@ -38,22 +38,14 @@ func (l *Lab) adminQM(verb, guest string) error {
 	return nil
 }
 
-func (l *Lab) faultGuestPause(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultGuestPause(target string, off bool) error {
 	if off {
 		return l.adminQM("resume", target)
 	}
 	return l.adminQM("suspend", target)
 }
 
-func (l *Lab) faultGuestConsole(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultGuestConsole(target string, off bool) error {
 	host, vmid, err := l.findGuest(target)
 	if err != nil {
 		return err
@@ -173,11 +165,7 @@ func isShared(socket netip.AddrPort, all []netip.AddrPort) bool {
 	return !slices.ContainsFunc(all, func(a netip.AddrPort) bool { return a.Addr() == socket.Addr() && a.Port() != apiPort })
 }
 
-func (l *Lab) faultGuestHang(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultGuestHang(target string, off bool) error {
 	m, err := l.runningGuest(target)
 	switch {
 	case err != nil:
@@ -190,11 +178,7 @@ func (l *Lab) faultGuestHang(target string, values []string) error {
 	return still(m.os)
 }
 
-func (l *Lab) faultKVMHang(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultKVMHang(target string, off bool) error {
 	m, err := l.runningGuest(target)
 	switch {
 	case err != nil:

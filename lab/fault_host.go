@@ -19,13 +19,7 @@ func (l *Lab) part(target string, values []string) (h *pve.Host, part string, of
 	if !ok || part == "" {
 		return nil, "", false, errors.New("the target is HOST/NAME, as in pve2/vmbr0")
 	}
-	if _, err := l.hostIndex(host); err != nil {
-		return nil, "", false, err
-	}
-	if off, err = offValue(values); err != nil {
-		return nil, "", false, err
-	}
-	h, err = pve.Open(l.hostDir(host))
+	h, off, err = l.onHost(host, values)
 	return h, part, off, err
 }
 

@@ -23,23 +23,19 @@ import (
 // k3sPorts are those of its API and of etcd's clients.
 var k3sPorts = []int{6443, 2379}
 
-func (l *Lab) faultSSHRefuse(target string, values []string) error {
-	return l.faultWire(target, values, system.WireRefuse, l.SSHPort)
+func (l *Lab) faultSSHRefuse(target string, off bool) error {
+	return l.faultWire(target, off, system.WireRefuse, l.SSHPort)
 }
 
-func (l *Lab) faultSSHFilter(target string, values []string) error {
-	return l.faultWire(target, values, system.WireDrop, l.SSHPort)
+func (l *Lab) faultSSHFilter(target string, off bool) error {
+	return l.faultWire(target, off, system.WireDrop, l.SSHPort)
 }
 
-func (l *Lab) faultK3sSilent(target string, values []string) error {
-	return l.faultWire(target, values, system.WireDrop, k3sPorts...)
+func (l *Lab) faultK3sSilent(target string, off bool) error {
+	return l.faultWire(target, off, system.WireDrop, k3sPorts...)
 }
 
-func (l *Lab) faultWire(target string, values []string, mode string, ports ...int) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultWire(target string, off bool, mode string, ports ...int) error {
 	if off {
 		mode = system.WireOpen
 	}
@@ -127,16 +123,9 @@ func (l *Lab) setWire(target, mode string, ports ...int) error {
 
 func writeWire(file string, modes map[int]string) error {
 	if len(modes) == 0 {
-		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		return nil
+		return os.RemoveAll(file)
 	}
-	text := map[string]string{}
-	for port, mode := range modes {
-		text[strconv.Itoa(port)] = mode
-	}
-	return writeJSON(file, text)
+	return writeJSON(file, modes)
 }
 
 // reachLimit is after how long a connection on loopback will not come.
@@ -179,12 +168,7 @@ type impostor struct {
 
 func (l *Lab) impostorFile(guest string) string { return l.path("impostors", guest+".json") }
 
-func (l *Lab) faultSSHWrong(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
-
+func (l *Lab) faultSSHWrong(target string, off bool) error {
 	if off {
 		if err := os.Remove(l.impostorFile(target)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -79,35 +79,19 @@ func parseOffer(value string) (m apt.Mirror, err error) {
 	return m, nil
 }
 
-func (l *Lab) faultRepo401(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultRepo401(target string, off bool) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.Unauthorized = !off })
 }
 
-func (l *Lab) faultRepoDown(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultRepoDown(target string, off bool) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.Down = !off })
 }
 
-func (l *Lab) faultRepoMissing(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultRepoMissing(target string, off bool) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.Missing = !off })
 }
 
-func (l *Lab) faultDKMSFails(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
+func (l *Lab) faultDKMSFails(target string, off bool) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.DKMSFails = !off })
 }
 

@@ -105,7 +105,7 @@ func (l *Lab) onbootDelayFile(name string) string {
 
 // boot starts the guests that start with the host, once per boot.
 func (m *Machine) boot(ctx context.Context) error {
-	if _, err := os.Stat(m.lab.bootedFile(m.name)); err == nil {
+	if exists(m.lab.bootedFile(m.name)) {
 		return nil
 	}
 	if data, err := os.ReadFile(m.lab.onbootDelayFile(m.name)); err == nil {

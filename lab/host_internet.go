@@ -37,12 +37,7 @@ func (m *Machine) serveInternet(ctx context.Context) error {
 	return m.lab.internet().Serve(ctx, ln, m.name)
 }
 
-func (l *Lab) faultWANDown(target string, values []string) error {
-	off, err := offValue(values)
-	if err != nil {
-		return err
-	}
-
+func (l *Lab) faultWANDown(target string, off bool) error {
 	hosts := l.HostNames()
 	if target != "all" {
 		if _, err := l.hostIndex(target); err != nil {
@@ -51,6 +46,7 @@ func (l *Lab) faultWANDown(target string, values []string) error {
 		hosts = []string{target}
 	}
 
+	var err error
 	for _, host := range hosts {
 		err = errors.Join(err, l.internet().SetDown(host, !off))
 	}

@@ -193,7 +193,7 @@ func (h hostShell) systemctl(_ context.Context, c *shell.Call) int {
 			return nil
 		})
 	case arguments(c) == "is-system-running":
-		if _, err := os.Stat(h.node.Path(shutdownFile)); err == nil {
+		if exists(h.node.Path(shutdownFile)) {
 			state = "stopping"
 			code = 1
 		}

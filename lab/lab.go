@@ -213,7 +213,7 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 
 // writeNew writes path unless it is there.
 func writeNew(path string, mode fs.FileMode, data func() ([]byte, error)) error {
-	if _, err := os.Stat(path); err == nil {
+	if exists(path) {
 		return nil
 	}
 	b, err := data()

@@ -42,7 +42,7 @@ func (l *Lab) makeTrust(now time.Time) error {
 
 	for _, id := range ids {
 		cert, key := l.certFiles(id.Name)
-		if _, err := os.Stat(cert); err == nil {
+		if exists(cert) {
 			continue
 		}
 
@@ -91,7 +91,7 @@ func copyNew(from, to string) error {
 func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
 	cert := l.path("pki", "ca.pem")
 	key := l.path("pki", "ca.key")
-	if _, err := os.Stat(cert); err == nil {
+	if exists(cert) {
 		return pki.LoadCA(cert, key, nil)
 	}
 	if err := os.MkdirAll(filepath.Dir(cert), 0o700); err != nil {
@@ -153,7 +153,7 @@ func randomKey() ([]byte, error) {
 // makeSSHKey makes the key with which a person would log in to guests.
 func (l *Lab) makeSSHKey() error {
 	file := l.path("pki", "id_ed25519")
-	if _, err := os.Stat(file); err == nil {
+	if exists(file) {
 		return nil
 	}
 

@@ -2,7 +2,6 @@ package lab
 
 import (
 	"errors"
-	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -125,7 +124,7 @@ func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if err := h.MountPmxcfs(); err != nil {
 		return err
 	}
-	if err := os.Remove(l.offFile(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.RemoveAll(l.offFile(name)); err != nil {
 		return err
 	}
 

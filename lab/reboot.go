@@ -54,15 +54,9 @@ func (m *Machine) awaitReboot(ctx context.Context) error {
 
 func rebootCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "reboot --dir DIR HOST", Hidden: true, Args: cobra.ExactArgs(1)}
-	dir := dirFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		l, err := Open(*dir)
-		if err != nil {
-			return err
-		}
-		return l.reboot(cmd.Context(), args[0])
-	}
-	return cmd
+	return runInLab(cmd, func(ctx context.Context, l *Lab, args []string) error {
+		return l.reboot(ctx, args[0])
+	})
 }
 
 // reboot shuts a host's VMs down, switches it off, and then on again.
