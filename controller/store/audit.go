@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -68,17 +67,9 @@ func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for range changeAttempts {
-		last, _, err := t.db.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1), clientv3.WithKeysOnly())
+		n, err := t.db.nextNumber(ctx, trailPrefix)
 		if err != nil {
 			return 0, err
-		}
-		n := int64(1)
-		if len(last) > 0 {
-			before, err := keyNumber(last[0].key)
-			if err != nil {
-				return 0, err
-			}
-			n = before + 1
 		}
 
 		key := trailKey(n)
@@ -88,11 +79,11 @@ func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
 		}
 		if oldestKept := n - keepAuditEntries + 1; oldestKept > 1 {
 			ops = append(ops,
-				deleteOp(t.db.key(trailPrefix), clientv3.WithRange(t.db.key(trailKey(oldestKept)))),
-				deleteOp(t.db.key(openPrefix), clientv3.WithRange(t.db.key(openKey(oldestKept)))))
+				t.db.deleteRange(trailPrefix, trailKey(oldestKept)),
+				t.db.deleteRange(openPrefix, openKey(oldestKept)))
 		}
 
-		ok, err := t.db.commit(ctx, "write "+key, []clientv3.Cmp{t.db.unchanged(value{key: key})}, ops...)
+		ok, err := t.db.commitIfUnchanged(ctx, "write "+key, value{key: key}, ops...)
 		if err != nil {
 			return 0, err
 		}
@@ -111,7 +102,7 @@ func (t *AuditTable) End(ctx context.Context, n int64, a AuditEntry) error {
 		return fmt.Errorf("store: audit: %w", err)
 	}
 	there := clientv3.Compare(clientv3.ModRevision(t.db.key(openKey(n))), ">", 0)
-	_, err = t.db.commit(ctx, "write "+trailKey(n), []clientv3.Cmp{there}, t.db.put(trailKey(n), data), deleteOp(t.db.key(openKey(n))))
+	_, err = t.db.commit(ctx, "write "+trailKey(n), []clientv3.Cmp{there}, t.db.put(trailKey(n), data), t.db.delete(openKey(n)))
 	return err
 }
 
@@ -131,15 +122,9 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 			continue
 		}
 
-		old, err := t.db.get(ctx, trailKey(n))
+		a, err := getOrZero[AuditEntry](ctx, t.db, trailKey(n))
 		if err != nil {
 			return err
-		}
-		var a AuditEntry
-		if old.rev != 0 {
-			if err := json.Unmarshal(old.data, &a); err != nil {
-				return fmt.Errorf("store: %s: %w", old.key, err)
-			}
 		}
 
 		a.Result = ResultInterrupted
@@ -154,7 +139,7 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 // Latest returns at most limit entries, newest first. If set, since and by (a name, or role@name) filter the
 // entries.
 func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by string) ([]AuditEntry, error) {
-	values, _, err := t.db.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
+	values, _, err := t.db.list(ctx, trailPrefix, newestFirst)
 	if err != nil {
 		return nil, err
 	}
@@ -164,9 +149,9 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 		if len(acts) >= limit {
 			break
 		}
-		var a AuditEntry
-		if err := json.Unmarshal(v.data, &a); err != nil {
-			return nil, fmt.Errorf("store: %s: %w", v.key, err)
+		a, err := decode[AuditEntry](v)
+		if err != nil {
+			return nil, err
 		}
 
 		_, name, _ := strings.Cut(a.Who, "@")
@@ -178,13 +163,4 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 		acts = append(acts, a)
 	}
 	return acts, nil
-}
-
-// keyNumber parses the number at the end of a key.
-func keyNumber(key string) (int64, error) {
-	n, err := strconv.ParseInt(key[strings.LastIndexByte(key, '/')+1:], 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("store: %s: %w", key, err)
-	}
-	return n, nil
 }

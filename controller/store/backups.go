@@ -59,9 +59,8 @@ type BackupPlace struct {
 type BackupTable struct{ db *db }
 
 // Get returns the status, which is empty before the first backup.
-func (t BackupTable) Get(ctx context.Context) (status BackupStatus, err error) {
-	status, _, err = getJSON[BackupStatus](ctx, t.db, "backups")
-	return status, err
+func (t BackupTable) Get(ctx context.Context) (BackupStatus, error) {
+	return getOrZero[BackupStatus](ctx, t.db, "backups")
 }
 
 // Change changes the status, and returns the result. change may be called more than once.

@@ -2,12 +2,8 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // Certificate is the record of an issued certificate.
@@ -40,10 +36,11 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 		}
 
 		if old.rev != 0 {
-			was := Certificate{}
-			if err := json.Unmarshal(old.data, &was); err != nil {
-				return fmt.Errorf("store: %s: %w", key, err)
+			was, err := decode[Certificate](old)
+			if err != nil {
+				return err
 			}
+
 			more := slices.DeleteFunc(slices.Clone(i.Roots), func(r string) bool { return slices.Contains(was.Roots, r) })
 			if len(more) == 0 {
 				return nil
@@ -52,11 +49,7 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 			i = was
 		}
 
-		data, err := json.Marshal(i)
-		if err != nil {
-			return fmt.Errorf("store: %w", err)
-		}
-		if ok, err := t.db.commit(ctx, "write a certificate", []clientv3.Cmp{t.db.unchanged(old)}, t.db.put(key, data)); ok || err != nil {
+		if ok, err := replaceJSON(ctx, t.db, "write a certificate", old, i); ok || err != nil {
 			return err
 		}
 	}
@@ -65,11 +58,10 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 
 // Delete removes the record of a certificate.
 func (t CertificateTable) Delete(ctx context.Context, serial string) error {
-	_, err := t.db.commit(ctx, "forget a certificate", nil, deleteOp(t.db.key(issuedPrefix+serial)))
-	return err
+	return t.db.deleteKeys(ctx, nil, "forget a certificate", issuedPrefix+serial)
 }
 
 // All returns the records of all certificates.
 func (t CertificateTable) All(ctx context.Context) ([]Certificate, error) {
-	return listJSON[Certificate](ctx, t.db, issuedPrefix)
+	return listRecords(ctx, t.db, issuedPrefix, decode[Certificate])
 }

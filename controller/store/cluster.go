@@ -44,24 +44,23 @@ func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests 
 		}
 	}
 
-	if err := t.db.commitLocked(ctx, lock, "forget the unmanaged nodes", deleteOp(t.db.key(id.key(unmanagedKind)))); err != nil {
+	if err := t.db.deleteKeys(ctx, lock, "forget the unmanaged nodes", id.key(unmanagedKind)); err != nil {
 		return err
 	}
 	if next != nil {
 		return t.Put(ctx, lock, id, next)
 	}
-	return t.db.commitLocked(ctx, lock, "forget the cluster", deleteOp(t.db.key(id.key("cluster"))))
+	return t.db.deleteKeys(ctx, lock, "forget the cluster", id.key("cluster"))
 }
 
 const unmanagedKind = "unmanaged-nodes"
 
 // UnmanagedNodes returns the nodes of the cluster that are no guests.
 func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.UnmanagedNode, error) {
-	nodes, _, err := getJSON[[]records.UnmanagedNode](ctx, t.db, id.key(unmanagedKind))
-	return nodes, err
+	return getOrZero[[]records.UnmanagedNode](ctx, t.db, id.key(unmanagedKind))
 }
 
 // PutUnmanagedNodes replaces those nodes. They come from an observation, so it needs no lock.
 func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
-	return putJSON(ctx, t.db, id.key(unmanagedKind), nodes)
+	return putJSON(ctx, t.db, nil, id.key(unmanagedKind), nodes)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -147,8 +148,46 @@ func (d *db) commitLocked(ctx context.Context, lock *Lock, what string, ops ...c
 	return err
 }
 
-func deleteOp(key string, opts ...clientv3.OpOption) clientv3.Op {
-	return clientv3.OpDelete(key, opts...)
+// commitIfUnchanged is commit on the condition that old has not changed since it was read.
+func (d *db) commitIfUnchanged(ctx context.Context, what string, old value, ops ...clientv3.Op) (bool, error) {
+	return d.commit(ctx, what, []clientv3.Cmp{d.unchanged(old)}, ops...)
+}
+
+func (d *db) delete(name string, opts ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpDelete(d.key(name), opts...)
+}
+
+// deleteRange returns the operation that deletes the keys from first up to, not including, end.
+func (d *db) deleteRange(first, end string) clientv3.Op {
+	return d.delete(first, clientv3.WithRange(d.key(end)))
+}
+
+// deleteKeys deletes keys in one transaction, unless the lock is lost. lock may be nil.
+func (d *db) deleteKeys(ctx context.Context, lock *Lock, what string, names ...string) error {
+	var ops []clientv3.Op
+	for _, name := range names {
+		ops = append(ops, d.delete(name))
+	}
+	return d.commitLocked(ctx, lock, what, ops...)
+}
+
+// newestFirst lists numbered keys in descending order.
+var newestFirst = clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend)
+
+// nextNumber returns the number for a new key with a prefix. The first number is 1.
+func (d *db) nextNumber(ctx context.Context, prefix string) (int64, error) {
+	last, _, err := d.list(ctx, prefix, newestFirst, clientv3.WithLimit(1), clientv3.WithKeysOnly())
+	if err != nil || len(last) == 0 {
+		return 1, err
+	}
+
+	n, err := keyNumber(last[0].key)
+	return n + 1, err
+}
+
+// keyNumber parses the number at the end of a key.
+func keyNumber(key string) (int64, error) {
+	return parseInt(value{key: key, data: []byte(path.Base(key))})
 }
 
 func parseInt(v value) (int64, error) {

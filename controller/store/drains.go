@@ -2,9 +2,7 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/homeiac/homelab/controller/records"
@@ -20,11 +18,7 @@ func (t DrainTable) All(ctx context.Context) (map[string]records.Drain, error) {
 
 // Put records that a host is drained.
 func (t DrainTable) Put(ctx context.Context, lock *Lock, host string, d records.Drain) error {
-	data, err := json.Marshal(d)
-	if err != nil {
-		return fmt.Errorf("store: drain of %s: %w", host, err)
-	}
-	return t.db.putLocked(ctx, lock, "drains/"+host, data)
+	return putJSON(ctx, t.db, lock, "drains/"+host, d)
 }
 
 // End notes that the drain of that time no longer keeps the host's guests off. It needs no lock.
@@ -44,9 +38,5 @@ func (t DrainTable) End(ctx context.Context, host string, at time.Time) error {
 
 // Delete removes the drain of a host.
 func (t DrainTable) Delete(ctx context.Context, lock *Lock, host string) error {
-	ok, err := t.db.commit(ctx, "forget drain of "+host, lock.guard(), deleteOp(t.db.key("drains/"+host)))
-	if err == nil && !ok {
-		err = ErrLockLost
-	}
-	return err
+	return t.db.deleteKeys(ctx, lock, "forget drain of "+host, "drains/"+host)
 }

@@ -58,7 +58,7 @@ func (d *db) embed(ctx context.Context, cfg Config) error {
 	}
 
 	// Only this process can use the embedded etcd, so any lock in it was left by a process that was killed.
-	if _, err := d.commit(ctx, "free the lock", nil, deleteOp(d.key(lockKey)), deleteOp(d.key(selftestKey))); err != nil {
+	if err := d.deleteKeys(ctx, nil, "free the lock", lockKey, selftestKey); err != nil {
 		d.close()
 		return err
 	}

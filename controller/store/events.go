@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,12 +54,10 @@ func (t EventTable) Append(ctx context.Context, run, from int64, by string, even
 		}
 	}
 
-	for len(ops) > 0 {
-		n := min(len(ops), maxTxnOps)
-		if _, err := t.db.commit(ctx, "write events", nil, ops[:n]...); err != nil {
+	for batch := range slices.Chunk(ops, maxTxnOps) {
+		if err := t.db.commitLocked(ctx, nil, "write events", batch...); err != nil {
 			return err
 		}
-		ops = ops[n:]
 	}
 	return nil
 }
@@ -69,15 +68,7 @@ func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]Mut
 	if err != nil {
 		return nil, err
 	}
-	entries := make([]MutatingCall, 0, len(values))
-	for _, v := range values {
-		var a MutatingCall
-		if err := json.Unmarshal(v.data, &a); err != nil {
-			return nil, fmt.Errorf("store: %s: %w", v.key, err)
-		}
-		entries = append(entries, a)
-	}
-	return entries, nil
+	return parseAll(values, decode[MutatingCall])
 }
 
 // Follow calls each for every event of a run, in order. With follow, it continues until the run ends. It returns

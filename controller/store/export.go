@@ -60,7 +60,7 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 	for _, v := range present {
 		_, stays := records[v.key]
 		if replaced := !stays && exported(v.key) && v.key != "epoch"; replaced || isGoalKey(v.key) {
-			ops = append(ops, deleteOp(s.db.key(v.key)))
+			ops = append(ops, s.db.delete(v.key))
 		}
 	}
 

@@ -41,7 +41,7 @@ func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g g
 	key := t.db.key(from.key(goalKind))
 	ops := []clientv3.Op{write}
 	if from != to {
-		ops = append(ops, deleteOp(key))
+		ops = append(ops, clientv3.OpDelete(key))
 	}
 	exists := clientv3.Compare(clientv3.Version(key), ">", 0)
 	return t.db.commitLocked(ctx, lock, "write goal", clientv3.OpTxn([]clientv3.Cmp{exists}, ops, nil))
@@ -68,7 +68,7 @@ func (t GoalTable) Apply(ctx context.Context, id SpecID, goalID string, e goal.E
 		if err != nil {
 			return after, false, err
 		}
-		changed, err = t.db.commit(ctx, "write goal", []clientv3.Cmp{t.db.unchanged(old)}, op)
+		changed, err = t.db.commitIfUnchanged(ctx, "write goal", old, op)
 		if changed || err != nil {
 			return after, changed, err
 		}
@@ -93,7 +93,7 @@ func (t GoalTable) Has(ctx context.Context, id SpecID) (bool, error) {
 
 func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
 	if g.State.HasEnded() {
-		return deleteOp(t.db.key(id.key(goalKind))), nil
+		return t.db.delete(id.key(goalKind)), nil
 	}
 	data, err := json.Marshal(g)
 	switch {

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -46,25 +44,17 @@ func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent)
 	}
 
 	for range changeAttempts {
-		last, _, err := t.db.list(ctx, guestEventPrefix(guest), clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1))
+		n, err := t.db.nextNumber(ctx, guestEventPrefix(guest))
 		if err != nil {
 			return err
-		}
-		n := int64(1)
-		if len(last) > 0 {
-			if n, err = strconv.ParseInt(strings.TrimPrefix(last[0].key, guestEventPrefix(guest)), 10, 64); err != nil {
-				return fmt.Errorf("store: %s: %w", last[0].key, err)
-			}
-			n++
 		}
 
 		key := guestEventKey(guest, n)
 		ops := []clientv3.Op{t.db.put(key, data)}
 		if n > keepGuestEvents {
-			oldestKept := t.db.key(guestEventKey(guest, n-keepGuestEvents+1))
-			ops = append(ops, deleteOp(t.db.key(guestEventPrefix(guest)), clientv3.WithRange(oldestKept)))
+			ops = append(ops, t.db.deleteRange(guestEventPrefix(guest), guestEventKey(guest, n-keepGuestEvents+1)))
 		}
-		ok, err := t.db.commit(ctx, "write "+key, []clientv3.Cmp{t.db.unchanged(value{key: key})}, ops...)
+		ok, err := t.db.commitIfUnchanged(ctx, "write "+key, value{key: key}, ops...)
 		if err != nil || ok {
 			return err
 		}
@@ -75,7 +65,7 @@ func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent)
 // Latest returns the last limit entries of a guest's event log, oldest first. With a limit of 0, it returns all
 // entries.
 func (t GuestEventTable) Latest(ctx context.Context, guest string, limit int) ([]GuestEvent, error) {
-	entries, err := listJSON[GuestEvent](ctx, t.db, guestEventPrefix(guest))
+	entries, err := listRecords(ctx, t.db, guestEventPrefix(guest), decode[GuestEvent])
 	if err != nil {
 		return nil, err
 	}

@@ -71,9 +71,8 @@ func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists 
 		g := records.Guest{Name: name, Generation: highest + 1}
 		least := max(highest, 1)
 		if old.rev != 0 {
-			g = records.Guest{}
-			if err := json.Unmarshal(old.data, &g); err != nil {
-				return records.Guest{}, fmt.Errorf("store: %s: %w", record, err)
+			if g, err = decode[records.Guest](old); err != nil {
+				return records.Guest{}, err
 			}
 			least = g.Generation
 		}
@@ -107,11 +106,7 @@ func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists 
 
 // Delete removes the record of a guest, but keeps its highest generation.
 func (t GuestTable) Delete(ctx context.Context, lock *Lock, name string) error {
-	ok, err := t.db.commit(ctx, "forget guest "+name, lock.guard(), deleteOp(t.db.key("guests/"+name)))
-	if err == nil && !ok {
-		err = ErrLockLost
-	}
-	return err
+	return t.db.deleteKeys(ctx, lock, "forget guest "+name, "guests/"+name)
 }
 
 func parseGeneration(v value) (int32, error) {

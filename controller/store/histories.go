@@ -17,8 +17,7 @@ func (t HistoryTable) All(ctx context.Context) (map[string]assess.History, error
 // Put stores the history of a guest, or removes it if h is empty.
 func (t HistoryTable) Put(ctx context.Context, guest string, h assess.History) error {
 	if len(h) == 0 {
-		_, err := t.db.commit(ctx, "forget the history of "+guest, nil, deleteOp(t.db.key("history/"+guest)))
-		return err
+		return t.db.deleteKeys(ctx, nil, "forget the history of "+guest, "history/"+guest)
 	}
-	return putJSON(ctx, t.db, "history/"+guest, h)
+	return putJSON(ctx, t.db, nil, "history/"+guest, h)
 }

@@ -32,11 +32,10 @@ func (t HostTable) All(ctx context.Context) (map[string]Host, error) {
 
 // Put stores the state of a host.
 func (t HostTable) Put(ctx context.Context, name string, h Host) error {
-	return putJSON(ctx, t.db, "hosts/"+name, h)
+	return putJSON(ctx, t.db, nil, "hosts/"+name, h)
 }
 
 // Delete removes a host, its drain and the samples of its storages. An unknown host is not an error.
 func (t HostTable) Delete(ctx context.Context, name string) error {
-	_, err := t.db.commit(ctx, "forget host "+name, nil, deleteOp(t.db.key("hosts/"+name)), deleteOp(t.db.key("drains/"+name)), deleteOp(t.db.key("storage-use/"+name)))
-	return err
+	return t.db.deleteKeys(ctx, nil, "forget host "+name, "hosts/"+name, "drains/"+name, "storage-use/"+name)
 }

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
 	"github.com/homeiac/homelab/controller/records"
 )
@@ -18,9 +16,5 @@ func (t ImageTable) All(ctx context.Context, id SpecID) (map[string]records.Imag
 
 // Put stores the file that an image name resolves to from now on.
 func (t ImageTable) Put(ctx context.Context, lock *Lock, id SpecID, i records.Image) error {
-	data, err := json.Marshal(i)
-	if err != nil {
-		return fmt.Errorf("store: image %s: %w", i.Name, err)
-	}
-	return t.db.putLocked(ctx, lock, id.prefix("images")+i.Name, data)
+	return putJSON(ctx, t.db, lock, id.prefix("images")+i.Name, i)
 }

@@ -32,24 +32,43 @@ func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bo
 	return record, err == nil && v.rev != 0, err
 }
 
-// putJSON writes a key without the run's lock.
-func putJSON[T any](ctx context.Context, d *db, name string, record T) error {
+// getOrZero reads a key. A missing key gives the zero value.
+func getOrZero[T any](ctx context.Context, d *db, name string) (T, error) {
+	record, _, err := getJSON[T](ctx, d, name)
+	return record, err
+}
+
+// replaceJSON writes a key if it has not changed since old was read, and reports whether it did.
+func replaceJSON(ctx context.Context, d *db, what string, old value, record any) (bool, error) {
+	data, err := json.Marshal(record)
+	if err != nil {
+		return false, fmt.Errorf("store: %s: %w", old.key, err)
+	}
+	return d.commitIfUnchanged(ctx, what, old, d.put(old.key, data))
+}
+
+// putJSON writes a key, unless the lock is lost. lock may be nil.
+func putJSON(ctx context.Context, d *db, lock *Lock, name string, record any) error {
 	data, err := json.Marshal(record)
 	if err != nil {
 		return fmt.Errorf("store: %s: %w", name, err)
 	}
-	return d.putLocked(ctx, nil, name, data)
+	return d.putLocked(ctx, lock, name, data)
 }
 
-// listJSON reads all keys with a prefix, in order.
-func listJSON[T any](ctx context.Context, d *db, prefix string) ([]T, error) {
-	values, _, err := d.list(ctx, prefix)
+// listRecords reads and parses all keys with a prefix, in order.
+func listRecords[T any](ctx context.Context, d *db, prefix string, parse func(value) (T, error), opts ...clientv3.OpOption) ([]T, error) {
+	values, _, err := d.list(ctx, prefix, opts...)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]T, len(values))
+	return parseAll(values, parse)
+}
+
+func parseAll[T any](values []value, parse func(value) (T, error)) (all []T, err error) {
+	all = make([]T, len(values))
 	for i, v := range values {
-		if all[i], err = decode[T](v); err != nil {
+		if all[i], err = parse(v); err != nil {
 			return nil, err
 		}
 	}
@@ -76,7 +95,7 @@ const changeAttempts = 16
 
 // changeJSON reads a key, applies change, and writes the result. It starts again after a concurrent write. found
 // tells change whether the key exists.
-func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T, found bool) error, extra ...clientv3.Cmp) (T, error) {
+func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T, found bool) error) (T, error) {
 	var zero T
 	for range changeAttempts {
 		old, err := d.get(ctx, name)
@@ -91,12 +110,7 @@ func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T
 		if err := change(&v, old.rev != 0); err != nil {
 			return zero, err
 		}
-		data, err := json.Marshal(v)
-		if err != nil {
-			return zero, fmt.Errorf("store: %s: %w", name, err)
-		}
-
-		ok, err := d.commit(ctx, "write "+name, append([]clientv3.Cmp{d.unchanged(old)}, extra...), d.put(name, data))
+		ok, err := replaceJSON(ctx, d, "write "+name, old, v)
 		if err != nil {
 			return zero, err
 		}

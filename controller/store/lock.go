@@ -139,11 +139,6 @@ func (t LockTable) Holder(ctx context.Context) (h LockHolder, ok bool, err error
 // Lost returns a channel that is closed when the lock is no longer held. The run must then start nothing new.
 func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
-// held returns the condition that this lock is still held.
-func (l *Lock) held() clientv3.Cmp {
-	return clientv3.Compare(clientv3.ModRevision(l.db.key(l.key)), "=", l.created)
-}
-
 // Unlock releases the lock. It may be called more than once.
 func (l *Lock) Unlock() {
 	l.once.Do(func() {
@@ -166,7 +161,7 @@ func (l *Lock) guard(cmps ...clientv3.Cmp) []clientv3.Cmp {
 	if l == nil {
 		return cmps
 	}
-	return append(cmps, l.held())
+	return append(cmps, l.db.unchanged(value{key: l.key, rev: l.created}))
 }
 
 func (l *Lock) isLost() bool {

@@ -59,7 +59,7 @@ func (t MaintenanceTable) Rename(ctx context.Context, lock *Lock, from, to recor
 	if err != nil || old.rev == 0 {
 		return err
 	}
-	return t.db.commitLocked(ctx, lock, "rename "+key, t.db.put(maintenancePrefix+string(to), old.data), deleteOp(t.db.key(key)))
+	return t.db.commitLocked(ctx, lock, "rename "+key, t.db.put(maintenancePrefix+string(to), old.data), t.db.delete(key))
 }
 
 // Forget deletes the record of a deleted machine, unless that record blocks package versions.
@@ -69,6 +69,5 @@ func (t MaintenanceTable) Forget(ctx context.Context, of records.Machine) error 
 	if err != nil || !found || !m.Held().IsZero() {
 		return err
 	}
-	_, err = t.db.commit(ctx, "forget "+key, nil, deleteOp(t.db.key(key)))
-	return err
+	return t.db.deleteKeys(ctx, nil, "forget "+key, key)
 }

@@ -23,11 +23,10 @@ func (t PauseTable) Get(ctx context.Context) (p Pause, ok bool, err error) {
 
 // Put begins a pause. It needs no lock, because people use it to stop a run.
 func (t PauseTable) Put(ctx context.Context, p Pause) error {
-	return putJSON(ctx, t.db, "pause", p)
+	return putJSON(ctx, t.db, nil, "pause", p)
 }
 
 // End ends the pause, if there is one.
 func (t PauseTable) End(ctx context.Context) error {
-	_, err := t.db.commit(ctx, "end the pause", nil, deleteOp(t.db.key("pause")))
-	return err
+	return t.db.deleteKeys(ctx, nil, "end the pause", "pause")
 }

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 
 	"github.com/homeiac/homelab/controller/records"
 )
@@ -19,9 +17,5 @@ func (t ReplacedTable) All(ctx context.Context) (map[string]records.ReplacedVM, 
 
 // Put records that a VM is replaced.
 func (t ReplacedTable) Put(ctx context.Context, lock *Lock, vm records.ReplacedVM) error {
-	data, err := json.Marshal(vm)
-	if err != nil {
-		return fmt.Errorf("store: replaced VM %d: %w", vm.VMID, err)
-	}
-	return t.db.putLocked(ctx, lock, "replaced/"+vm.UUID, data)
+	return putJSON(ctx, t.db, lock, "replaced/"+vm.UUID, vm)
 }

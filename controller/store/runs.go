@@ -58,18 +58,19 @@ func (t RunTable) Begin(ctx context.Context, lock *Lock, by, what string, now ti
 			}
 		}
 
-		record := &controllerv1.RunRecord{Run: n + 1, By: by, What: what, Started: timestamppb.New(now), State: StateRunning}
+		run := n + 1
+		record := &controllerv1.RunRecord{Run: run, By: by, What: what, Started: timestamppb.New(now), State: StateRunning}
 		data, err := marshal(record)
 		if err != nil {
 			return nil, err
 		}
 		ops := []clientv3.Op{
-			t.db.put("run", []byte(strconv.FormatInt(record.GetRun(), 10))),
-			t.db.put(runKey(record.GetRun()), data),
+			t.db.put("run", []byte(strconv.FormatInt(run, 10))),
+			t.db.put(runKey(run), data),
 		}
-		ops = append(ops, t.dropBefore("runs/", record.GetRun()-keepRuns+1)...)
-		ops = append(ops, t.dropBefore("events/", record.GetRun()-keepRuns+1)...)
-		ops = append(ops, t.dropBefore("audit/", record.GetRun()-keepRunCalls+1)...)
+		ops = append(ops, t.dropBefore("runs/", run-keepRuns+1)...)
+		ops = append(ops, t.dropBefore("events/", run-keepRuns+1)...)
+		ops = append(ops, t.dropBefore("audit/", run-keepRunCalls+1)...)
 
 		ok, err := t.db.commit(ctx, "begin a run", lock.guard(t.db.unchanged(last)), ops...)
 		if err != nil {
@@ -89,7 +90,7 @@ func (t RunTable) dropBefore(prefix string, run int64) []clientv3.Op {
 	if run <= 1 {
 		return nil
 	}
-	return []clientv3.Op{deleteOp(t.db.key(prefix), clientv3.WithRange(t.db.key(fmt.Sprintf("%s%012d", prefix, run))))}
+	return []clientv3.Op{t.db.deleteRange(prefix, fmt.Sprintf("%s%012d", prefix, run))}
 }
 
 // MarkInterrupted marks the runs that are recorded as running although the lock is free, which means that their
@@ -132,20 +133,7 @@ func (t RunTable) Put(ctx context.Context, lock *Lock, record *controllerv1.RunR
 
 // Latest returns at most limit runs, newest first.
 func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRecord, error) {
-	values, _, err := t.db.list(ctx, "runs/",
-		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(int64(limit)))
-	if err != nil {
-		return nil, err
-	}
-	records := make([]*controllerv1.RunRecord, 0, len(values))
-	for _, v := range values {
-		record, err := decodeRun(v.data)
-		if err != nil {
-			return nil, err
-		}
-		records = append(records, record)
-	}
-	return records, nil
+	return listRecords(ctx, t.db, "runs/", decodeRun, newestFirst, clientv3.WithLimit(int64(limit)))
 }
 
 // Get returns the record of a run, or ErrNotFound.
@@ -157,13 +145,13 @@ func (t RunTable) Get(ctx context.Context, run int64) (*controllerv1.RunRecord, 
 	if v.rev == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not stored (the last %d are); %v", run, keepRuns, remediation.Runs.See())
 	}
-	return decodeRun(v.data)
+	return decodeRun(v)
 }
 
 // decodeRun decodes a stored run. Earlier releases recorded periodic snapshots as "heal".
-func decodeRun(data []byte) (*controllerv1.RunRecord, error) {
+func decodeRun(v value) (*controllerv1.RunRecord, error) {
 	record := new(controllerv1.RunRecord)
-	if err := unmarshal(data, record); err != nil {
+	if err := unmarshal(v.data, record); err != nil {
 		return nil, err
 	}
 	if record.GetBy() == "snapshots" && record.GetWhat() == "heal" {

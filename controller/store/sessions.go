@@ -2,11 +2,8 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -47,12 +44,7 @@ type SessionTable struct{ db *db }
 // Put stores a new session, or a changed one from Get. It returns false if the session was changed or revoked since
 // then.
 func (t SessionTable) Put(ctx context.Context, session Session) (ok bool, err error) {
-	data, err := json.Marshal(session)
-	if err != nil {
-		return false, fmt.Errorf("store: %w", err)
-	}
-	key := sessionsPrefix + session.ID
-	return t.db.commit(ctx, "write a session", []clientv3.Cmp{t.db.unchanged(value{key: key, rev: session.rev})}, t.db.put(key, data))
+	return replaceJSON(ctx, t.db, "write a session", value{key: sessionsPrefix + session.ID, rev: session.rev}, session)
 }
 
 // Get returns the session with that id, or ErrNotFound.
@@ -68,33 +60,17 @@ func (t SessionTable) Get(ctx context.Context, id string) (Session, error) {
 }
 
 func readSession(v value) (Session, error) {
-	var session Session
-	if err := json.Unmarshal(v.data, &session); err != nil {
-		return Session{}, fmt.Errorf("store: %s: %w", v.key, err)
-	}
+	session, err := decode[Session](v)
 	session.rev = v.rev
-	return session, nil
+	return session, err
 }
 
 // All returns all sessions.
 func (t SessionTable) All(ctx context.Context) ([]Session, error) {
-	values, _, err := t.db.list(ctx, sessionsPrefix)
-	if err != nil {
-		return nil, err
-	}
-	all := make([]Session, 0, len(values))
-	for _, v := range values {
-		session, err := readSession(v)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, session)
-	}
-	return all, nil
+	return listRecords(ctx, t.db, sessionsPrefix, readSession)
 }
 
 // Delete removes a session.
 func (t SessionTable) Delete(ctx context.Context, id string) error {
-	_, err := t.db.commit(ctx, "forget a session", nil, deleteOp(t.db.key(sessionsPrefix+id)))
-	return err
+	return t.db.deleteKeys(ctx, nil, "forget a session", sessionsPrefix+id)
 }

@@ -68,6 +68,6 @@ func (d *db) copyOneSetAside(ctx context.Context, v value, aside SetAsideSpec) e
 		ops = append(ops, d.put(id.key("cluster"), data))
 	}
 
-	_, err = d.commit(ctx, "write "+v.key, []clientv3.Cmp{d.unchanged(v)}, ops...) // otherwise another controller has done it
+	_, err = d.commitIfUnchanged(ctx, "write "+v.key, v, ops...) // otherwise another controller has done it
 	return err
 }

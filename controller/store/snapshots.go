@@ -42,12 +42,11 @@ func (s SnapshotStatus) Of(cluster *homelabv1.ClusterRecord) SnapshotStatus {
 type SnapshotTable struct{ db *db }
 
 // Get returns the status, which is empty before the first snapshot.
-func (t SnapshotTable) Get(ctx context.Context, id SpecID) (snapshots SnapshotStatus, err error) {
-	snapshots, _, err = getJSON[SnapshotStatus](ctx, t.db, id.key("snapshots"))
-	return snapshots, err
+func (t SnapshotTable) Get(ctx context.Context, id SpecID) (SnapshotStatus, error) {
+	return getOrZero[SnapshotStatus](ctx, t.db, id.key("snapshots"))
 }
 
 // Put stores the status.
 func (t SnapshotTable) Put(ctx context.Context, id SpecID, snapshots SnapshotStatus) error {
-	return putJSON(ctx, t.db, id.key("snapshots"), snapshots)
+	return putJSON(ctx, t.db, nil, id.key("snapshots"), snapshots)
 }

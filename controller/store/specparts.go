@@ -91,7 +91,7 @@ func (t SpecTable) dropPartsExcept(id SpecID, digest string) []clientv3.Op {
 	first := t.db.key(id.prefix(specParts))
 	own := t.db.key(id.prefix(specParts) + digest + "/")
 	return []clientv3.Op{
-		deleteOp(first, clientv3.WithRange(own)),
-		deleteOp(clientv3.GetPrefixRangeEnd(own), clientv3.WithRange(clientv3.GetPrefixRangeEnd(first))),
+		clientv3.OpDelete(first, clientv3.WithRange(own)),
+		clientv3.OpDelete(clientv3.GetPrefixRangeEnd(own), clientv3.WithRange(clientv3.GetPrefixRangeEnd(first))),
 	}
 }

@@ -128,18 +128,18 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 	if err != nil {
 		return fmt.Errorf("store: spec: %w", err)
 	}
-	own := []clientv3.Op{t.db.put(spec.ID.key("spec"), data), deleteOp(t.db.key(setAsidePrefix + string(spec.ID)))}
+	own := []clientv3.Op{t.db.put(spec.ID.key("spec"), data), t.db.delete(setAsidePrefix + string(spec.ID))}
 	return t.db.commitLocked(ctx, lock, "write spec", slices.Concat(more, t.dropPartsExcept(spec.ID, head.Digest), own)...)
 }
 
 // Delete removes a Spec with all its own records. Those of its guests stay.
 func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
-	ops := []clientv3.Op{deleteOp(t.db.key(setAsidePrefix + string(id)))}
+	ops := []clientv3.Op{t.db.delete(setAsidePrefix + string(id))}
 	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind, volumesKind} {
-		ops = append(ops, deleteOp(t.db.key(id.key(kind))))
+		ops = append(ops, t.db.delete(id.key(kind)))
 	}
 	for _, kind := range []string{specParts, "images"} {
-		ops = append(ops, deleteOp(t.db.key(id.prefix(kind)), clientv3.WithPrefix()))
+		ops = append(ops, t.db.delete(id.prefix(kind), clientv3.WithPrefix()))
 	}
 	return t.db.commitLocked(ctx, lock, "forget spec", ops...)
 }
@@ -148,7 +148,7 @@ func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
 func (t SpecTable) DeleteWithGuests(ctx context.Context, lock *Lock, o Owner) error {
 	for _, guest := range o.Guests {
 		err := t.db.commitLocked(ctx, lock, "forget guest "+guest,
-			deleteOp(t.db.key("guests/"+guest)), deleteOp(t.db.key("history/"+guest)), deleteOp(t.db.key(guestEventPrefix(guest)), clientv3.WithPrefix()))
+			t.db.delete("guests/"+guest), t.db.delete("history/"+guest), t.db.delete(guestEventPrefix(guest), clientv3.WithPrefix()))
 		if err != nil {
 			return err
 		}

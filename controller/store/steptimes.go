@@ -11,8 +11,7 @@ type StepTimeTable struct{ db *db }
 
 // All returns the durations, by kind of step.
 func (t StepTimeTable) All(ctx context.Context) (map[string]time.Duration, error) {
-	times, _, err := getJSON[map[string]time.Duration](ctx, t.db, "step-times")
-	return times, err
+	return getOrZero[map[string]time.Duration](ctx, t.db, "step-times")
 }
 
 // Add replaces the durations of these kinds, and keeps all others.

@@ -29,5 +29,5 @@ func (t StorageUseTable) All(ctx context.Context) (map[string]StorageUse, error)
 
 // Put stores the samples of a host.
 func (t StorageUseTable) Put(ctx context.Context, host string, use StorageUse) error {
-	return putJSON(ctx, t.db, "storage-use/"+host, use)
+	return putJSON(ctx, t.db, nil, "storage-use/"+host, use)
 }

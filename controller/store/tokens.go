@@ -48,11 +48,7 @@ type TokenTable struct{ db *db }
 
 // Put stores a new token. It returns ErrExists if the ID is taken.
 func (t TokenTable) Put(ctx context.Context, token Token) error {
-	data, err := json.Marshal(token)
-	if err != nil {
-		return fmt.Errorf("store: %w", err)
-	}
-	ok, err := t.db.commit(ctx, "write a token", []clientv3.Cmp{t.db.unchanged(value{key: tokensPrefix + token.ID})}, t.db.put(tokensPrefix+token.ID, data))
+	ok, err := replaceJSON(ctx, t.db, "write a token", value{key: tokensPrefix + token.ID}, token)
 	if err == nil && !ok {
 		err = errdefs.Errorf(errdefs.ErrExists, "store: there is a token %s already", token.ID)
 	}
@@ -72,30 +68,15 @@ func (t TokenTable) Get(ctx context.Context, id string) (Token, error) {
 }
 
 func readToken(v value) (Token, error) {
-	var t Token
-	if err := json.Unmarshal(v.data, &t); err != nil {
-		return Token{}, fmt.Errorf("store: %s: %w", v.key, err)
-	}
+	t, err := decode[Token](v)
 	t.rev = v.rev
 	t.readRev = v.readRev
-	return t, nil
+	return t, err
 }
 
 // All returns all tokens.
 func (t TokenTable) All(ctx context.Context) ([]Token, error) {
-	values, _, err := t.db.list(ctx, tokensPrefix)
-	if err != nil {
-		return nil, err
-	}
-	tokens := make([]Token, 0, len(values))
-	for _, v := range values {
-		token, err := readToken(v)
-		if err != nil {
-			return nil, err
-		}
-		tokens = append(tokens, token)
-	}
-	return tokens, nil
+	return listRecords(ctx, t.db, tokensPrefix, readToken)
 }
 
 // Use stores a used token and the certificate issued for it in one transaction. It returns false if the token has
@@ -117,6 +98,5 @@ func (t TokenTable) Use(ctx context.Context, token Token, given Certificate) (ok
 
 // Delete removes a token.
 func (t TokenTable) Delete(ctx context.Context, id string) error {
-	_, err := t.db.commit(ctx, "forget a token", nil, deleteOp(t.db.key(tokensPrefix+id)))
-	return err
+	return t.db.deleteKeys(ctx, nil, "forget a token", tokensPrefix+id)
 }

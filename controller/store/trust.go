@@ -46,7 +46,7 @@ func (t TrustTable) Revocations(ctx context.Context) (list []byte, version int64
 // PutRevocations replaces the list with that version. It returns false if the version is outdated.
 func (t TrustTable) PutRevocations(ctx context.Context, list []byte, version int64) (ok bool, err error) {
 	old := value{key: revocationsKey, rev: version}
-	return t.db.commit(ctx, "write "+revocationsKey, []clientv3.Cmp{t.db.unchanged(old)}, t.db.put(revocationsKey, list))
+	return t.db.commitIfUnchanged(ctx, "write "+revocationsKey, old, t.db.put(revocationsKey, list))
 }
 
 // KeyRing returns the sealed key ring of the gossip, or nil.
@@ -57,8 +57,7 @@ func (t TrustTable) KeyRing(ctx context.Context) ([]byte, error) {
 
 // PutKeyRing stores the sealed key ring of the gossip.
 func (t TrustTable) PutKeyRing(ctx context.Context, sealed []byte) error {
-	_, err := t.db.commit(ctx, "write "+ringKey, nil, t.db.put(ringKey, sealed))
-	return err
+	return t.db.putLocked(ctx, nil, ringKey, sealed)
 }
 
 // Roots returns the sealed root bundle, and its version for PutRoots. Without a bundle, it returns nil and 0.
@@ -69,7 +68,7 @@ func (t TrustTable) Roots(ctx context.Context) (sealed []byte, version int64, er
 
 // PutRoots replaces the bundle with that version. It returns false if the version is outdated.
 func (t TrustTable) PutRoots(ctx context.Context, sealed []byte, version int64) (ok bool, err error) {
-	return t.db.commit(ctx, "write "+rootsKey, []clientv3.Cmp{t.db.unchanged(value{key: rootsKey, rev: version})}, t.db.put(rootsKey, sealed))
+	return t.db.commitIfUnchanged(ctx, "write "+rootsKey, value{key: rootsKey, rev: version}, t.db.put(rootsKey, sealed))
 }
 
 // Offer returns the latest sealed offer of a new root, or nil.
@@ -80,13 +79,12 @@ func (t TrustTable) Offer(ctx context.Context) ([]byte, error) {
 
 // PutOffer stores the sealed offer of a new root.
 func (t TrustTable) PutOffer(ctx context.Context, sealed []byte) error {
-	_, err := t.db.commit(ctx, "write "+offerKey, nil, t.db.put(offerKey, sealed))
-	return err
+	return t.db.putLocked(ctx, nil, offerKey, sealed)
 }
 
 // IssuingCAs returns what the controllers have published about their issuing CAs.
 func (t TrustTable) IssuingCAs(ctx context.Context) ([]IssuingCA, error) {
-	return listJSON[IssuingCA](ctx, t.db, issuingPrefix)
+	return listRecords(ctx, t.db, issuingPrefix, decode[IssuingCA])
 }
 
 // PutIssuingCA publishes a controller's issuing CA.
@@ -100,8 +98,7 @@ func (t TrustTable) PutIssuingCA(ctx context.Context, i IssuingCA) error {
 	if err != nil || bytes.Equal(old.data, data) {
 		return err // a needless write would wake every controller
 	}
-	_, err = t.db.commit(ctx, "write "+key, nil, t.db.put(key, data))
-	return err
+	return t.db.putLocked(ctx, nil, key, data)
 }
 
 // NewIssuingCert returns the certificate (PEM) that a new root signed for a controller's issuing CA, or nil.
@@ -112,8 +109,7 @@ func (t TrustTable) NewIssuingCert(ctx context.Context, controller string) ([]by
 
 // PutNewIssuingCert stores such a certificate for its controller to pick up.
 func (t TrustTable) PutNewIssuingCert(ctx context.Context, controller string, cert []byte) error {
-	_, err := t.db.commit(ctx, "write "+newCertPrefix+controller, nil, t.db.put(newCertPrefix+controller, cert))
-	return err
+	return t.db.putLocked(ctx, nil, newCertPrefix+controller, cert)
 }
 
 // Watch returns a channel that receives whenever the table may have changed: after a write by any controller, and

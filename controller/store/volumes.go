@@ -17,13 +17,12 @@ type VolumeTable struct{ db *db }
 
 // Get returns the volumes of a Spec.
 func (t VolumeTable) Get(ctx context.Context, id SpecID) (records.Volumes, error) {
-	volumes, _, err := getJSON[records.Volumes](ctx, t.db, id.key(volumesKind))
-	return volumes, err
+	return getOrZero[records.Volumes](ctx, t.db, id.key(volumesKind))
 }
 
 // Put replaces them.
 func (t VolumeTable) Put(ctx context.Context, id SpecID, volumes records.Volumes) error {
-	return putJSON(ctx, t.db, id.key(volumesKind), volumes)
+	return putJSON(ctx, t.db, nil, id.key(volumesKind), volumes)
 }
 
 // Archives returns the lists of all storages, by the keys of records.BackupStorages.
@@ -33,5 +32,5 @@ func (t VolumeTable) Archives(ctx context.Context) (map[string]records.ArchiveLi
 
 // PutArchives replaces one list.
 func (t VolumeTable) PutArchives(ctx context.Context, key string, list records.ArchiveList) error {
-	return putJSON(ctx, t.db, archivesPrefix+key, list)
+	return putJSON(ctx, t.db, nil, archivesPrefix+key, list)
 }

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 )
 
@@ -21,16 +19,11 @@ const windowKind = "window"
 type WindowTable struct{ db *db }
 
 // Get returns the last window, which is empty before the first.
-func (t WindowTable) Get(ctx context.Context, id SpecID) (w Window, err error) {
-	w, _, err = getJSON[Window](ctx, t.db, id.key(windowKind))
-	return w, err
+func (t WindowTable) Get(ctx context.Context, id SpecID) (Window, error) {
+	return getOrZero[Window](ctx, t.db, id.key(windowKind))
 }
 
 // Put stores it.
 func (t WindowTable) Put(ctx context.Context, lock *Lock, id SpecID, w Window) error {
-	data, err := json.Marshal(w)
-	if err != nil {
-		return fmt.Errorf("store: window: %w", err)
-	}
-	return t.db.putLocked(ctx, lock, id.key(windowKind), data)
+	return putJSON(ctx, t.db, lock, id.key(windowKind), w)
 }

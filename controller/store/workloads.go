@@ -20,8 +20,7 @@ type WorkloadTable struct{ db *db }
 
 // Get returns them.
 func (t WorkloadTable) Get(ctx context.Context, id SpecID) (records.Workloads, error) {
-	all, _, err := getJSON[records.Workloads](ctx, t.db, id.key(workloadsKind))
-	return all, err
+	return getOrZero[records.Workloads](ctx, t.db, id.key(workloadsKind))
 }
 
 // Change stores what change returns, if that differs. It needs no lock, and may call change several times.
