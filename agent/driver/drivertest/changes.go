@@ -24,37 +24,29 @@ func startTwice(c *caller) {
 	wantPower(c, "in an observation", observed, homelabv1.Power_POWER_RUNNING)
 	wantEqual(c, "memory of running guests", seen.GetGuestsMemoryBytes(), 256<<20)
 
-	c.reset()
-	before := c.w.Digest(vmid)
+	c.watch(vmid)
 	c.must(c.start(Identity(vmid)))
-	wantNoChange(c, before, vmid)
+	wantNoChange(c)
 }
 
 func startMissing(c *caller) {
 	_, err := c.start(Identity(vmid))
-	wantKind(c.t, err, errdefs.ErrNotFound, "201")
+	wantKind(c, err, errdefs.ErrNotFound, "201")
 }
 
 func stopTwice(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
-	if vm := c.must(c.stop(Identity(vmid))); vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-		c.t.Fatalf("after the stop: %v", vm)
-	}
+	wantPower(c, "after the stop", c.must(c.stop(Identity(vmid))), homelabv1.Power_POWER_STOPPED)
 	c.reset()
 	c.must(c.stop(Identity(vmid)))
-	if vm := c.must(c.stop(Identity(another))); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
-		c.t.Errorf("a VM that is gone: %v", vm)
-	}
-	if got := c.changes(); len(got) > 0 {
-		c.t.Errorf("changing calls were made: %q", got)
-	}
+	wantPower(c, "of a VM that is gone", c.must(c.stop(Identity(another))), homelabv1.Power_POWER_ABSENT)
+	wantList(c, "changing calls", c.changes())
 }
 
 func wrongIdentity(c *caller) {
 	c.must(c.create(vmid))
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 
 	otherUUID := Identity(vmid)
 	otherMark := Identity(vmid)
@@ -63,54 +55,52 @@ func wrongIdentity(c *caller) {
 	for _, id := range []*homelabv1.Identity{otherUUID, otherMark} {
 		req := Request(c.w, vmid)
 		req.Identity = id
-		_, err := c.w.Driver.Create(c.context(), req, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
-		_, err = c.w.Driver.Update(c.context(), &driverv1.UpdateRequest{Identity: id, Hardware: req.GetHardware()}, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		_, err := c.createFrom(req)
+		wantRefused(c, err, "201")
+		_, err = c.update(&driverv1.UpdateRequest{Identity: id, Hardware: req.GetHardware()})
+		wantRefused(c, err, "201")
 
 		_, err = c.start(id)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 		_, err = c.stop(id)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 
-		_, err = c.destroy(&driverv1.DestroyRequest{Identity: id})
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		_, err = c.destroyVM(id)
+		wantRefused(c, err, "201")
 		_, err = c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true})
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 		_, err = c.destroy(&driverv1.DestroyRequest{Identity: id, Named: true, Purge: true})
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 
 		_, err = c.w.Driver.Start(c.context(), &driverv1.StartRequest{Identity: id, Resume: true}, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
-		_, err = c.w.Driver.Reset(c.context(), &driverv1.ResetRequest{Identity: id}, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
-		_, err = c.w.Driver.Adopt(c.context(), &driverv1.AdoptRequest{Identity: id}, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
+		_, err = c.resetVM(&driverv1.ResetRequest{Identity: id})
+		wantRefused(c, err, "201")
+		_, err = c.adopt(&driverv1.AdoptRequest{Identity: id})
+		wantRefused(c, err, "201")
 		_, err = c.w.Driver.CreateHolder(c.context(), &driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-x"}, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 		_, err = c.w.Driver.Config(c.context(), id)
-		wantKind(c.t, err, errdefs.ErrRefused, "201")
+		wantRefused(c, err, "201")
 	}
 
 	_, err := c.start(&homelabv1.Identity{Vmid: vmid})
-	wantKind(c.t, err, errdefs.ErrInvalid)
-	wantNoChange(c, before, vmid)
+	wantKind(c, err, errdefs.ErrInvalid)
+	wantNoChange(c)
 }
 
 func destroyTwice(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.create(another))
 	kept := c.w.AddVolume(vmid) // not in the VM's configuration, so destroy must not free it
-	if vm := c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
-		c.t.Fatalf("after the destroy: %v", vm)
-	}
+	wantPower(c, "after the destroy", c.must(c.destroyVM(Identity(vmid))), homelabv1.Power_POWER_ABSENT)
 
 	all := c.inspection(vmid)
 	wantPower(c, "in an inspection", all.GetVm(), homelabv1.Power_POWER_ABSENT)
 	wantList(c, "volumes after the destroy", volids(all.GetVolumes()), kept)
 
 	c.reset()
-	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)}))
+	c.must(c.destroyVM(Identity(vmid)))
 	wantList(c, "changing calls", c.changes())
 
 	seen, observed := c.observeOne()
@@ -121,23 +111,22 @@ func destroyTwice(c *caller) {
 func destroyRefused(c *caller) {
 	vm := c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
-	before := c.w.Digest(vmid)
-	c.reset()
-	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
-	wantKind(c.t, err, errdefs.ErrRefused, "runs")
-	wantNoChange(c, before, vmid)
+	c.watch(vmid)
+	_, err := c.destroyVM(Identity(vmid))
+	wantRefused(c, err, "runs")
+	wantNoChange(c)
 
 	c.must(c.stop(Identity(vmid)))
 	c.reset()
 	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), Keep: []string{vm.GetVolumes()[0].GetVolid()}})
-	wantKind(c.t, err, errdefs.ErrRefused, vm.GetVolumes()[0].GetVolid())
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, vm.GetVolumes()[0].GetVolid())
+	wantNoChange(c)
 
 	c.w.Protect(vmid)
-	before = c.w.Digest(vmid)
-	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
-	wantKind(c.t, err, errdefs.ErrRefused, "protection")
-	wantNoChange(c, before, vmid)
+	c.watch(vmid)
+	_, err = c.destroyVM(Identity(vmid))
+	wantRefused(c, err, "protection")
+	wantNoChange(c)
 }
 
 func rollBack(c *caller) {
@@ -150,20 +139,16 @@ func rollBack(c *caller) {
 	}
 
 	// A half-built VM is destroyed only if the request sets HalfBuilt.
-	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
-	wantKind(c.t, err, errdefs.ErrRefused, "half-built")
+	_, err := c.destroyVM(Identity(vmid))
+	wantRefused(c, err, "half-built")
 
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	wantPower(c, "after the rollback", c.must(c.destroy(req)), homelabv1.Power_POWER_ABSENT)
-	if got := inspect(c, vmid); !slices.Equal(got, []string{old}) {
-		c.t.Errorf("volumes after the rollback: %v, want only %s", got, old)
-	}
+	wantList(c, "volumes after the rollback", inspect(c, vmid), old)
 
 	c.reset()
 	c.must(c.destroy(req))
-	if got := c.changes(); len(got) > 0 {
-		c.t.Errorf("the second rollback made changing calls: %q", got)
-	}
+	wantList(c, "changing calls", c.changes())
 	c.must(c.create(vmid))
 }
 
@@ -178,17 +163,15 @@ func inspect(c *caller, vmid int32) []string {
 
 func rollBackWhole(c *caller) {
 	c.must(c.create(vmid))
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true})
-	wantKind(c.t, err, errdefs.ErrRefused, "whole")
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, "whole")
+	wantNoChange(c)
 }
 
 func blind(c *caller) {
 	c.must(c.create(vmid))
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 	see := c.w.Blind()
 	seen := c.observe()
 	wantEqual(c, "VMs known", seen.GetVmsKnown().GetTruth(), homelabv1.Truth_TRUTH_UNKNOWN)
@@ -197,33 +180,33 @@ func blind(c *caller) {
 	wantEqual(c, "VMIDs of the cluster known", seen.GetClusterVmidsKnown().GetTruth(), homelabv1.Truth_TRUTH_UNKNOWN)
 
 	_, err := c.create(another)
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.start(Identity(vmid))
-	wantKind(c.t, err, errdefs.ErrUnavailable)
-	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
+	_, err = c.destroyVM(Identity(vmid))
+	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(another), HalfBuilt: true})
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 
-	_, err = c.w.Driver.Reset(c.context(), &driverv1.ResetRequest{Identity: Identity(vmid)}, c.report)
-	wantKind(c.t, err, errdefs.ErrUnavailable)
-	_, err = c.w.Driver.Adopt(c.context(), &driverv1.AdoptRequest{Identity: Identity(vmid)}, c.report)
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	_, err = c.resetVM(&driverv1.ResetRequest{Identity: Identity(vmid)})
+	wantKind(c, err, errdefs.ErrUnavailable)
+	_, err = c.adopt(&driverv1.AdoptRequest{Identity: Identity(vmid)})
+	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.placeholder()
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.move(Identity(vmid), Holder())
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.w.Driver.Config(c.context(), Identity(vmid))
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 
 	all := c.orphans()
 	wantEqual(c, "orphans known", all.GetKnown().GetTruth(), homelabv1.Truth_TRUTH_UNKNOWN)
 	wantList(c, "orphans", all.GetOrphans())
 	_, err = c.w.Driver.Inspect(c.context(), vmid)
-	wantKind(c.t, err, errdefs.ErrUnavailable)
+	wantKind(c, err, errdefs.ErrUnavailable)
 
 	see()
-	wantNoChange(c, before, vmid)
+	wantNoChange(c)
 }
 
 func busy(c *caller) {
@@ -231,7 +214,7 @@ func busy(c *caller) {
 	unlock := c.w.Lock(vmid)
 	c.reset()
 	_, err := c.w.Driver.Start(c.context(), &driverv1.StartRequest{Identity: Identity(vmid), Deadline: durationpb.New(time.Second)}, c.report)
-	wantKind(c.t, err, errdefs.ErrBusy, "201")
+	wantKind(c, err, errdefs.ErrBusy, "201")
 	if !slices.ContainsFunc(c.events, func(e *homelabv1.Event) bool {
 		return e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS && strings.Contains(e.GetText(), "waiting")
 	}) {
@@ -239,7 +222,7 @@ func busy(c *caller) {
 	}
 
 	var free sync.Once
-	req := &driverv1.StartRequest{Identity: Identity(vmid), Deadline: durationpb.New(30 * time.Second)}
+	req := &driverv1.StartRequest{Identity: Identity(vmid), Deadline: deadline()}
 	vm, err := c.w.Driver.Start(c.context(), req, func(e *homelabv1.Event) {
 		if strings.Contains(e.GetText(), "waiting") {
 			free.Do(unlock)
@@ -254,7 +237,7 @@ func cancelled(c *caller) {
 	defer unlock()
 	ctx, cancel := context.WithCancel(c.context())
 	defer cancel()
-	_, err := c.w.Driver.Start(ctx, &driverv1.StartRequest{Identity: Identity(vmid), Deadline: durationpb.New(30 * time.Second)},
+	_, err := c.w.Driver.Start(ctx, &driverv1.StartRequest{Identity: Identity(vmid), Deadline: deadline()},
 		func(e *homelabv1.Event) {
 			if strings.Contains(e.GetText(), "waiting") {
 				cancel()
@@ -267,16 +250,15 @@ func cancelled(c *caller) {
 
 func updates(c *caller) {
 	c.must(c.create(vmid))
-	req := &driverv1.UpdateRequest{Identity: Identity(vmid), Hardware: Request(c.w, vmid).GetHardware(), Deadline: durationpb.New(30 * time.Second)}
-	c.reset()
-	before := c.w.Digest(vmid)
-	c.must(c.w.Driver.Update(c.context(), req, c.report))
-	wantNoChange(c, before, vmid)
+	req := &driverv1.UpdateRequest{Identity: Identity(vmid), Hardware: Request(c.w, vmid).GetHardware(), Deadline: deadline()}
+	c.watch(vmid)
+	c.must(c.update(req))
+	wantNoChange(c)
 
 	req.Hardware.Cpus = 2
 	req.Hardware.MemoryBytes = 512 << 20
 	req.Hardware.SystemDisk.SizeBytes = 3 * gib
-	vm := c.must(c.w.Driver.Update(c.context(), req, c.report))
+	vm := c.must(c.update(req))
 	wantEqual(c, "CPUs", vm.GetCpus(), 2)
 	wantEqual(c, "memory", vm.GetMemoryBytes(), 512<<20)
 	for _, d := range vm.GetDisks() {
@@ -285,16 +267,15 @@ func updates(c *caller) {
 		}
 	}
 
-	c.reset()
-	before = c.w.Digest(vmid)
+	c.watch(vmid)
 	req.Hardware.MemoryBytes = 256 << 20
-	_, err := c.w.Driver.Update(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, "memory")
+	_, err := c.update(req)
+	wantRefused(c, err, "memory")
 	req.Hardware.MemoryBytes = 512 << 20
 	req.Hardware.SystemDisk.SizeBytes = gib
-	_, err = c.w.Driver.Update(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, "scsi0")
-	wantNoChange(c, before, vmid)
+	_, err = c.update(req)
+	wantRefused(c, err, "scsi0")
+	wantNoChange(c)
 }
 
 func execWrong(c *caller) {
@@ -302,9 +283,9 @@ func execWrong(c *caller) {
 	id := Identity(vmid)
 	id.Mark = "hl1:home:other:1:00"
 	_, err := c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: id, Argv: []string{"true"}})
-	wantKind(c.t, err, errdefs.ErrRefused, "201")
+	wantRefused(c, err, "201")
 	_, err = c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: Identity(another), Argv: []string{"true"}})
-	wantKind(c.t, err, errdefs.ErrNotFound)
+	wantKind(c, err, errdefs.ErrNotFound)
 }
 
 func twoAtOnce(c *caller) {

@@ -3,9 +3,6 @@ package drivertest
 import (
 	"slices"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -37,7 +34,7 @@ func Template() *homelabv1.Identity {
 // TemplateRequest returns a request that creates the test template.
 func TemplateRequest(w World) *driverv1.CreateTemplateRequest {
 	return &driverv1.CreateTemplateRequest{
-		Identity: Template(), Name: "hl-template-noble", ImagePath: w.Image, Storage: w.Storage, Deadline: durationpb.New(30 * time.Second),
+		Identity: Template(), Name: "hl-template-noble", ImagePath: w.Image, Storage: w.Storage, Deadline: deadline(),
 	}
 }
 
@@ -55,7 +52,7 @@ func (c *caller) template() (*homelabv1.VirtualMachine, error) {
 }
 
 func (c *caller) clone(vmid int32, linked bool) (*homelabv1.VirtualMachine, error) {
-	return c.w.Driver.Create(c.context(), CloneRequest(c.w, vmid, linked), c.report)
+	return c.createFrom(CloneRequest(c.w, vmid, linked))
 }
 
 func templateTwice(c *caller) {
@@ -68,10 +65,9 @@ func templateTwice(c *caller) {
 	wantEqual(c, "onboot", vm.GetOnboot(), false)
 	wantEqual(c, "half-built", vm.GetHalfBuilt(), false)
 
-	before := c.w.Digest(templateID)
-	c.reset()
+	c.watch(templateID)
 	c.must(c.template())
-	wantNoChange(c, before, templateID)
+	wantNoChange(c)
 
 	seen, observed := c.observeOne()
 	wantEqual(c, "observed as a template", observed.GetTemplate(), true)
@@ -81,13 +77,12 @@ func templateTwice(c *caller) {
 func templateRefused(c *caller) {
 	try := func(kind errdefs.Kind, says string, spoil func(*driverv1.CreateTemplateRequest)) {
 		c.t.Helper()
-		before := c.w.Digest(templateID)
-		c.reset()
+		c.watch(templateID)
 		req := TemplateRequest(c.w)
 		spoil(req)
 		_, err := c.w.Driver.CreateTemplate(c.context(), req, c.report)
-		wantKind(c.t, err, kind, says)
-		wantNoChange(c, before, templateID)
+		wantKind(c, err, kind, says)
+		wantNoChange(c)
 	}
 
 	asIs := func(*driverv1.CreateTemplateRequest) {}
@@ -98,9 +93,7 @@ func templateRefused(c *caller) {
 	c.w.BreakOff(templateID)
 	try(errdefs.ErrRefused, "half-built", asIs)
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Template(), HalfBuilt: true, Template: true}))
-	if got := inspect(c, templateID); len(got) > 0 {
-		c.t.Errorf("its rollback left %v", got)
-	}
+	wantList(c, "remaining volumes", inspect(c, templateID))
 
 	c.w.MakeForeign(templateID, "dns")
 	try(errdefs.ErrRefused, "dns", asIs)
@@ -123,10 +116,9 @@ func clonesAreWhole(c *caller) {
 		wantEqual(c, "size of scsi1", size(vm, "scsi1"), 2*gib)
 		wantList(c, "MACs", vm.GetMacs(), want.GetHardware().GetNics()[0].GetMac())
 
-		before := c.w.Digest(id)
-		c.reset()
+		c.watch(id)
 		c.must(c.clone(id, linked))
-		wantNoChange(c, before, id)
+		wantNoChange(c)
 		wantPower(c, "after the start", c.must(c.start(want.GetIdentity())), homelabv1.Power_POWER_RUNNING)
 	}
 
@@ -138,13 +130,12 @@ func clonesAreWhole(c *caller) {
 func cloneRefused(c *caller) {
 	try := func(kind errdefs.Kind, says string, spoil func(*driverv1.CreateRequest)) {
 		c.t.Helper()
-		before := c.digests(vmid, templateID)
-		c.reset()
+		c.watch(vmid, templateID)
 		req := CloneRequest(c.w, vmid, true)
 		spoil(req)
-		_, err := c.w.Driver.Create(c.context(), req, c.report)
-		wantKind(c.t, err, kind, says)
-		wantNoChange(c, before, vmid, templateID)
+		_, err := c.createFrom(req)
+		wantKind(c, err, kind, says)
+		wantNoChange(c)
 	}
 
 	asIs := func(*driverv1.CreateRequest) {}
@@ -161,12 +152,11 @@ func templateDestroyed(c *caller) {
 	c.must(c.clone(vmid, true))
 	try := func(says string, req *driverv1.DestroyRequest) {
 		c.t.Helper()
-		before := c.digests(templateID, vmid)
 		volumes := inspect(c, templateID)
-		c.reset()
+		c.watch(templateID, vmid)
 		_, err := c.destroy(req)
-		wantKind(c.t, err, errdefs.ErrRefused, says)
-		wantNoChange(c, before, templateID, vmid)
+		wantRefused(c, err, says)
+		wantNoChange(c)
 		wantList(c, "volumes of the template", inspect(c, templateID), volumes...)
 	}
 
@@ -174,20 +164,16 @@ func templateDestroyed(c *caller) {
 	try("whole", &driverv1.DestroyRequest{Identity: Template(), Template: true, HalfBuilt: true})
 	try("no template", &driverv1.DestroyRequest{Identity: Identity(vmid), Template: true})
 
-	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)}))
+	c.must(c.destroyVM(Identity(vmid)))
 	try("it is a template", &driverv1.DestroyRequest{Identity: Template()})
 	wrong := Template()
 	wrong.Mark = Identity(vmid).GetMark()
 	try("mark", &driverv1.DestroyRequest{Identity: wrong, Template: true})
 
 	for range 2 {
-		if vm := c.must(c.destroy(&driverv1.DestroyRequest{Identity: Template(), Template: true})); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
-			c.t.Errorf("after it: %v", vm)
-		}
+		wantPower(c, "after the destroy", c.must(c.destroy(&driverv1.DestroyRequest{Identity: Template(), Template: true})), homelabv1.Power_POWER_ABSENT)
 	}
-	if got := inspect(c, templateID); len(got) > 0 {
-		c.t.Errorf("volumes are left: %v", got)
-	}
+	wantList(c, "remaining volumes", inspect(c, templateID))
 }
 
 func linkedCloneDestroyed(c *caller) {
@@ -197,15 +183,11 @@ func linkedCloneDestroyed(c *caller) {
 	c.must(c.clone(vmid, true))
 	c.must(c.clone(another, true))
 
-	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)}))
-	if got := inspect(c, vmid); len(got) > 0 {
-		c.t.Errorf("volumes are left: %v", got)
-	}
+	c.must(c.destroyVM(Identity(vmid)))
+	wantList(c, "remaining volumes", inspect(c, vmid))
 	wantEqual(c, "digest of the template", c.w.Digest(templateID), was)
 	wantList(c, "volumes of the template", inspect(c, templateID), base...)
-	if vm := c.must(c.start(Identity(another))); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
-		c.t.Errorf("the other clone: %v", vm)
-	}
+	wantPower(c, "of the other clone", c.must(c.start(Identity(another))), homelabv1.Power_POWER_RUNNING)
 	c.must(c.clone(vmid, true)) // clone again, as a recreation does
 }
 
@@ -214,24 +196,22 @@ func cdromStays(c *caller) {
 	for id, req := range map[int32]*driverv1.CreateRequest{vmid: Request(c.w, vmid), another: CloneRequest(c.w, another, true)} {
 		req.Cdrom = strings.TrimSuffix(c.w.ISO, ".iso") + "-gone.iso"
 		c.reset()
-		_, err := c.w.Driver.Create(c.context(), req, c.report)
-		wantKind(c.t, err, errdefs.ErrRefused, "-gone.iso", "is not there")
-		if got := c.changes(); len(got) > 0 {
-			c.t.Errorf("something was changed: %q", got)
-		}
+		_, err := c.createFrom(req)
+		wantRefused(c, err, "-gone.iso", "is not there")
+		wantList(c, "changing calls", c.changes())
 
 		req.Cdrom = c.w.ISO
-		vm := c.must(c.w.Driver.Create(c.context(), req, c.report))
+		vm := c.must(c.createFrom(req))
 		for _, v := range vm.GetVolumes() {
 			if v.GetVolid() == c.w.ISO {
 				c.t.Errorf("it counts as the VM's data: %v", vm.GetVolumes())
 			}
 		}
 
-		c.must(c.w.Driver.Create(c.context(), req, c.report))
-		c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(id)}))
+		c.must(c.createFrom(req))
+		c.must(c.destroyVM(Identity(id)))
 		// The ISO still exists for the next VM.
-		c.must(c.w.Driver.Create(c.context(), req, c.report))
+		c.must(c.createFrom(req))
 	}
 
 	wantList(c, "orphans", c.orphans().GetOrphans())

@@ -69,11 +69,15 @@ const (
 // limit is the timeout of one driver call.
 const limit = 60 * time.Second
 
+// deadline returns the deadline of a request that should not time out.
+func deadline() *durationpb.Duration { return durationpb.New(30 * time.Second) }
+
 // caller calls a driver and records its events.
 type caller struct {
-	t      *testing.T
-	w      World
-	events []*homelabv1.Event
+	t       *testing.T
+	w       World
+	events  []*homelabv1.Event
+	watched map[int32]string // digests by VMID, as watch found them
 }
 
 func (c *caller) report(e *homelabv1.Event) { c.events = append(c.events, e) }
@@ -106,7 +110,7 @@ func Identity(vmid int32) *homelabv1.Identity {
 // Request returns a request that creates a VM with a 1 GiB system disk and a data disk.
 func Request(w World, vmid int32) *driverv1.CreateRequest {
 	return &driverv1.CreateRequest{
-		Identity: Identity(vmid), ImagePath: w.Image, UserData: w.UserData, User: "ubuntu", Deadline: durationpb.New(30 * time.Second),
+		Identity: Identity(vmid), ImagePath: w.Image, UserData: w.UserData, User: "ubuntu", Deadline: deadline(),
 		Hardware: &homelabv1.Hardware{
 			Name: fmt.Sprintf("g-%d", vmid), Cpus: 1, MemoryBytes: 256 << 20,
 			SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: w.Storage, SizeBytes: gib},
@@ -118,20 +122,40 @@ func Request(w World, vmid int32) *driverv1.CreateRequest {
 }
 
 func (c *caller) create(vmid int32) (*homelabv1.VirtualMachine, error) {
-	return c.w.Driver.Create(c.context(), Request(c.w, vmid), c.report)
+	return c.createFrom(Request(c.w, vmid))
 }
 
 func (c *caller) start(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
-	return c.w.Driver.Start(c.context(), &driverv1.StartRequest{Identity: id, Deadline: durationpb.New(30 * time.Second)}, c.report)
+	return c.w.Driver.Start(c.context(), &driverv1.StartRequest{Identity: id, Deadline: deadline()}, c.report)
 }
 
 func (c *caller) stop(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
-	return c.w.Driver.Stop(c.context(), &driverv1.StopRequest{Identity: id, Force: true, Deadline: durationpb.New(30 * time.Second)}, c.report)
+	return c.w.Driver.Stop(c.context(), &driverv1.StopRequest{Identity: id, Force: true, Deadline: deadline()}, c.report)
 }
 
 func (c *caller) destroy(req *driverv1.DestroyRequest) (*homelabv1.VirtualMachine, error) {
-	req.Deadline = durationpb.New(30 * time.Second)
+	req.Deadline = deadline()
 	return c.w.Driver.Destroy(c.context(), req, c.report)
+}
+
+func (c *caller) destroyVM(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
+	return c.destroy(&driverv1.DestroyRequest{Identity: id})
+}
+
+func (c *caller) createFrom(req *driverv1.CreateRequest) (*homelabv1.VirtualMachine, error) {
+	return c.w.Driver.Create(c.context(), req, c.report)
+}
+
+func (c *caller) update(req *driverv1.UpdateRequest) (*homelabv1.VirtualMachine, error) {
+	return c.w.Driver.Update(c.context(), req, c.report)
+}
+
+func (c *caller) adopt(req *driverv1.AdoptRequest) (*homelabv1.VirtualMachine, error) {
+	return c.w.Driver.Adopt(c.context(), req, c.report)
+}
+
+func (c *caller) resetVM(req *driverv1.ResetRequest) (*homelabv1.VirtualMachine, error) {
+	return c.w.Driver.Reset(c.context(), req, c.report)
 }
 
 // must fails the test on an error.
@@ -180,13 +204,13 @@ func (c *caller) orphans() *driverv1.OrphansResponse {
 	return all
 }
 
-// digests joins the digests of the VMs.
-func (c *caller) digests(vmids ...int32) string {
-	var all []string
+// watch forgets the events so far, and records the digests of the VMs for wantNoChange.
+func (c *caller) watch(vmids ...int32) {
+	c.reset()
+	c.watched = map[int32]string{}
 	for _, id := range vmids {
-		all = append(all, c.w.Digest(id))
+		c.watched[id] = c.w.Digest(id)
 	}
-	return strings.Join(all, " | ")
 }
 
 // contract is one rule of the driver contract, with its test.
@@ -303,33 +327,33 @@ func createTwice(c *caller) {
 	if got := c.changes(); len(got) == 0 {
 		c.t.Error("no changing call was reported for a create")
 	}
-	c.reset()
-	before := c.w.Digest(vmid)
+	c.watch(vmid)
 	c.must(c.create(vmid))
-	wantNoChange(c, before, vmid)
+	wantNoChange(c)
 }
 
 func createOverForeign(c *caller) {
 	c.w.MakeForeign(vmid, "dns")
-	before := c.w.Digest(vmid)
+	c.watch(vmid)
 	_, err := c.create(vmid)
-	wantKind(c.t, err, errdefs.ErrRefused, "dns", "201")
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, "dns", "201")
+	wantNoChange(c)
 }
 
 func createUsedElsewhere(c *caller) {
 	c.w.MakeElsewhere(vmid)
+	c.watch(vmid)
 	_, err := c.create(vmid)
-	wantKind(c.t, err, errdefs.ErrRefused, "201", "taken")
-	wantNoChange(c, c.w.Digest(vmid), vmid)
+	wantRefused(c, err, "201", "taken")
+	wantNoChange(c)
 }
 
 func createOverHalfBuilt(c *caller) {
 	c.w.BreakOff(vmid)
-	before := c.w.Digest(vmid)
+	c.watch(vmid)
 	_, err := c.create(vmid)
-	wantKind(c.t, err, errdefs.ErrRefused, "half-built")
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, "half-built")
+	wantNoChange(c)
 }
 
 func createTooLarge(c *caller) {
@@ -339,23 +363,26 @@ func createTooLarge(c *caller) {
 	} else {
 		req.Hardware.DataDisks[0].SizeBytes = 1 << 50
 	}
-	_, err := c.w.Driver.Create(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, c.w.Storage, "needed", "available")
-	wantNoChange(c, c.w.Digest(vmid), vmid)
+	c.watch(vmid)
+	_, err := c.createFrom(req)
+	wantRefused(c, err, c.w.Storage, "needed", "available")
+	wantNoChange(c)
 }
 
 func createNoStorage(c *caller) {
 	req := Request(c.w, vmid)
 	req.Hardware.SystemDisk.Storage = "nosuch"
-	_, err := c.w.Driver.Create(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, "nosuch")
-	wantNoChange(c, c.w.Digest(vmid), vmid)
+	c.watch(vmid)
+	_, err := c.createFrom(req)
+	wantRefused(c, err, "nosuch")
+	wantNoChange(c)
 }
 
 func createInvalid(c *caller) {
 	req := Request(c.w, vmid)
 	req.Hardware.Nics[0].Mac = ""
-	_, err := c.w.Driver.Create(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrInvalid)
-	wantNoChange(c, c.w.Digest(vmid), vmid)
+	c.watch(vmid)
+	_, err := c.createFrom(req)
+	wantKind(c, err, errdefs.ErrInvalid)
+	wantNoChange(c)
 }

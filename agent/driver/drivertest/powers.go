@@ -42,17 +42,17 @@ func Holder() *homelabv1.Identity {
 
 func (c *caller) placeholder() (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.CreateHolder(c.context(), &driverv1.CreateHolderRequest{
-		Identity: Holder(), Name: "hl-holder-g-201", Deadline: durationpb.New(30 * time.Second)}, c.report)
+		Identity: Holder(), Name: "hl-holder-g-201", Deadline: deadline()}, c.report)
 }
 
 func (c *caller) move(from, to *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{
-		From: from, To: to, Slot: "scsi1", Deadline: durationpb.New(30 * time.Second)}, c.report)
+		From: from, To: to, Slot: "scsi1", Deadline: deadline()}, c.report)
 }
 
 func (c *caller) resume() (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.Start(c.context(), &driverv1.StartRequest{
-		Identity: Identity(vmid), Resume: true, Deadline: durationpb.New(30 * time.Second)}, c.report)
+		Identity: Identity(vmid), Resume: true, Deadline: deadline()}, c.report)
 }
 
 // size returns the size of the disk in slot, or 0 if the slot is empty.
@@ -67,16 +67,15 @@ func size(vm *homelabv1.VirtualMachine, slot string) int64 {
 
 func resets(c *caller) {
 	c.must(c.create(vmid))
-	req := &driverv1.ResetRequest{Identity: Identity(vmid), Deadline: durationpb.New(30 * time.Second)}
-	before := c.w.Digest(vmid)
-	c.reset()
-	_, err := c.w.Driver.Reset(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, "stopped")
-	wantNoChange(c, before, vmid)
+	req := &driverv1.ResetRequest{Identity: Identity(vmid), Deadline: deadline()}
+	c.watch(vmid)
+	_, err := c.resetVM(req)
+	wantRefused(c, err, "stopped")
+	wantNoChange(c)
 
 	running := c.must(c.start(Identity(vmid)))
 	for range 2 {
-		vm := c.must(c.w.Driver.Reset(c.context(), req, c.report))
+		vm := c.must(c.resetVM(req))
 		wantPower(c, "after the reset", vm, homelabv1.Power_POWER_RUNNING)
 		if got, want := vm.GetProcessStarted().AsTime(), running.GetProcessStarted().AsTime(); !got.Equal(want) {
 			c.t.Errorf("start of the process = %v, want %v", got, want)
@@ -84,19 +83,18 @@ func resets(c *caller) {
 	}
 
 	req.Identity = Identity(another)
-	_, err = c.w.Driver.Reset(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrNotFound)
+	_, err = c.resetVM(req)
+	wantKind(c, err, errdefs.ErrNotFound)
 }
 
 func resumes(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
 	c.w.Pause(vmid)
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 	_, err := c.start(Identity(vmid))
-	wantKind(c.t, err, errdefs.ErrRefused, "paused")
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, "paused")
+	wantNoChange(c)
 
 	resumed := c.must(c.resume())
 	wantPower(c, "after the resume", resumed, homelabv1.Power_POWER_RUNNING)
@@ -104,26 +102,21 @@ func resumes(c *caller) {
 
 	c.reset()
 	c.must(c.resume())
-	wantNoChange(c, before, vmid)
+	wantNoChange(c)
 
 	c.must(c.stop(Identity(vmid)))
-	if vm := c.must(c.resume()); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
-		c.t.Errorf("a stopped VM is started all the same: %v", vm)
-	}
+	wantPower(c, "after resuming a stopped VM", c.must(c.resume()), homelabv1.Power_POWER_RUNNING)
 }
 
 func stopPaused(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
 	c.w.Pause(vmid)
-	before := c.w.Digest(vmid)
-	c.reset()
-	_, err := c.w.Driver.Stop(c.context(), &driverv1.StopRequest{Identity: Identity(vmid), Deadline: durationpb.New(30 * time.Second)}, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, "paused")
-	wantNoChange(c, before, vmid)
-	if vm := c.must(c.stop(Identity(vmid))); vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-		c.t.Errorf("after the stop: %v", vm)
-	}
+	c.watch(vmid)
+	_, err := c.w.Driver.Stop(c.context(), &driverv1.StopRequest{Identity: Identity(vmid), Deadline: deadline()}, c.report)
+	wantRefused(c, err, "paused")
+	wantNoChange(c)
+	wantPower(c, "after the stop", c.must(c.stop(Identity(vmid))), homelabv1.Power_POWER_STOPPED)
 }
 
 // foreign creates a VM outside the fleet, and returns it with the identity that adoption would give
@@ -131,30 +124,26 @@ func stopPaused(c *caller) {
 func foreign(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
 	c.t.Helper()
 	c.w.MakeForeign(vmid, "dns")
-	all, err := c.w.Driver.Inspect(c.context(), vmid)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	vm := c.inspection(vmid).GetVm()
 	id := Identity(vmid)
 	id.Generation = 0
-	id.Uuid = all.GetVm().GetUuid()
+	id.Uuid = vm.GetUuid()
 	id.Mark = "hl1:home:g-201:0:ffeeddccbbaa99887766554433221100"
-	return id, all.GetVm()
+	return id, vm
 }
 
 func adopts(c *caller) {
 	id, was := foreign(c)
-	req := &driverv1.AdoptRequest{Identity: id, Digest: was.GetDigest(), Deadline: durationpb.New(30 * time.Second)}
-	vm := c.must(c.w.Driver.Adopt(c.context(), req, c.report))
+	req := &driverv1.AdoptRequest{Identity: id, Digest: was.GetDigest(), Deadline: deadline()}
+	vm := c.must(c.adopt(req))
 	wantEqual(c, "mark", vm.GetMark(), id.GetMark())
 	wantEqual(c, "uuid", vm.GetUuid(), was.GetUuid())
 	wantEqual(c, "name", vm.GetName(), was.GetName())
 	wantEqual(c, "memory", vm.GetMemoryBytes(), was.GetMemoryBytes())
 
-	c.reset()
-	before := c.w.Digest(vmid)
-	c.must(c.w.Driver.Adopt(c.context(), req, c.report))
-	wantNoChange(c, before, vmid)
+	c.watch(vmid)
+	c.must(c.adopt(req))
+	wantNoChange(c)
 
 	// The adopted VM now accepts calls with our identity.
 	wantPower(c, "after the start", c.must(c.start(id)), homelabv1.Power_POWER_RUNNING)
@@ -162,27 +151,26 @@ func adopts(c *caller) {
 
 func adoptRefused(c *caller) {
 	id, was := foreign(c)
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 	adopt := func(id *homelabv1.Identity, digest string) error {
-		_, err := c.w.Driver.Adopt(c.context(), &driverv1.AdoptRequest{Identity: id, Digest: digest, Deadline: durationpb.New(30 * time.Second)}, c.report)
+		_, err := c.adopt(&driverv1.AdoptRequest{Identity: id, Digest: digest, Deadline: deadline()})
 		return err
 	}
 
-	wantKind(c.t, adopt(id, strings.Repeat("0", 40)), errdefs.ErrRefused, "changed")
+	wantRefused(c, adopt(id, strings.Repeat("0", 40)), "changed")
 	other := Identity(vmid)
-	wantKind(c.t, adopt(other, was.GetDigest()), errdefs.ErrRefused, "uuid")
+	wantRefused(c, adopt(other, was.GetDigest()), "uuid")
 	bare := Identity(vmid)
 	bare.Mark = ""
-	wantKind(c.t, adopt(bare, was.GetDigest()), errdefs.ErrInvalid)
+	wantKind(c, adopt(bare, was.GetDigest()), errdefs.ErrInvalid)
 	gone := Identity(another)
-	wantKind(c.t, adopt(gone, ""), errdefs.ErrNotFound)
-	wantNoChange(c, before, vmid)
+	wantKind(c, adopt(gone, ""), errdefs.ErrNotFound)
+	wantNoChange(c)
 
 	c.w.Protect(vmid)
-	before = c.w.Digest(vmid)
-	wantKind(c.t, adopt(id, ""), errdefs.ErrRefused, "protection")
-	wantNoChange(c, before, vmid)
+	c.watch(vmid)
+	wantRefused(c, adopt(id, ""), "protection")
+	wantNoChange(c)
 }
 
 func placeholderTwice(c *caller) {
@@ -196,23 +184,19 @@ func placeholderTwice(c *caller) {
 	_, observed := c.observeOne()
 	wantEqual(c, "observed mark", observed.GetMark(), Holder().GetMark())
 
-	before := c.w.Digest(placeholderID)
-	c.reset()
+	c.watch(placeholderID)
 	c.must(c.placeholder())
-	wantNoChange(c, before, placeholderID)
-	if vm := c.must(c.destroy(&driverv1.DestroyRequest{Identity: Holder()})); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
-		c.t.Errorf("an empty holder is destroyed: %v", vm)
-	}
+	wantNoChange(c)
+	wantPower(c, "after destroying an empty placeholder", c.must(c.destroyVM(Holder())), homelabv1.Power_POWER_ABSENT)
 }
 
 func placeholderRefused(c *caller) {
 	try := func(says string) {
 		c.t.Helper()
-		before := c.w.Digest(placeholderID)
-		c.reset()
+		c.watch(placeholderID)
 		_, err := c.placeholder()
-		wantKind(c.t, err, errdefs.ErrRefused, says)
-		wantNoChange(c, before, placeholderID)
+		wantRefused(c, err, says)
+		wantNoChange(c)
 	}
 
 	c.w.BreakOff(placeholderID)
@@ -224,7 +208,7 @@ func placeholderRefused(c *caller) {
 	bad := Holder()
 	bad.Uuid = "x"
 	_, err := c.w.Driver.CreateHolder(c.context(), &driverv1.CreateHolderRequest{Identity: bad, Name: "hl-holder-g-201"}, c.report)
-	wantKind(c.t, err, errdefs.ErrInvalid)
+	wantKind(c, err, errdefs.ErrInvalid)
 }
 
 func moveDiskAndBack(c *caller) {
@@ -237,26 +221,23 @@ func moveDiskAndBack(c *caller) {
 	wantEqual(c, "size of the source's scsi1", size(source, "scsi1"), 0)
 	wantEqual(c, "size of the source's scsi0", size(source, "scsi0"), gib)
 
-	before := c.digests(vmid, placeholderID)
-	c.reset()
+	c.watch(vmid, placeholderID)
 	c.must(c.move(Identity(vmid), Holder()))
-	wantNoChange(c, before, vmid, placeholderID)
+	wantNoChange(c)
 
 	// The guest is recreated while the placeholder keeps its data.
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), KeepSlots: []string{"scsi1"}}))
 	c.must(c.move(Identity(vmid), Holder())) // succeeds: the source is gone, and the placeholder has the disk
 	req := Request(c.w, vmid)
 	req.Hardware.DataDisks = nil
-	c.must(c.w.Driver.Create(c.context(), req, c.report))
+	c.must(c.createFrom(req))
 	vm = c.must(c.move(Holder(), Identity(vmid)))
 	wantEqual(c, "VMID after the move back", vm.GetVmid(), vmid)
 	wantEqual(c, "size of scsi1 after the move back", size(vm, "scsi1"), 2*gib)
 
-	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Holder()}))
+	c.must(c.destroyVM(Holder()))
 	c.must(c.move(Holder(), Identity(vmid)))
-	if got := inspect(c, placeholderID); len(got) != 0 {
-		c.t.Errorf("the holder left %v", got)
-	}
+	wantList(c, "remaining volumes", inspect(c, placeholderID))
 }
 
 func moveRefused(c *caller) {
@@ -269,11 +250,10 @@ func moveRefused(c *caller) {
 	wrongFrom.Mark = Identity(another).GetMark()
 	try := func(from, to *homelabv1.Identity, kind errdefs.Kind, says ...string) {
 		c.t.Helper()
-		before := c.digests(vmid, another, placeholderID)
-		c.reset()
+		c.watch(vmid, another, placeholderID)
 		_, err := c.move(from, to)
-		wantKind(c.t, err, kind, says...)
-		wantNoChange(c, before, vmid, another, placeholderID)
+		wantKind(c, err, kind, says...)
+		wantNoChange(c)
 	}
 
 	try(Identity(vmid), wrong, errdefs.ErrRefused, "203")
@@ -288,42 +268,41 @@ func moveRefused(c *caller) {
 	c.must(c.stop(Identity(vmid)))
 	c.must(c.move(Identity(vmid), Holder()))
 	try(Holder(), Identity(another), errdefs.ErrRefused, "both")
-	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(another)}))
+	c.must(c.destroyVM(Identity(another)))
 
 	unlock := c.w.Lock(placeholderID)
-	_, err := c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{From: Holder(), To: Identity(vmid), Slot: "scsi1",
-		Deadline: durationpb.New(300 * time.Millisecond)}, c.report)
-	wantKind(c.t, err, errdefs.ErrBusy, "203")
-	_, err = c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{From: Identity(vmid), To: Holder(), Slot: "scsi1",
-		Deadline: durationpb.New(300 * time.Millisecond)}, c.report)
-	wantKind(c.t, err, errdefs.ErrBusy, "203")
+	wantBusy := func(from, to *homelabv1.Identity) {
+		req := &driverv1.MoveDiskRequest{From: from, To: to, Slot: "scsi1", Deadline: durationpb.New(300 * time.Millisecond)}
+		_, err := c.w.Driver.MoveDisk(c.context(), req, c.report)
+		wantKind(c, err, errdefs.ErrBusy, "203")
+	}
+	wantBusy(Holder(), Identity(vmid))
+	wantBusy(Identity(vmid), Holder())
 	unlock()
 
 	c.must(c.move(Holder(), Identity(vmid)))
 	c.must(c.placeholder())
-	_, err = c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{From: Identity(vmid), To: Holder(), Slot: "scsi7"}, c.report)
-	wantKind(c.t, err, errdefs.ErrNotFound, "scsi7")
+	_, err := c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{From: Identity(vmid), To: Holder(), Slot: "scsi7"}, c.report)
+	wantKind(c, err, errdefs.ErrNotFound, "scsi7")
 }
 
 func placeholderKept(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.placeholder())
 	c.must(c.move(Identity(vmid), Holder()))
-	before := c.w.Digest(placeholderID)
-	c.reset()
+	c.watch(placeholderID)
 	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Holder(), Named: true})
-	wantKind(c.t, err, errdefs.ErrRefused, "holds")
-	wantNoChange(c, before, placeholderID)
+	wantRefused(c, err, "holds")
+	wantNoChange(c)
 }
 
 func slotKept(c *caller) {
 	c.must(c.create(vmid))
-	before := c.w.Digest(vmid)
-	c.reset()
+	c.watch(vmid)
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), KeepSlots: []string{"scsi1"}, Named: true}
 	_, err := c.destroy(req)
-	wantKind(c.t, err, errdefs.ErrRefused, "scsi1")
-	wantNoChange(c, before, vmid)
+	wantRefused(c, err, "scsi1")
+	wantNoChange(c)
 	req.KeepSlots = []string{"scsi2"}
 	c.must(c.destroy(req))
 }
@@ -331,17 +310,12 @@ func slotKept(c *caller) {
 func destroyNamed(c *caller) {
 	c.must(c.create(vmid))
 	c.w.Snapshot(vmid, "before")
-	before := c.w.Digest(vmid)
-	c.reset()
-	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
-	wantKind(c.t, err, errdefs.ErrRefused, "before")
-	wantNoChange(c, before, vmid)
-	if vm := c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), Named: true, Purge: true})); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
-		c.t.Errorf("after the destroy: %v", vm)
-	}
-	if got := inspect(c, vmid); len(got) != 0 {
-		c.t.Errorf("volumes after the destroy: %v", got)
-	}
+	c.watch(vmid)
+	_, err := c.destroyVM(Identity(vmid))
+	wantRefused(c, err, "before")
+	wantNoChange(c)
+	wantPower(c, "after the destroy", c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), Named: true, Purge: true})), homelabv1.Power_POWER_ABSENT)
+	wantList(c, "remaining volumes", inspect(c, vmid))
 }
 
 // destroyBrokenOff tests the cleanup after a destroy that was interrupted when the VM was already
@@ -353,20 +327,15 @@ func destroyBrokenOff(c *caller) {
 	left := c.w.AddVolume(vmid)
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	wantPower(c, "after the cleanup", c.must(c.destroy(req)), homelabv1.Power_POWER_ABSENT)
-	if got := inspect(c, vmid); !slices.Equal(got, []string{old}) {
-		c.t.Errorf("volumes %v; want %s gone and only %s there", got, left, old)
-	}
-	if got := inspect(c, another); !slices.Equal(got, before) {
-		c.t.Errorf("another VM's volumes: %v", got)
-	}
+	wantList(c, "volumes after freeing "+left, inspect(c, vmid), old)
+	wantList(c, "volumes of another VM", inspect(c, another), before...)
 
 	c.w.MakeForeign(vmid, "dns")
-	digest := c.w.Digest(vmid)
+	c.watch(vmid)
 	kept := c.w.AddVolume(vmid)
-	c.reset()
 	_, err := c.destroy(req)
-	wantKind(c.t, err, errdefs.ErrRefused, "dns")
-	wantNoChange(c, digest, vmid)
+	wantRefused(c, err, "dns")
+	wantNoChange(c)
 	if got := inspect(c, vmid); !slices.Contains(got, kept) {
 		c.t.Errorf("the new owner's volumes: %v", got)
 	}
@@ -401,7 +370,7 @@ func orphansAreUnnamed(c *caller) {
 
 func configs(c *caller) {
 	_, err := c.w.Driver.Config(c.context(), Identity(vmid))
-	wantKind(c.t, err, errdefs.ErrNotFound, "201")
+	wantKind(c, err, errdefs.ErrNotFound, "201")
 
 	c.must(c.create(vmid))
 	text, err := c.w.Driver.Config(c.context(), Identity(vmid))
@@ -422,74 +391,48 @@ func foreignSurvives(c *caller) {
 	c.must(c.placeholder())
 	c.w.MakeForeign(vmid, "dns")
 	extra := c.w.AddVolume(vmid)
-	before := c.w.Digest(vmid)
+	c.watch(vmid)
 	volumes := inspect(c, vmid)
 	placeholder := c.w.Digest(placeholderID)
 
 	id := Identity(vmid)
-	ctx := c.context()
-	deadline := durationpb.New(30 * time.Second)
-	for name, call := range map[string]func() error{
-		"create":  func() error { _, err := c.create(vmid); return err },
-		"start":   func() error { _, err := c.start(id); return err },
-		"resume":  func() error { _, err := c.resume(); return err },
-		"stop":    func() error { _, err := c.stop(id); return err },
-		"destroy": func() error { _, err := c.destroy(&driverv1.DestroyRequest{Identity: id}); return err },
-		"destroy named": func() error {
-			_, err := c.destroy(&driverv1.DestroyRequest{Identity: id, Named: true, Purge: true})
-			return err
-		},
-		"roll back": func() error { _, err := c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true}); return err },
-		"move from": func() error { _, err := c.move(id, Holder()); return err },
-		"move to":   func() error { _, err := c.move(Holder(), id); return err },
-		"update": func() error {
-			_, err := c.w.Driver.Update(ctx, &driverv1.UpdateRequest{Identity: id, Hardware: Request(c.w, vmid).GetHardware(), Deadline: deadline}, c.report)
-			return err
-		},
-		"reset": func() error {
-			_, err := c.w.Driver.Reset(ctx, &driverv1.ResetRequest{Identity: id, Deadline: deadline}, c.report)
-			return err
-		},
-		"adopt": func() error {
-			_, err := c.w.Driver.Adopt(ctx, &driverv1.AdoptRequest{Identity: id, Deadline: deadline}, c.report)
-			return err
-		},
-		"clone": func() error { _, err := c.clone(vmid, true); return err },
-		"clone from it": func() error {
-			req := CloneRequest(c.w, another, true)
-			req.Template = id
-			_, err := c.w.Driver.Create(ctx, req, c.report)
-			return err
-		},
-		"make a template": func() error {
-			req := TemplateRequest(c.w)
-			req.Identity = id
-			_, err := c.w.Driver.CreateTemplate(ctx, req, c.report)
-			return err
-		},
-		"remove a template": func() error { _, err := c.destroy(&driverv1.DestroyRequest{Identity: id, Template: true}); return err },
-		"roll back a clone": func() error {
-			_, err := c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true, ClonedFrom: Template()})
-			return err
-		},
-		"hold": func() error {
-			_, err := c.w.Driver.CreateHolder(ctx, &driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-x", Deadline: deadline}, c.report)
-			return err
-		},
-		"exec": func() error {
-			_, err := c.w.Driver.Exec(ctx, &driverv1.ExecRequest{Identity: id, Argv: []string{"true"}})
-			return err
-		},
-		"config": func() error { _, err := c.w.Driver.Config(ctx, id); return err },
-	} {
-		c.reset()
-		if err := call(); errdefs.KindOf(err) != errdefs.ErrRefused || !strings.Contains(err.Error(), "201") {
+
+	wantSurvival := func(name string, err error) {
+		if errdefs.KindOf(err) != errdefs.ErrRefused || !strings.Contains(err.Error(), "201") {
 			c.t.Errorf("%s: got %v, want a refusal that names VM 201", name, err)
 		}
-		wantNoChange(c, before, vmid)
+		wantNoChange(c)
 		got := inspect(c, vmid)
 		wantList(c, name+": volumes", got, volumes...)
 		wantEqual(c, name+": has the unattached volume", slices.Contains(got, extra), true)
 		wantEqual(c, name+": digest of the placeholder", c.w.Digest(placeholderID), placeholder)
+		c.reset()
 	}
+
+	wantSurvival("create", errorOf(c.create(vmid)))
+	wantSurvival("start", errorOf(c.start(id)))
+	wantSurvival("resume", errorOf(c.resume()))
+	wantSurvival("stop", errorOf(c.stop(id)))
+	wantSurvival("destroy", errorOf(c.destroyVM(id)))
+	wantSurvival("destroy named", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, Named: true, Purge: true})))
+	wantSurvival("roll back", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true})))
+	wantSurvival("move from", errorOf(c.move(id, Holder())))
+	wantSurvival("move to", errorOf(c.move(Holder(), id)))
+	wantSurvival("update", errorOf(c.update(&driverv1.UpdateRequest{Identity: id, Hardware: Request(c.w, vmid).GetHardware(), Deadline: deadline()})))
+	wantSurvival("reset", errorOf(c.resetVM(&driverv1.ResetRequest{Identity: id, Deadline: deadline()})))
+	wantSurvival("adopt", errorOf(c.adopt(&driverv1.AdoptRequest{Identity: id, Deadline: deadline()})))
+	wantSurvival("clone", errorOf(c.clone(vmid, true)))
+	wantSurvival("remove a template", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, Template: true})))
+	wantSurvival("roll back a clone", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true, ClonedFrom: Template()})))
+	wantSurvival("hold", errorOf(c.w.Driver.CreateHolder(c.context(), &driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-x", Deadline: deadline()}, c.report)))
+	wantSurvival("exec", errorOf(c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: id, Argv: []string{"true"}})))
+	wantSurvival("config", errorOf(c.w.Driver.Config(c.context(), id)))
+
+	clone := CloneRequest(c.w, another, true)
+	clone.Template = id
+	wantSurvival("clone from it", errorOf(c.createFrom(clone)))
+
+	template := TemplateRequest(c.w)
+	template.Identity = id
+	wantSurvival("make a template", errorOf(c.w.Driver.CreateTemplate(c.context(), template, c.report)))
 }

@@ -1,26 +1,34 @@
 package drivertest
 
 import (
+	"fmt"
 	"slices"
 	"strings"
-	"testing"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // wantKind fails the test unless err has the given kind and contains each string in says.
-func wantKind(t *testing.T, err error, kind errdefs.Kind, says ...string) {
-	t.Helper()
+func wantKind(c *caller, err error, kind errdefs.Kind, says ...string) {
+	c.t.Helper()
 	if errdefs.KindOf(err) != kind {
-		t.Fatalf("error %v of kind %q, want kind %q", err, errdefs.KindOf(err), kind)
+		c.t.Fatalf("error %v of kind %q, want kind %q", err, errdefs.KindOf(err), kind)
 	}
 	for _, s := range says {
 		if !strings.Contains(err.Error(), s) {
-			t.Errorf("error %q does not say %q", err, s)
+			c.t.Errorf("error %q does not say %q", err, s)
 		}
 	}
 }
+
+func wantRefused(c *caller, err error, says ...string) {
+	c.t.Helper()
+	wantKind(c, err, errdefs.ErrRefused, says...)
+}
+
+// errorOf returns the error of a call whose result does not matter.
+func errorOf(_ any, err error) error { return err }
 
 func wantEqual[T comparable](c *caller, what string, got, want T) {
 	c.t.Helper()
@@ -51,9 +59,11 @@ func wantIdentity(c *caller, vm *homelabv1.VirtualMachine, id *homelabv1.Identit
 	wantEqual(c, "name", vm.GetName(), name)
 }
 
-// wantNoChange checks that no changing call was made since the last reset, and that the VMs still have their digests.
-func wantNoChange(c *caller, before string, vmids ...int32) {
+// wantNoChange checks that no changing call was made since the last reset, and that the watched VMs still have their digests.
+func wantNoChange(c *caller) {
 	c.t.Helper()
 	wantList(c, "changing calls", c.changes())
-	wantEqual(c, "digests", c.digests(vmids...), before)
+	for id, before := range c.watched {
+		wantEqual(c, fmt.Sprint("digest of VM ", id), c.w.Digest(id), before)
+	}
 }
