@@ -56,7 +56,7 @@ func (d *Driver) listBackups(ctx context.Context, s parse.StorageConfig) ([]pars
 		return nil, err
 	}
 
-	out, err := d.programs.Run(ctx, args.ListBackups(members.NodeName, s.Name), nil, func(*homelabv1.Event) {})
+	out, err := d.programs.Run(ctx, args.ListBackups(members.NodeName, s.Name), nil, discardEvent)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (d *Driver) readArchive(ctx context.Context, s parse.StorageConfig, b parse
 	}
 
 	a := &homelabv1.Archive{Volid: b.Volid, Vmid: b.VMID, At: timestamppb.New(time.Unix(b.Began, 0)), Protected: b.Protected != 0}
-	out, err := d.programs.Run(ctx, args.ExtractConfig(b.Volid), nil, func(*homelabv1.Event) {})
+	out, err := d.programs.Run(ctx, args.ExtractConfig(b.Volid), nil, discardEvent)
 	if err != nil {
 		a.Unreadable = err.Error()
 		return a

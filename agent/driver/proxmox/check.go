@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
@@ -17,7 +16,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	if err := checkIdentity(req.GetIdentity()); err != nil {
 		return err
 	}
-	s := &session{d: d, id: req.GetIdentity(), report: func(*homelabv1.Event) {}}
+	s := &session{d: d, id: req.GetIdentity(), report: discardEvent}
 	c, err := s.ownConfig()
 	if err != nil {
 		return err

@@ -26,48 +26,47 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 		return nil, err
 	}
 
-	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			s.from = req.GetTemplate()
-			call, node, err := d.routeClone(call)
-			if err != nil {
-				return nil, err
-			}
+	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+		s.from = req.GetTemplate()
+		call, node, err := d.routeClone(call)
+		if err != nil {
+			return err
+		}
 
-			begun := false // true once this call starts the clone; only then is a bare clone accepted
-			there := func() (bool, error) {
-				if begun {
-					c, err := s.d.host.Config(s.id.GetVmid())
-					if err == nil && s.isBareClone(c) {
-						return true, nil
-					}
-				}
-				return s.existsAsOurs()
+		begun := false // true once this call starts the clone; only then is a bare clone accepted
+		there := func() (bool, error) {
+			if begun && s.hasBareClone() {
+				return true, nil
 			}
+			return s.existsAsOurs()
+		}
 
-			how := fmt.Sprintf("as a full clone of template %d", s.from.GetVmid())
-			if req.GetLinked() {
-				how = fmt.Sprintf("as a linked clone of template %d", s.from.GetVmid())
+		how := fmt.Sprintf("as a full clone of template %d", s.from.GetVmid())
+		if req.GetLinked() {
+			how = fmt.Sprintf("as a linked clone of template %d", s.from.GetVmid())
+		}
+		out, err := s.make(ctx, call, how, there, func() error {
+			if err := d.preflight(ctx, req, report); err != nil {
+				return err
 			}
-			out, err := s.make(ctx, call, how, there, func() error {
-				if err := d.preflight(ctx, req, report); err != nil {
-					return err
-				}
-				begun = true
-				return nil
-			})
-			if node != "" && begun && ctx.Err() == nil {
-				err = s.remoteFailure(node, out, err)
-			}
-			if err != nil && !s.cloned(ctx, begun) {
-				return nil, err
-			}
-
-			if err := s.configure(ctx, req, begun); err != nil {
-				return nil, err
-			}
-			return s.finish(ctx, req)
+			begun = true
+			return nil
 		})
+		if node != "" && begun && ctx.Err() == nil {
+			err = s.remoteFailure(node, out, err)
+		}
+		if err != nil {
+			clonedAnyway := begun && ctx.Err() == nil && s.hasBareClone()
+			if !clonedAnyway {
+				return err
+			}
+		}
+
+		if err := s.configure(ctx, req, begun); err != nil {
+			return err
+		}
+		return s.finish(ctx, req)
+	})
 }
 
 // isBareClone reports whether qm clone has finished the VM, which has our mark but none of its settings yet.
@@ -75,13 +74,10 @@ func (s *session) isBareClone(c *parse.Config) bool {
 	return halfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
 }
 
-// cloned reports whether the clone exists, complete and unlocked, although qm clone failed.
-func (s *session) cloned(ctx context.Context, begun bool) bool {
-	if !begun || ctx.Err() != nil {
-		return false
-	}
+// hasBareClone is isBareClone for the VM's current configuration.
+func (s *session) hasBareClone() bool {
 	c, err := s.d.host.Config(s.id.GetVmid())
-	return err == nil && halfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
+	return err == nil && s.isBareClone(c)
 }
 
 // configure sets the clone's identity and all settings that the template lacks. It uses one qm set,

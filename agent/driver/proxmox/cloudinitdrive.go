@@ -19,15 +19,14 @@ func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 	if req.GetEject() {
 		edits = []edit{ejectCloudInit, unbootEjected}
 	}
-	return d.change(ctx, "updating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			for _, e := range edits {
-				if err := s.edit(ctx, e); err != nil {
-					return nil, err
-				}
+	return d.changeAndLook(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
+		for _, e := range edits {
+			if err := s.edit(ctx, e); err != nil {
+				return err
 			}
-			return d.look(ctx, s.id.GetVmid())
-		})
+		}
+		return nil
+	})
 }
 
 // edit returns the call for one change of a configuration, or nil if that has it.
@@ -52,7 +51,7 @@ func (s *session) edit(ctx context.Context, change edit) error {
 	if call == nil {
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s (qm pending %[1]d)", s.id.GetVmid(), strings.Join(call.Keys(), ", "), parse.Reason(out.Stdout, out.Stderr))
+	return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s (qm pending %[1]d)", s.id.GetVmid(), strings.Join(call.Keys(), ", "), out.Reason())
 }
 
 func ejectCloudInit(vmid int32, c *parse.Config) *args.Call {

@@ -30,7 +30,7 @@ func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentReq
 	if err != nil {
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "storage %s still does not allow %s: %s", req.GetStorage(), req.GetContent(), parse.Reason(out.Stdout, out.Stderr))
+	return errdefs.Errorf(errdefs.ErrUnavailable, "storage %s still does not allow %s: %s", req.GetStorage(), req.GetContent(), out.Reason())
 }
 
 // contentOf returns the content types of a storage, and Proxmox's digest of storage.cfg.

@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,19 +35,13 @@ func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report
 	if err != nil {
 		return nil, err
 	}
-	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			if err := s.create(ctx, req, call); err != nil {
-				return nil, err
-			}
-			return s.finish(ctx, req)
-		})
-}
-
-// create creates the VM unless it exists.
-func (s *session) create(ctx context.Context, req *driverv1.CreateRequest, call args.Call) error {
-	_, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return s.d.preflight(ctx, req, s.report) })
-	return err
+	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+		check := func() error { return d.preflight(ctx, req, report) }
+		if _, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, check); err != nil {
+			return err
+		}
+		return s.finish(ctx, req)
+	})
 }
 
 // make runs the call that creates the VM, unless isThere finds the VM. It runs check once before
@@ -72,22 +67,15 @@ func (s *session) make(ctx context.Context, call args.Call, how string, isThere 
 		s.progressf(ctx, "creating VM %d %s", s.id.GetVmid(), how)
 		return &call, nil
 	})
-	if err == nil {
-		return out, nil // the caller verifies the result
+	if !errors.Is(err, errdefs.ErrExists) {
+		return out, err // without an error, the caller verifies the result
 	}
 
-	if errors.Is(err, errdefs.ErrExists) {
-		// The VMID was taken meanwhile. Check whether an earlier attempt of ours took it.
-		there, lookErr := isThere()
-		if there && lookErr == nil {
-			return out, nil
-		}
-		if lookErr != nil {
-			return out, lookErr
-		}
-		return out, errdefs.Errorf(errdefs.ErrRefused, "VM %d: %w", s.id.GetVmid(), err)
+	// The VMID was taken meanwhile. Check whether an earlier attempt of ours took it.
+	if there, lookErr := isThere(); there || lookErr != nil {
+		return out, lookErr
 	}
-	return out, err
+	return out, errdefs.Errorf(errdefs.ErrRefused, "VM %d: %w", s.id.GetVmid(), err)
 }
 
 // existsAsOurs reports whether the VM exists and is ours. It returns ErrRefused if another guest or a
@@ -113,30 +101,27 @@ func (s *session) existsAsOurs() (bool, error) {
 
 // finish verifies that the new VM has everything that was requested, grows its system disk, and
 // restores the previous VM's surroundings.
-func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*homelabv1.VirtualMachine, error) {
+func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) error {
 	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but VM %d does not exist", s.id.GetVmid())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but VM %d does not exist", s.id.GetVmid())
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	hw := req.GetHardware()
 	if missing := missingParts(c, req); missing != "" {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was created but lacks %s (qm config %d)", s.id.GetVmid(), missing, s.id.GetVmid())
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d was created but lacks %s (qm config %d)", s.id.GetVmid(), missing, s.id.GetVmid())
 	}
 
 	if err := s.grow(ctx, hw.GetSystemDisk()); err != nil {
-		return nil, err
+		return err
 	}
 	if err := s.joinPool(ctx, hw.GetOptions()[args.Pool]); err != nil {
-		return nil, err
+		return err
 	}
-	if err := s.restore(ctx); err != nil {
-		return nil, err
-	}
-	return s.d.look(ctx, s.id.GetVmid())
+	return s.restore(ctx)
 }
 
 // missingParts lists the requested parts that the VM lacks. It returns "" if nothing is missing.
@@ -172,7 +157,6 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 // grow enlarges a disk to at least the wanted size. A failed resize still exits with 0, so grow
 // reads the size again.
 func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
-	var had int64
 	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		drive, err := s.disk(want.GetSlot())
 		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
@@ -182,13 +166,12 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 			return nil, err
 		}
 
-		had = drive.SizeBytes
 		s.report(programs.Progress("resizing", fmt.Sprintf("disk %s of VM %d: %s to %s", want.GetSlot(), s.id.GetVmid(),
-			human.Size(had), human.Size(want.GetSizeBytes())), remaining(ctx)))
+			human.Size(drive.SizeBytes), human.Size(want.GetSizeBytes())), remaining(ctx)))
 		return new(args.Resize(s.id.GetVmid(), want.GetSlot(), want.GetSizeBytes())), nil
 	})
 
-	why := parse.Reason(out.Stdout, out.Stderr)
+	why := out.Reason()
 	if err == nil && (why == "" || strings.Contains(why, "shrinking disks")) {
 		err = s.remeasure(ctx, want)
 	}
@@ -201,10 +184,7 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 		return err
 	}
 	if drive.SizeBytes < want.GetSizeBytes() {
-		kind := parse.Kind(out.Stdout, out.Stderr)
-		if kind == "" {
-			kind = errdefs.ErrRefused
-		}
+		kind := cmp.Or(parse.Kind(out.Stdout, out.Stderr), errdefs.ErrRefused)
 		return errdefs.Errorf(kind, "disk %s of VM %d is still %s after the resize to %s: %s", want.GetSlot(), s.id.GetVmid(),
 			human.Size(drive.SizeBytes), human.Size(want.GetSizeBytes()), why)
 	}

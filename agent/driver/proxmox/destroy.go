@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,23 +23,19 @@ import (
 // description, guarded by the digest of the configuration that was checked. Destroy then reads the
 // configuration once more, and destroys the VM.
 func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "destroying", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			var err error
-			s.from = req.GetClonedFrom()
-			if req.GetHalfBuilt() {
-				err = s.rollback(ctx, req)
-			} else {
-				err = s.destroy(ctx, req)
-			}
-			if err == nil && req.GetPurge() {
-				err = d.deleteAccessSettings(s.id.GetVmid())
-			}
-			if err != nil {
-				return nil, err
-			}
-			return d.look(ctx, s.id.GetVmid())
-		})
+	return d.changeAndLook(ctx, "destroying", req, report, func(ctx context.Context, s *session) error {
+		var err error
+		s.from = req.GetClonedFrom()
+		if req.GetHalfBuilt() {
+			err = s.rollback(ctx, req)
+		} else {
+			err = s.destroy(ctx, req)
+		}
+		if err == nil && req.GetPurge() {
+			err = d.deleteAccessSettings(s.id.GetVmid())
+		}
+		return err
+	})
 }
 
 func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) error {
@@ -78,13 +75,10 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 	}
 
 	if _, lookErr := s.d.host.Config(vmid); !errors.Is(lookErr, errdefs.ErrNotFound) {
-		switch {
-		case err != nil:
-			return err
-		case lookErr != nil:
-			return lookErr
+		if cause := cmp.Or(err, lookErr); cause != nil {
+			return cause
 		}
-		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists after qm destroy: %s", vmid, parse.Reason(out.Stdout, out.Stderr))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists after qm destroy: %s", vmid, out.Reason())
 	}
 	return s.freed(ctx, own, parse.Warnings(out.Stdout))
 }

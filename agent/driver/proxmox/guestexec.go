@@ -7,7 +7,6 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/sleep"
@@ -67,7 +66,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	if len(req.GetStdin()) > 0 {
 		stdin = req.GetStdin()
 	}
-	out, err := d.programs.Run(ctx, call, stdin, func(*homelabv1.Event) {})
+	out, err := d.programs.Run(ctx, call, stdin, discardEvent)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +94,7 @@ func (d *Driver) outcome(ctx context.Context, vmid int32, pid int64, deadline ti
 			return parse.GuestResult{}, errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d was cancelled, but is still running (process %d in the VM): %w", vmid, pid, ctx.Err())
 		}
 
-		out, err := d.programs.Run(ctx, args.GuestExecStatus(vmid, pid), nil, func(*homelabv1.Event) {})
+		out, err := d.programs.Run(ctx, args.GuestExecStatus(vmid, pid), nil, discardEvent)
 		last = err
 		switch {
 		case err != nil && !errors.Is(err, errdefs.ErrUnavailable):

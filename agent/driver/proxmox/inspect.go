@@ -25,7 +25,7 @@ func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResp
 	}
 
 	seen := &driverv1.InspectResponse{Vm: vm, VolumesKnown: fact.Yes("")}
-	listed, unlisted, err := d.volumes(ctx, vmid, func(*homelabv1.Event) {})
+	listed, unlisted, err := d.volumes(ctx, vmid, discardEvent)
 	if err != nil {
 		if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 			return nil, err

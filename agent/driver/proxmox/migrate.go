@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -18,18 +18,14 @@ import (
 // migration failed. It may have failed even if the VM is gone, because Proxmox resumes the VM on
 // the other node only after it has moved the configuration.
 func (d *Driver) Migrate(ctx context.Context, req *driverv1.MigrateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "migrating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			for _, slot := range req.GetDestination().GetUnlink() {
-				if err := s.unlink(ctx, slot); err != nil {
-					return nil, fmt.Errorf("cannot convert disk %s from a linked clone to a full copy: %w", slot, err)
-				}
+	return d.changeAndLook(ctx, "migrating", req, report, func(ctx context.Context, s *session) error {
+		for _, slot := range req.GetDestination().GetUnlink() {
+			if err := s.unlink(ctx, slot); err != nil {
+				return fmt.Errorf("cannot convert disk %s from a linked clone to a full copy: %w", slot, err)
 			}
-			if err := s.migrate(ctx, req.GetDestination()); err != nil {
-				return nil, err
-			}
-			return d.look(ctx, s.id.GetVmid())
-		})
+		}
+		return s.migrate(ctx, req.GetDestination())
+	})
 }
 
 func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error {
@@ -55,13 +51,10 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 	}
 
 	if _, lookErr := s.d.host.Config(vmid); !errors.Is(lookErr, errdefs.ErrNotFound) {
-		switch {
-		case err != nil:
-			return err
-		case lookErr != nil:
-			return lookErr
+		if cause := cmp.Or(err, lookErr); cause != nil {
+			return cause
 		}
-		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still on this host after the migration: %s", vmid, parse.Reason(out.Stdout, out.Stderr))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still on this host after the migration: %s", vmid, out.Reason())
 	}
 	if err != nil {
 		// Always return ErrRefused: a retry would find the VM gone and report success.

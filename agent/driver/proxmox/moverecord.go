@@ -243,7 +243,7 @@ func (d *Driver) volumeGone(ctx context.Context, r moveRecord) bool {
 
 	ctx, cancel := context.WithTimeout(ctx, goneWait)
 	defer cancel()
-	listed, err := d.volumesOn(ctx, storage, r.From.VMID, func(*homelabv1.Event) {})
+	listed, err := d.volumesOn(ctx, storage, r.From.VMID, discardEvent)
 	_, exists := findVolume(listed, r.Volid)
 	answer := goneAnswer{gone: err == nil && !exists, at: time.Now()}
 	d.goneVolumes.Store(r.Volid, answer)

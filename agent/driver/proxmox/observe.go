@@ -139,12 +139,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 	}
 	asking.Wait()
 
-	var there []*homelabv1.VirtualMachine
-	for _, vm := range vms {
-		if vm != nil {
-			there = append(there, vm)
-		}
-	}
+	there := slices.DeleteFunc(vms, func(vm *homelabv1.VirtualMachine) bool { return vm == nil })
 
 	for id, w := range atWork {
 		// A create has started but not yet written the configuration. Report the VMID as taken and

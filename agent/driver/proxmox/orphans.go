@@ -30,7 +30,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 		return unknown(err), nil
 	}
 
-	listed, unlisted, err := d.volumes(ctx, 0, func(*homelabv1.Event) {})
+	listed, unlisted, err := d.volumes(ctx, 0, discardEvent)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil, fmt.Errorf("list the volumes: %w", err)
 	}

@@ -24,19 +24,17 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 		return nil, err
 	}
 
-	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			vmid := s.id.GetVmid()
-			if _, err := s.make(ctx, call, "as a placeholder for disks", s.existsAsOurs, s.d.writable); err != nil {
-				return nil, err
-			}
-			if _, err := s.ownConfig(); errors.Is(err, errdefs.ErrNotFound) {
-				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
-			} else if err != nil {
-				return nil, err
-			}
-			return d.look(ctx, vmid)
-		})
+	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+		vmid := s.id.GetVmid()
+		if _, err := s.make(ctx, call, "as a placeholder for disks", s.existsAsOurs, s.d.writable); err != nil {
+			return err
+		}
+		_, err := s.ownConfig()
+		if errors.Is(err, errdefs.ErrNotFound) {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
+		}
+		return err
+	})
 }
 
 // writable returns an error if /etc/pve has no quorum.
@@ -287,7 +285,7 @@ func (m *move) arrived(out programs.Output, failed error) error {
 	var why []string
 	if failed != nil {
 		why = append(why, failed.Error())
-	} else if said := parse.Reason(out.Stdout, out.Stderr); said != "" {
+	} else if said := out.Reason(); said != "" {
 		why = append(why, said)
 	}
 	switch {

@@ -1,12 +1,15 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
@@ -41,6 +44,25 @@ func (d *Driver) change(ctx context.Context, phase string, id *homelabv1.Identit
 	return d.withVMLocks(ctx, []int32{id.GetVmid()}, deadline, report, func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
 		return call(ctx, &session{d: d, id: id, phase: phase, report: report})
 	})
+}
+
+// vmRequest is a request that changes one VM.
+type vmRequest interface {
+	GetIdentity() *homelabv1.Identity
+	GetDeadline() *durationpb.Duration
+}
+
+// changeAndLook runs a mutating call like change, and returns the VM as the call has left it.
+func (d *Driver) changeAndLook(ctx context.Context, phase string, req vmRequest, report driver.Report,
+	call func(context.Context, *session) error,
+) (*homelabv1.VirtualMachine, error) {
+	return d.change(ctx, phase, req.GetIdentity(), req.GetDeadline().AsDuration(), report,
+		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
+			if err := call(ctx, s); err != nil {
+				return nil, err
+			}
+			return d.look(ctx, s.id.GetVmid())
+		})
 }
 
 // withVMLocks runs a call while no other call works on its VMIDs. It locks them in ascending order:
@@ -185,7 +207,7 @@ func (s *session) attempt(ctx context.Context, next func() (*args.Call, error)) 
 			return out, err
 		}
 
-		why := parse.Reason(out.Stdout, out.Stderr)
+		why := out.Reason()
 		s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", s.id.GetVmid(), why), remaining(ctx)))
 		if !sleep.For(ctx, lookAgain) {
 			return out, s.busy(ctx, "%s: %s", call.Command(), why)
@@ -239,10 +261,7 @@ func ours(id *homelabv1.Identity, c *parse.Config) error {
 }
 
 func orNone(s string) string {
-	if s == "" {
-		return "none"
-	}
-	return s
+	return cmp.Or(s, "none")
 }
 
 // unfinished reports whether a configuration is that of a half-built VM, or of this session's unfinished clone.
@@ -298,3 +317,6 @@ func (s *session) halfBuilt() error {
 func (s *session) progressf(ctx context.Context, format string, a ...any) {
 	s.report(programs.Progress(s.phase, fmt.Sprintf(format, a...), remaining(ctx)))
 }
+
+// discardEvent is the driver.Report of calls that report nothing.
+func discardEvent(*homelabv1.Event) {}

@@ -57,7 +57,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	if err != nil {
 		return err
 	}
-	why := parse.Reason(out.Stdout, out.Stderr)
+	why := out.Reason()
 	// A key that already waits for the next start takes a further change along. A revert would discard both.
 	stuck := slices.DeleteFunc(waiting(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
 	if req.GetAtOnce() && len(stuck) > 0 {

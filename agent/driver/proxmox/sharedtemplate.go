@@ -9,7 +9,6 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // Only the node that has a template can clone it, even if its disk is on shared storage. That node writes the clone's
@@ -46,7 +45,7 @@ func (d *Driver) checkTemplateNode(ctx context.Context, template *homelabv1.Iden
 	if err != nil || node == "" {
 		return nil //nolint:nilerr // a missing template is built before the guest is destroyed
 	}
-	out, err := d.programs.Run(ctx, args.ConfigOn(node, template.GetVmid()), nil, func(*homelabv1.Event) {})
+	out, err := d.programs.Run(ctx, args.ConfigOn(node, template.GetVmid()), nil, discardEvent)
 	if err == nil || out.Exit == 0 {
 		return err
 	}
@@ -55,5 +54,5 @@ func (d *Driver) checkTemplateNode(ctx context.Context, template *homelabv1.Iden
 
 func noClone(node string, template *homelabv1.Identity, out programs.Output) string {
 	return fmt.Sprintf("host %s cannot clone its template %d for this host: %s; repair SSH between the hosts of the PVE cluster (pvecm updatecerts), or set clone: off for the guest",
-		node, template.GetVmid(), parse.Reason(out.Stdout, out.Stderr))
+		node, template.GetVmid(), out.Reason())
 }

@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -12,7 +13,6 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -92,10 +92,7 @@ func (s *session) start(ctx context.Context, resume bool) error {
 		return lookErr
 	}
 
-	why := parse.Reason(out.Stdout, out.Stderr)
-	if why == "" {
-		why = ran.Command() + " printed no error"
-	}
+	why := cmp.Or(out.Reason(), ran.Command()+" printed no error")
 	if now.Reason != "" {
 		why += "; " + now.Reason
 	}
@@ -148,15 +145,11 @@ func (s *session) settled(ctx context.Context, want homelabv1.Power, failed erro
 // Stop implements driver.Driver. A guest that does not shut down in time keeps running. Only a
 // forced stop cuts its power.
 func (d *Driver) Stop(ctx context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "stopping", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			// An earlier shutdown holds the VM's lock until its timeout.
-			s.overrule = req.GetForce()
-			if err := s.stop(ctx, req.GetForce()); err != nil {
-				return nil, err
-			}
-			return d.look(ctx, s.id.GetVmid())
-		})
+	return d.changeAndLook(ctx, "stopping", req, report, func(ctx context.Context, s *session) error {
+		// An earlier shutdown holds the VM's lock until its timeout.
+		s.overrule = req.GetForce()
+		return s.stop(ctx, req.GetForce())
+	})
 }
 
 func (s *session) stop(ctx context.Context, force bool) error {
@@ -209,7 +202,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	case lookErr != nil:
 		return lookErr
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still running (process %d): %s", vmid, now.PID, parse.Reason(out.Stdout, out.Stderr))
+	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still running (process %d): %s", vmid, now.PID, out.Reason())
 }
 
 // stopping returns the call that stops a VM whose QEMU process is alive.

@@ -23,20 +23,16 @@ func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplat
 		return nil, err
 	}
 
-	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			_, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
-			if err != nil {
-				return nil, err
-			}
-			if err := s.growTemplate(ctx, req); err != nil {
-				return nil, err
-			}
-			if err := s.convert(ctx); err != nil {
-				return nil, err
-			}
-			return d.look(ctx, s.id.GetVmid())
-		})
+	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+		_, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
+		if err != nil {
+			return err
+		}
+		if err := s.growTemplate(ctx, req); err != nil {
+			return err
+		}
+		return s.convert(ctx)
+	})
 }
 
 // growTemplate gives a future template the size of its clones. On thick storage that would take real space, so there it
@@ -85,7 +81,7 @@ func (s *session) convert(ctx context.Context) error {
 	case failed != nil:
 		return failed
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not a template after qm template: %s", vmid, parse.Reason(out.Stdout, out.Stderr))
+	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not a template after qm template: %s", vmid, out.Reason())
 }
 
 // convertible reads the VM's configuration, and refuses a VM that runs or has no system disk.
@@ -149,11 +145,7 @@ func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemp
 
 // Storages implements driver.Optional.
 func (d *Driver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
-	m, err := d.host.Members()
-	if err != nil {
-		return nil, err
-	}
-	configs, err := d.host.Storages(m.NodeName)
+	configs, err := d.ownStorages()
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +154,7 @@ func (d *Driver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 		return nil, err
 	}
 	defer d.space.unlock()
-	stderr, err := d.space.measure(ctx, d, func(*homelabv1.Event) {})
+	stderr, err := d.space.measure(ctx, d, discardEvent)
 	if err != nil {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func (s *session) tryStorage(ctx context.Context, st parse.StorageConfig) error 
 	case errors.Is(err, errdefs.ErrBusy), errors.Is(err, errdefs.ErrUnavailable):
 		return err
 	case err != nil:
-		return errdefs.Errorf(errdefs.ErrRefused, "cannot create a test volume on storage %s: %s", st.Name, parse.Reason(out.Stdout, out.Stderr))
+		return errdefs.Errorf(errdefs.ErrRefused, "cannot create a test volume on storage %s: %s", st.Name, out.Reason())
 	}
 
 	why := freeFailure(run(free))

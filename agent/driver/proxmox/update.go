@@ -19,49 +19,45 @@ import (
 // memory and disk sizes. On a running VM, some changes stay pending until the next start; the
 // returned VM lists them.
 func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "updating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
-		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			if len(req.GetSettings()) > 0 {
-				if err := s.settings(ctx, req); err != nil {
-					return nil, err
-				}
-				return d.look(ctx, s.id.GetVmid())
-			}
+	return d.changeAndLook(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
+		if len(req.GetSettings()) > 0 {
+			return s.settings(ctx, req)
+		}
 
-			hw := req.GetHardware()
-			_, err := s.attempt(ctx, func() (*args.Call, error) {
-				c, err := s.changeable()
-				if err != nil {
-					return nil, err
-				}
-				if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
-					return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was not changed: %s", s.id.GetVmid(), cannot)
-				}
-				cpus, memory := increases(c, hw)
-				if cpus == (args.CPUs{}) && memory == 0 {
-					return nil, nil
-				}
-				return new(args.Set(s.id.GetVmid(), cpus, memory, c.Digest)), nil
-			})
+		hw := req.GetHardware()
+		_, err := s.attempt(ctx, func() (*args.Call, error) {
+			c, err := s.changeable()
 			if err != nil {
 				return nil, err
 			}
-
-			for _, disk := range diskslot.AllDisks(hw) {
-				if err := s.grow(ctx, disk); err != nil {
-					return nil, err
-				}
+			if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
+				return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was not changed: %s", s.id.GetVmid(), cannot)
 			}
-
-			c, err := s.ownConfig()
-			if err != nil {
-				return nil, err
+			cpus, memory := increases(c, hw)
+			if cpus == (args.CPUs{}) && memory == 0 {
+				return nil, nil
 			}
-			if cpus, memory := increases(c, hw); cpus != (args.CPUs{}) || memory != 0 {
-				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d has %d cores and %s after the change", s.id.GetVmid(), c.CPUs(), human.Size(c.MemoryBytes()))
-			}
-			return d.look(ctx, s.id.GetVmid())
+			return new(args.Set(s.id.GetVmid(), cpus, memory, c.Digest)), nil
 		})
+		if err != nil {
+			return err
+		}
+
+		for _, disk := range diskslot.AllDisks(hw) {
+			if err := s.grow(ctx, disk); err != nil {
+				return err
+			}
+		}
+
+		c, err := s.ownConfig()
+		if err != nil {
+			return err
+		}
+		if cpus, memory := increases(c, hw); cpus != (args.CPUs{}) || memory != 0 {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d has %d cores and %s after the change", s.id.GetVmid(), c.CPUs(), human.Size(c.MemoryBytes()))
+		}
+		return nil
+	})
 }
 
 // increases returns the CPU and memory values that must be raised, taking pending changes into account.

@@ -52,6 +52,8 @@ func qm(vmid int32, verb string, rest ...string) Call {
 	return Call{Program: "qm", Args: append(argv, rest...), VMID: vmid}
 }
 
+func pvesm(argv ...string) Call { return Call{Program: "pvesm", Args: argv} }
+
 // Start starts a VM.
 func Start(vmid int32) Call { return qm(vmid, "start") }
 
@@ -262,17 +264,17 @@ func GuestExecStatus(vmid int32, pid int64) Call {
 }
 
 // Storages lists the status and space of all storages.
-func Storages() Call { return Call{Program: "pvesm", Args: []string{"status"}} }
+func Storages() Call { return pvesm("status") }
 
 // SetContent sets the content types of a storage, if storage.cfg still has the digest.
 func SetContent(storage string, content []string, digest string) Call {
-	return Call{Program: "pvesm", Args: []string{"set", storage, "--content", strings.Join(content, ","), "--digest", digest}}
+	return pvesm("set", storage, "--content", strings.Join(content, ","), "--digest", digest)
 }
 
 // Volumes lists the volumes of a VMID (or all, if vmid is 0) on a storage.
 func Volumes(storage string, vmid int32) Call {
 	if vmid == 0 {
-		return Call{Program: "pvesm", Args: []string{"list", storage}}
+		return pvesm("list", storage)
 	}
 	return Call{Program: "pvesm", Args: []string{"list", storage, "--vmid", strconv.Itoa(int(vmid))}, VMID: vmid}
 }

@@ -346,6 +346,13 @@ func (p *properties) put(name, value string) {
 	p.values[name] = value
 }
 
+// putAll sets properties in the order of their names.
+func (p *properties) putAll(values map[string]string) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		p.put(name, values[name])
+	}
+}
+
 func (p *properties) String() string {
 	parts := make([]string, 0, len(p.names))
 	for _, name := range p.names {

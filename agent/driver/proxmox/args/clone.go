@@ -19,10 +19,7 @@ const SystemSlot = "scsi0"
 // the disk, from Configure.
 func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	id := req.GetIdentity()
-	faults := identityFaults(id)
-	if !guestName.MatchString(req.GetName()) {
-		faults = append(faults, fmt.Sprintf("name %q", req.GetName()))
-	}
+	faults := namedVMFaults(id, req.GetName())
 	if !imagePath(req.GetImagePath()) {
 		faults = append(faults, fmt.Sprintf("image path %q", req.GetImagePath()))
 	}

@@ -2,7 +2,6 @@ package args
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -155,9 +154,7 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 
 func guestAgent(hw *homelabv1.Hardware) string {
 	p := newProperties("enabled=1")
-	for _, name := range slices.Sorted(maps.Keys(hw.GetAgentOptions())) {
-		p.put(name, hw.GetAgentOptions()[name])
-	}
+	p.putAll(hw.GetAgentOptions())
 	return p.String()
 }
 
@@ -165,9 +162,7 @@ func guestAgent(hw *homelabv1.Hardware) string {
 func drive(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
 	p := newProperties("discard=on")
 	p.put("backup", backup(hw, d))
-	for _, name := range slices.Sorted(maps.Keys(d.GetOptions())) {
-		p.put(name, d.GetOptions()[name])
-	}
+	p.putAll(d.GetOptions())
 	return "," + p.String()
 }
 
@@ -194,10 +189,7 @@ const controller = "virtio-scsi-single"
 // the minimum memory that Proxmox allows, and does not start at boot.
 func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
 	id := req.GetIdentity()
-	faults := identityFaults(id)
-	if !guestName.MatchString(req.GetName()) {
-		faults = append(faults, fmt.Sprintf("name %q", req.GetName()))
-	}
+	faults := namedVMFaults(id, req.GetName())
 	if len(faults) > 0 {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "cannot create a placeholder VM with %s", strings.Join(faults, ", "))
 	}
@@ -212,6 +204,15 @@ func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
 		"--scsihw", controller,
 		"--onboot", "0",
 	), nil
+}
+
+// namedVMFaults lists what is wrong with the identity and the name of a new VM.
+func namedVMFaults(id *homelabv1.Identity, name string) []string {
+	faults := identityFaults(id)
+	if !guestName.MatchString(name) {
+		faults = append(faults, fmt.Sprintf("name %q", name))
+	}
+	return faults
 }
 
 // identityFaults lists the parts of an identity that are not valid in a configuration.
@@ -245,9 +246,7 @@ func nic(n *homelabv1.Nic) string {
 	p.number("tag", int64(n.GetVlan()))
 	p.number("mtu", int64(n.GetMtu()))
 	p.put("firewall", map[bool]string{true: "1"}[n.GetFirewall()])
-	for _, name := range slices.Sorted(maps.Keys(n.GetOptions())) {
-		p.put(name, n.GetOptions()[name])
-	}
+	p.putAll(n.GetOptions())
 	return p.String()
 }
 
@@ -300,14 +299,13 @@ func addressText(s string) bool {
 func checkCreate(req *driverv1.CreateRequest) error {
 	id := req.GetIdentity()
 	hw := req.GetHardware()
-	faults := identityFaults(id)
+	faults := namedVMFaults(id, hw.GetName())
 	fault := func(is bool, format string, a ...any) {
 		if is {
 			faults = append(faults, fmt.Sprintf(format, a...))
 		}
 	}
 
-	fault(!guestName.MatchString(hw.GetName()), "name %q", hw.GetName())
 	fault(hw.GetCpus() < 1, "%d cores", hw.GetCpus())
 	fault(hw.GetMemoryBytes() < 16<<20, "%d bytes of memory", hw.GetMemoryBytes())
 	if req.GetTemplate() == nil {

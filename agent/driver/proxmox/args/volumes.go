@@ -9,17 +9,17 @@ import (
 // StoragesFor lists the status and space of the storages that allow one of the content types, and contacts no other.
 // With --storage, pvesm would contact all storages and only filter its output (PVE/API2/Storage/Status.pm).
 func StoragesFor(content []string) Call {
-	return Call{Program: "pvesm", Args: []string{"status", "--content", strings.Join(content, ",")}}
+	return pvesm("status", "--content", strings.Join(content, ","))
 }
 
 // VolumePath prints the file, device or address under which QEMU opens a volume.
 func VolumePath(volid string) Call {
-	return Call{Program: "pvesm", Args: []string{"path", volid}}
+	return pvesm("path", volid)
 }
 
 // AllocSmall allocates a raw volume of the size of a cloud-init drive.
 func AllocSmall(storage string, vmid int32, name string) Call {
-	return Call{Program: "pvesm", Args: []string{"alloc", storage, strconv.Itoa(int(vmid)), name, Size(CloudInitBytes), "--format", "raw"}}
+	return pvesm("alloc", storage, strconv.Itoa(int(vmid)), name, Size(CloudInitBytes), "--format", "raw")
 }
 
 // EjectCloudInit empties a cloud-init drive. Proxmox frees its volume.
@@ -56,5 +56,5 @@ func ListBackups(node, storage string) Call {
 
 // ExtractConfig prints the configuration in a backup.
 func ExtractConfig(volid string) Call {
-	return Call{Program: "pvesm", Args: []string{"extractconfig", volid}}
+	return pvesm("extractconfig", volid)
 }

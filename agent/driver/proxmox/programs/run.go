@@ -6,6 +6,7 @@
 package programs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,6 +111,9 @@ type Output struct {
 
 	took time.Duration
 }
+
+// Reason returns what the program complained of, or "".
+func (o Output) Reason() string { return parse.Reason(o.Stdout, o.Stderr) }
 
 // Run runs a program and waits for it to exit. The program has its own session and output files, so
 // it keeps running if ctx ends or if the driver or the agent is killed. A qm that died halfway
@@ -305,10 +309,7 @@ func errorText(out Output) slog.Value {
 
 // failure builds the error for a program with a nonzero exit code.
 func failure(call args.Call, out Output) error {
-	reason := parse.Reason(out.Stdout, out.Stderr)
-	if reason == "" {
-		reason = fmt.Sprintf("exit code %d without a message", out.Exit)
-	}
+	reason := cmp.Or(out.Reason(), fmt.Sprintf("exit code %d without a message", out.Exit))
 	if kind := parse.Kind(out.Stdout, out.Stderr); kind != "" {
 		return errdefs.Errorf(kind, "%s: %s", call.Command(), reason)
 	}
