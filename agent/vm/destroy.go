@@ -82,16 +82,12 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 		return nil, err
 	}
 	e.Progress("destroying", fmt.Sprintf("removing VM %d and its volumes", id.GetVmid()))
-	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{
-		Identity: id, KeepSlots: moved, Loss: req.GetStep().GetLoss(), Named: req.GetNamed(), Purge: req.GetPurge(), Deadline: step.Remaining(ctx),
+	err = s.destroyVM(ctx, &driverv1.DestroyRequest{
+		Identity: id, KeepSlots: moved, Loss: req.GetStep().GetLoss(), Named: req.GetNamed(), Purge: req.GetPurge(),
 	}, e)
 	if err != nil {
-		if errors.Is(err, errdefs.ErrRefused) {
-			err = errors.Join(err, s.closeIntentIfIntact(ctx, id))
-		}
 		return nil, err
 	}
-
 	if err := s.checkGone(ctx, intent); err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package vm
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -271,11 +272,8 @@ func (l *badPeers) add(run int64, digest, host string) {
 func (l *badPeers) of(run int64, digest string) map[string]bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := make(map[string]bool)
-	if run == l.run {
-		for host := range l.who[digest] {
-			out[host] = true
-		}
+	if run != l.run {
+		return nil
 	}
-	return out
+	return maps.Clone(l.who[digest])
 }

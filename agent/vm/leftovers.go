@@ -39,6 +39,16 @@ func (s *intentKeeper) beginDestroy(ctx context.Context, id *homelabv1.Identity,
 	return intent, s.intents.Write(intent)
 }
 
+// destroyVM destroys a VM whose intent is written. It closes that intent if the driver refuses.
+func (s *intentKeeper) destroyVM(ctx context.Context, req *driverv1.DestroyRequest, e step.Emit) error {
+	req.Deadline = step.Remaining(ctx)
+	_, err := step.ChangeVM(ctx, s.driver.Destroy, req, e)
+	if errors.Is(err, errdefs.ErrRefused) {
+		return errors.Join(err, s.closeIntentIfIntact(ctx, req.GetIdentity()))
+	}
+	return err
+}
+
 // closeIntentIfIntact closes the intent of a refused destroy if the VM is still intact. A refusal
 // means that nothing was changed.
 func (s *intentKeeper) closeIntentIfIntact(ctx context.Context, id *homelabv1.Identity) error {
@@ -75,12 +85,17 @@ func (s *intentKeeper) leftoverVolumes(ctx context.Context, intent *homelabv1.In
 	case now.GetVm().GetPower() != homelabv1.Power_POWER_ABSENT:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists; see: qm config %d", vmid, vmid)
 	}
+	return newVolumes(now, intent), nil
+}
+
+// newVolumes returns the ids of the volumes that are not in the intent's VolumesBefore.
+func newVolumes(now *driverv1.InspectResponse, intent *homelabv1.Intent) (volids []string) {
 	for _, v := range now.GetVolumes() {
 		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
-			left = append(left, v.GetVolid())
+			volids = append(volids, v.GetVolid())
 		}
 	}
-	return left, nil
+	return volids
 }
 
 // checkGone returns an error unless the VM and its volumes are gone.
@@ -181,14 +196,9 @@ func (s *intentKeeper) removeVM(ctx context.Context, stepID, what string, destro
 		return nil, err
 	}
 	e.Progress("destroying", fmt.Sprintf("removing %s %d and its disk", what, id.GetVmid()))
-	destroy.Deadline = step.Remaining(ctx)
-	if _, err := step.ChangeVM(ctx, s.driver.Destroy, destroy, e); err != nil {
-		if errors.Is(err, errdefs.ErrRefused) {
-			err = errors.Join(err, s.closeIntentIfIntact(ctx, id))
-		}
+	if err := s.destroyVM(ctx, destroy, e); err != nil {
 		return nil, err
 	}
-
 	if err := s.checkGone(ctx, intent); err != nil {
 		return nil, err
 	}

@@ -406,13 +406,10 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 	}
 
 	// The empty Loss makes the driver refuse if a disk has arrived since the check above.
-	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{
+	err = s.destroyVM(ctx, &driverv1.DestroyRequest{
 		Identity: id, KeepSlots: slots(req.GetDataDisks()), Loss: &homelabv1.Loss{},
-		Purge: action.VariantOf(req.GetStep()).OnRetainedDisk(), Deadline: step.Remaining(ctx),
+		Purge: action.VariantOf(req.GetStep()).OnRetainedDisk(),
 	}, e)
-	if errors.Is(err, errdefs.ErrRefused) {
-		err = errors.Join(err, s.closeIntentIfIntact(ctx, id))
-	}
 	if err != nil {
 		return false, "", fmt.Errorf("placeholder VM %d: %w", id.GetVmid(), err)
 	}

@@ -1,6 +1,7 @@
 package vm
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -115,17 +116,10 @@ func freeOrOurs(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *ho
 
 	for _, c := range seen.GetClusterVmids() {
 		if c.GetVmid() == id.GetVmid() {
-			return false, errdefs.Errorf(errdefs.ErrRefused, "VMID %d is in use on host %s (%s)", id.GetVmid(), orUnknown(c.GetNode(), o.GetNodeName()), c.GetType())
+			return false, errdefs.Errorf(errdefs.ErrRefused, "VMID %d is in use on host %s (%s)", id.GetVmid(), cmp.Or(c.GetNode(), o.GetNodeName()), c.GetType())
 		}
 	}
 	return false, nil
-}
-
-func orUnknown(node, self string) string {
-	if node == "" {
-		return self
-	}
-	return node
 }
 
 // networksReady checks that each NIC's bridge exists, and that Proxmox will connect the NIC to it.

@@ -1,6 +1,7 @@
 package vm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -121,7 +122,7 @@ func templateOf(seen *driverv1.ObserveResponse, id *homelabv1.Identity) *homelab
 // the template.
 func onOtherNode(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) bool {
 	return id != nil && slices.ContainsFunc(seen.GetClusterVmids(), func(c *homelabv1.ClusterVmid) bool {
-		return c.GetVmid() == id.GetVmid() && orUnknown(c.GetNode(), o.GetNodeName()) != o.GetNodeName()
+		return c.GetVmid() == id.GetVmid() && cmp.Or(c.GetNode(), o.GetNodeName()) != o.GetNodeName()
 	})
 }
 

@@ -61,14 +61,8 @@ func (s *intentKeeper) extend(ctx context.Context, intent *homelabv1.Intent, sto
 // has a VM or a new volume.
 func (s *intentKeeper) cancelCreate(ctx context.Context, intent *homelabv1.Intent, snip snippet, e step.Emit) error {
 	vmid := intent.GetIdentity().GetVmid()
-	now, err := s.driver.Inspect(ctx, vmid)
-	if err != nil || narrow(now, intent.GetStorages()) != nil || now.GetVm().GetPower() != homelabv1.Power_POWER_ABSENT {
-		return nil //nolint:nilerr // not known: the intent stays, the next run rolls back
-	}
-	for _, v := range now.GetVolumes() {
-		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
-			return nil
-		}
+	if left, err := s.leftoverVolumes(ctx, intent); err != nil || len(left) > 0 {
+		return nil //nolint:nilerr // the intent stays, and the next run rolls back
 	}
 
 	if snip.written {
@@ -185,10 +179,8 @@ func (s *intentKeeper) removedByHand(ctx context.Context, intent *homelabv1.Inte
 		return "", false, err
 	}
 
-	for _, v := range now.GetVolumes() {
-		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
-			left += "; " + v.GetVolid() + " is not removed (" + remediation.Orphans.See().String() + ")"
-		}
+	for _, volid := range newVolumes(now, intent) {
+		left += "; " + volid + " is not removed (" + remediation.Orphans.See().String() + ")"
 	}
 	return left, true, nil
 }
