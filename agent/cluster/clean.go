@@ -216,12 +216,8 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 	}
 
 	// Remove our marker file too, or the next join would treat any k3s it finds as ours.
-	res, err := s.sh.Run(ctx, "rm -f "+markerPath+" "+k3s.ScriptPath, nil)
-	if err != nil {
+	if _, err := runChecked(ctx, s.sh, "remove "+markerPath, "rm -f "+markerPath+" "+k3s.ScriptPath, nil); err != nil {
 		return err
-	}
-	if err := res.Check("remove " + markerPath); err != nil {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
 
 	left, err := findLeftovers(ctx, s)

@@ -60,13 +60,9 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 
 // describeExternal adds the Nodes and the k3s installation of an external cluster's server to answer.
 func describeExternal(ctx context.Context, sh *guest.Shell, req *agentv1.CredentialsRequest, answer *agentv1.CredentialsResponse) error {
-	probe, err := sh.Run(ctx, k3s.ProbeScript, nil)
+	p, err := runProbe(ctx, sh, k3s.ProbeScript)
 	if err != nil {
 		return err
-	}
-	p, err := k3s.ParseProbe(probe.Stdout)
-	if err != nil {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
 
 	answer.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -406,11 +405,7 @@ func fillQuota(space *homelabv1.EtcdSpace, config k3s.Reading[string]) *homelabv
 func learnersAt(members []*etcdserverpb.Member, address string) []*etcdserverpb.Member {
 	var out []*etcdserverpb.Member
 	for _, m := range members {
-		there := slices.ContainsFunc(m.PeerURLs, func(raw string) bool {
-			u, err := url.Parse(raw)
-			return err == nil && u.Hostname() == address
-		})
-		if there && m.IsLearner {
+		if peersAt(m.PeerURLs, address) && m.IsLearner {
 			out = append(out, m)
 		}
 	}

@@ -59,11 +59,7 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 	}
 
 	sh := guest.OpenAgent(i.Guests.Agent(vm), &homelabv1.Identity{Vmid: vmid, Uuid: vm.GetUuid(), Mark: vm.GetMark()})
-	res, err := sh.Run(ctx, k3s.ImportScript, nil)
-	if err != nil {
-		return nil, err
-	}
-	p, err := k3s.ParseProbe(res.Stdout)
+	p, err := runProbe(ctx, sh, k3s.ImportScript)
 	if err != nil {
 		return nil, err
 	}

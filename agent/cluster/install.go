@@ -77,10 +77,7 @@ func (i *installer) extraFiles(ctx context.Context, stay []string) error {
 		}
 	}
 
-	res, err := i.sh.Run(ctx, k3s.FilesScript, strings.NewReader(strings.Join(paths, "\n")+k3s.EndOfInput))
-	if err == nil && res.Exit != 0 {
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("set up the files of k3s"))
-	}
+	_, err := runChecked(ctx, i.sh, "set up the files of k3s", k3s.FilesScript, strings.NewReader(strings.Join(paths, "\n")+k3s.EndOfInput))
 	return err
 }
 

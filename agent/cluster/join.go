@@ -112,7 +112,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		}
 	}
 	if !j.marker.joined && !j.returning {
-		if _, err := j.feed(ctx, "finish the join", k3s.MarkRejoinedScript, nil); err != nil {
+		if _, err := runChecked(ctx, j.sh, "finish the join", k3s.MarkRejoinedScript, nil); err != nil {
 			return nil, err
 		}
 		if err := j.marker.write(ctx, asMember); err != nil {
@@ -318,7 +318,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 			return false, err
 		}
 		return false, errdefs.Errorf(errdefs.ErrRefused, "the guest still has k3s (%s) from an earlier installation; %v",
-			orNone(p.Version.Value), remediation.Remove.To("to remove it first (pod volumes are preserved)", j.guestName()))
+			cmp.Or(p.Version.Value, "unknown version"), remediation.Remove.To("to remove it first (pod volumes are preserved)", j.guestName()))
 	}
 	if active(p, j.role) {
 		return j.awaitRecovery(ctx)
@@ -411,13 +411,6 @@ func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 		return true, err
 	}
 	return false, nil // the join never finished, and the Spec may have been corrected since
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "unknown version"
-	}
-	return s
 }
 
 // unitExists reports whether a systemd unit exists. systemctl reports a missing unit as inactive or

@@ -26,14 +26,7 @@ import (
 // runOnNode runs a script that changes a Node.
 func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, script string) error {
 	return e.Call(step.CallNode, []string{verb, name}, func() (int, error) {
-		res, err := sh.Run(ctx, script, nil)
-		if err != nil {
-			return 0, err
-		}
-		if err := res.Check(verb + " " + name); err != nil {
-			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
-		}
-		return 0, nil
+		return runChecked(ctx, sh, verb+" "+name, script, nil)
 	})
 }
 
@@ -65,9 +58,9 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 	return nil, nil
 }
 
-// peersAt reports whether any of the member's peer URLs uses one of the addresses.
-func peersAt(m *homelabv1.EtcdMember, addresses []string) bool {
-	return slices.ContainsFunc(m.GetPeerUrls(), func(raw string) bool {
+// peersAt reports whether any of a member's peer URLs uses one of the addresses.
+func peersAt(peerURLs []string, addresses ...string) bool {
+	return slices.ContainsFunc(peerURLs, func(raw string) bool {
 		u, err := url.Parse(raw)
 		return err == nil && slices.Contains(addresses, u.Hostname())
 	})
@@ -89,7 +82,7 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 
 	for _, m := range v.GetMembers() {
 		name := k3s.EtcdMemberOf(m.GetName(), ref.GetNode())
-		at := peersAt(m, ref.GetAddresses())
+		at := peersAt(m.GetPeerUrls(), ref.GetAddresses()...)
 		switch {
 		case ref.GetEtcdId() != "" && m.GetId() == strings.ToLower(ref.GetEtcdId()):
 			b.leaving = m
@@ -204,10 +197,7 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 }
 
 func orUnnamed(m *homelabv1.EtcdMember) string {
-	if m.GetName() == "" {
-		return "a member that never started"
-	}
-	return m.GetName()
+	return cmp.Or(m.GetName(), "a member that never started")
 }
 
 // leave removes a guest from the cluster through a healthy server: first its etcd member, then its

@@ -99,6 +99,6 @@ func (j *joining) restoreData(ctx context.Context) error {
 
 	j.progress("restoring etcd to " + j.from.snap.GetAt().AsTime().Local().Format(time.DateTime))
 	return j.e.Call(step.CallGuest, []string{"restore", j.role.Unit()}, func() (int, error) {
-		return j.feed(ctx, "restore "+j.role.Unit(), k3s.RestoreScript(j.from.id), strings.NewReader(found.ExportedEnv().Reveal()+k3s.EndOfInput))
+		return runChecked(ctx, j.sh, "restore "+j.role.Unit(), k3s.RestoreScript(j.from.id), strings.NewReader(found.ExportedEnv().Reveal()+k3s.EndOfInput))
 	})
 }

@@ -84,20 +84,20 @@ func probeFor(want *homelabv1.GuestWant, script string) string {
 }
 
 func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
-	return s.runProbe(ctx, probeFor(s.want, k3s.ProbeScript))
+	return runProbe(ctx, s.sh, probeFor(s.want, k3s.ProbeScript))
 }
 
 // readInstallation reads the unit and the settings of k3s, whoever has installed it. It returns nil if k3s has no unit.
 func (s *session) readInstallation(ctx context.Context) (*k3s.Installation, error) {
-	p, err := s.runProbe(ctx, k3s.InAdopted+k3s.K3sScript)
+	p, err := runProbe(ctx, s.sh, k3s.InAdopted+k3s.K3sScript)
 	if err == nil && p.Installation == nil && !p.Version.Known {
 		err = errdefs.Unknownf("k3s cannot be checked: %s", p.Version.Reason)
 	}
 	return p.Installation, err
 }
 
-func (s *session) runProbe(ctx context.Context, script string) (k3s.Probe, error) {
-	res, err := s.sh.Run(ctx, script, nil)
+func runProbe(ctx context.Context, sh *guest.Shell, script string) (k3s.Probe, error) {
+	res, err := sh.Run(ctx, script, nil)
 	if err != nil {
 		return k3s.Probe{}, err
 	}
@@ -146,10 +146,10 @@ func (s *session) write(ctx context.Context, verb, file string, mode uint32, con
 		}
 
 		// To the guest, a lost connection looks like the end of the input. So only a second command replaces the file.
-		if exit, err := s.feed(ctx, "write "+file, k3s.WritePieceScript(file, true), content); err != nil {
+		if exit, err := runChecked(ctx, s.sh, "write "+file, k3s.WritePieceScript(file, true), content); err != nil {
 			return exit, err
 		}
-		return s.feed(ctx, "write "+file, k3s.PlaceFileScript(file, mode), nil)
+		return runChecked(ctx, s.sh, "write "+file, k3s.PlaceFileScript(file, mode), nil)
 	})
 }
 
@@ -158,9 +158,9 @@ func (s *session) writeSecret(ctx context.Context, verb, file string, content k3
 	return s.write(ctx, verb, file, 0o600, strings.NewReader(content.Reveal()))
 }
 
-// feed runs a script that reads content from its standard input. what describes its work in an error.
-func (s *session) feed(ctx context.Context, what, script string, content io.Reader) (exit int, err error) {
-	res, err := s.sh.Run(ctx, script, content)
+// runChecked runs a script that must succeed. what describes its work in an error. stdin may be nil.
+func runChecked(ctx context.Context, sh *guest.Shell, what, script string, stdin io.Reader) (exit int, err error) {
+	res, err := sh.Run(ctx, script, stdin)
 	if err != nil {
 		return 0, err
 	}
@@ -183,16 +183,16 @@ func (s *session) writePieces(ctx context.Context, file string, mode uint32, con
 		case err != nil && !last:
 			return 0, err
 		case first && last:
-			return s.feed(ctx, "write "+file, k3s.WriteFileScript(file, mode), bytes.NewReader(piece[:n]))
+			return runChecked(ctx, s.sh, "write "+file, k3s.WriteFileScript(file, mode), bytes.NewReader(piece[:n]))
 		}
 
 		if n > 0 {
-			if exit, err := s.feed(ctx, "write "+file, k3s.WritePieceScript(file, first), bytes.NewReader(piece[:n])); err != nil {
+			if exit, err := runChecked(ctx, s.sh, "write "+file, k3s.WritePieceScript(file, first), bytes.NewReader(piece[:n])); err != nil {
 				return exit, err
 			}
 		}
 		if last {
-			return s.feed(ctx, "write "+file, k3s.PlaceFileScript(file, mode), nil)
+			return runChecked(ctx, s.sh, "write "+file, k3s.PlaceFileScript(file, mode), nil)
 		}
 	}
 }

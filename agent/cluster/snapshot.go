@@ -43,7 +43,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 
-	token, err := currentToken(ctx, sh, m.tokenID(ctx), k3s.NewSecret(string(req.GetToken())))
+	token, err := currentToken(ctx, sh, m.tokenID(ctx), tokenOf(req))
 	if before := req.GetSnapshot().GetBefore(); errors.Is(err, errTokenRotated) && (before == "restore" || before == "destroy") {
 		// Restore and destroy must still work when the cluster's token is lost.
 		e.Warnf("this snapshot is stored with a token that cannot decrypt it: %v", err)
