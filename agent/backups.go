@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"google.golang.org/grpc"
-
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
@@ -68,7 +66,7 @@ func (s *Service) s3Credentials(path string) (backup.Credentials, error) {
 }
 
 // KeepBackup stores a backup of the fleet on this host, or off-site.
-func (s *Service) KeepBackup(stream grpc.ClientStreamingServer[agentv1.KeepBackupRequest, agentv1.KeepBackupResponse]) error {
+func (s *Service) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error {
 	head, err := stream.Recv()
 	if err != nil {
 		return err
@@ -120,7 +118,7 @@ func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsReque
 }
 
 // GetBackup streams a backup.
-func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream grpc.ServerStreamingServer[agentv1.GetBackupResponse]) error {
+func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream agentv1.AgentService_GetBackupServer) error {
 	if err := checkFields(req); err != nil {
 		return err
 	}
@@ -137,7 +135,7 @@ func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream grpc.ServerStr
 }
 
 // GetSnapshot streams an etcd snapshot with its tokens, for a backup. It refuses one that could not be restored.
-func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.ServerStreamingServer[agentv1.GetSnapshotResponse]) error {
+func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream agentv1.AgentService_GetSnapshotServer) error {
 	if err := checkFields(req); err != nil {
 		return err
 	}
@@ -161,7 +159,7 @@ func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.Serve
 }
 
 // PutSnapshot stores an etcd snapshot from a backup.
-func (s *Service) PutSnapshot(stream grpc.ClientStreamingServer[agentv1.PutSnapshotRequest, agentv1.PutSnapshotResponse]) error {
+func (s *Service) PutSnapshot(stream agentv1.AgentService_PutSnapshotServer) error {
 	head, err := stream.Recv()
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ type peerService struct {
 }
 
 // Pull streams the file with the given digest, even while this host is still downloading it.
-func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreamingServer[agentv1.PullResponse]) error {
+func (p *peerService) Pull(req *agentv1.PullRequest, stream agentv1.PeerService_PullServer) error {
 	s := p.service
 	if err := checkFields(req); err != nil {
 		return err
@@ -79,7 +79,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 }
 
 // sendSnapshot sends an etcd snapshot with the tokens that a restore needs.
-func sendSnapshot(file *os.File, tokens k3s.Tokens, stream grpc.ServerStreamingServer[agentv1.PullResponse]) error {
+func sendSnapshot(file *os.File, tokens k3s.Tokens, stream agentv1.PeerService_PullServer) error {
 	if file == nil {
 		return nil
 	}

@@ -2,9 +2,8 @@ package agent
 
 import (
 	"io"
+	"slices"
 	"sync"
-
-	"google.golang.org/grpc"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 )
@@ -15,10 +14,8 @@ const maxPiece = 64 << 10
 // sender streams a command's output to the caller.
 type sender struct {
 	mu     sync.Mutex
-	stream grpc.ServerStreamingServer[agentv1.ExecResponse]
+	stream agentv1.AgentService_ExecServer
 }
-
-func newSender(s grpc.ServerStreamingServer[agentv1.ExecResponse]) *sender { return &sender{stream: s} }
 
 type writerFunc func([]byte) (int, error)
 
@@ -41,8 +38,7 @@ func (s *sender) pieces(wrap func([]byte) *agentv1.ExecResponse) io.Writer {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		sent := 0
-		for sent < len(p) {
-			piece := p[sent:min(len(p), sent+maxPiece)]
+		for piece := range slices.Chunk(p, maxPiece) {
 			if err := s.stream.Send(wrap(piece)); err != nil {
 				return sent, err
 			}

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/homeiac/homelab/agent/cluster"
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/guest"
@@ -100,7 +98,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 func (s *Service) Work(ctx context.Context) error { return s.running.run(ctx) }
 
 // Run executes one step, and streams its events until it has ended.
-func (s *Service) Run(req *agentv1.RunRequest, stream grpc.ServerStreamingServer[agentv1.RunResponse]) error {
+func (s *Service) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
 	r, err := s.begin(stream.Context(), req)
 	if err != nil {
 		return err
@@ -139,7 +137,7 @@ func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*running
 }
 
 // Exec runs a command as root in a guest, like qm guest exec.
-func (s *Service) Exec(req *agentv1.ExecRequest, stream grpc.ServerStreamingServer[agentv1.ExecResponse]) error {
+func (s *Service) Exec(req *agentv1.ExecRequest, stream agentv1.AgentService_ExecServer) error {
 	ctx := stream.Context()
 	if len(req.GetArgv()) == 0 {
 		return errdefs.Errorf(errdefs.ErrInvalid, "no command")
@@ -155,7 +153,7 @@ func (s *Service) Exec(req *agentv1.ExecRequest, stream grpc.ServerStreamingServ
 	defer sh.Close()
 
 	// stdout and stderr are written concurrently, but a gRPC stream allows only one Send at a time.
-	out := newSender(stream)
+	out := &sender{stream: stream}
 	exit, err := sh.Command(ctx, req.GetArgv(), strings.NewReader(string(req.GetStdin())), out.stdout(), out.stderr())
 	if err != nil {
 		return err

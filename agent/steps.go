@@ -86,14 +86,10 @@ func isImageWork(req *agentv1.RunRequest) bool {
 	return action.Of(req.GetStep().GetAction()).Subject == action.Image
 }
 
-// throughServer reports whether a step changes the cluster through a server on this host.
-func throughServer(req *agentv1.RunRequest) bool {
-	return action.Of(req.GetStep().GetAction()).ThroughServer()
-}
-
 // checkRun rejects a request that is invalid, or is meant for another host or fleet.
 func (s *Service) checkRun(req *agentv1.RunRequest) error {
 	step := req.GetStep()
+	info := action.Of(step.GetAction())
 	id := req.GetWant().GetIdentity()
 	if err := checkFields(req); err != nil {
 		return err
@@ -108,11 +104,11 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "step %s is for fleet %q, but this host belongs to %s", step.GetId(), req.GetFence().GetFleet(), s.fleet)
 	case isImageWork(req):
 		return s.checkImageWork(req)
-	case action.Of(step.GetAction()).Subject == action.Host:
+	case info.Subject == action.Host:
 		return nil
-	case throughServer(req):
+	case info.ThroughServer():
 		return s.checkThrough(req)
-	case action.Of(step.GetAction()).Subject == action.OldDisk, action.VariantOf(step).Renames() && req.GetHolder() != nil:
+	case info.Subject == action.OldDisk, action.VariantOf(step).Renames() && req.GetHolder() != nil:
 		return s.checkPlaceholder(req)
 	}
 
@@ -123,9 +119,8 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s is for guest %s, the identity is %s's", step.GetId(), step.GetGuest(), id.GetGuest())
 	}
 
-	i := action.Of(step.GetAction())
-	keepsDisk := i.Check == action.MayDestroy && action.VariantOf(step).OnRetainedDisk()
-	if i.NeedsHolder || keepsDisk {
+	keepsDisk := info.Check == action.MayDestroy && action.VariantOf(step).OnRetainedDisk()
+	if info.NeedsHolder || keepsDisk {
 		return s.checkPlaceholder(req)
 	}
 	return nil

@@ -3,8 +3,6 @@ package driver
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -34,6 +32,6 @@ func (c *client) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateReq
 	return follow(ctx, req, c.service.CopyTemplate, report)
 }
 
-func (s *server) CopyTemplate(req *driverv1.CopyTemplateRequest, stream grpc.ServerStreamingServer[driverv1.CopyTemplateResponse]) error {
+func (s *server) CopyTemplate(req *driverv1.CopyTemplateRequest, stream driverv1.DriverService_CopyTemplateServer) error {
 	return streamCall(req, stream, CopierOf(s.driver).CopyTemplate)
 }

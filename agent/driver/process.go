@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -223,10 +224,7 @@ func (p *Process) up() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current == nil || p.current.gone.Err() != nil {
-		why := p.down
-		if why == "" {
-			why = "its process exited"
-		}
+		why := cmp.Or(p.down, "its process exited")
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the driver is down (%s); it is being relaunched", why)
 	}
 	return p.current, nil

@@ -34,43 +34,43 @@ func (s *server) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	return out, rpc.ToStatus(err)
 }
 
-func (s *server) Create(req *driverv1.CreateRequest, stream grpc.ServerStreamingServer[driverv1.CreateResponse]) error {
+func (s *server) Create(req *driverv1.CreateRequest, stream driverv1.DriverService_CreateServer) error {
 	return streamCall(req, stream, s.driver.Create)
 }
 
-func (s *server) Update(req *driverv1.UpdateRequest, stream grpc.ServerStreamingServer[driverv1.UpdateResponse]) error {
+func (s *server) Update(req *driverv1.UpdateRequest, stream driverv1.DriverService_UpdateServer) error {
 	return streamCall(req, stream, s.driver.Update)
 }
 
-func (s *server) Start(req *driverv1.StartRequest, stream grpc.ServerStreamingServer[driverv1.StartResponse]) error {
+func (s *server) Start(req *driverv1.StartRequest, stream driverv1.DriverService_StartServer) error {
 	return streamCall(req, stream, s.driver.Start)
 }
 
-func (s *server) Stop(req *driverv1.StopRequest, stream grpc.ServerStreamingServer[driverv1.StopResponse]) error {
+func (s *server) Stop(req *driverv1.StopRequest, stream driverv1.DriverService_StopServer) error {
 	return streamCall(req, stream, s.driver.Stop)
 }
 
-func (s *server) Destroy(req *driverv1.DestroyRequest, stream grpc.ServerStreamingServer[driverv1.DestroyResponse]) error {
+func (s *server) Destroy(req *driverv1.DestroyRequest, stream driverv1.DriverService_DestroyServer) error {
 	return streamCall(req, stream, s.driver.Destroy)
 }
 
-func (s *server) Reset(req *driverv1.ResetRequest, stream grpc.ServerStreamingServer[driverv1.ResetResponse]) error {
+func (s *server) Reset(req *driverv1.ResetRequest, stream driverv1.DriverService_ResetServer) error {
 	return streamCall(req, stream, optional(s.driver).Reset)
 }
 
-func (s *server) Adopt(req *driverv1.AdoptRequest, stream grpc.ServerStreamingServer[driverv1.AdoptResponse]) error {
+func (s *server) Adopt(req *driverv1.AdoptRequest, stream driverv1.DriverService_AdoptServer) error {
 	return streamCall(req, stream, optional(s.driver).Adopt)
 }
 
-func (s *server) Migrate(req *driverv1.MigrateRequest, stream grpc.ServerStreamingServer[driverv1.MigrateResponse]) error {
+func (s *server) Migrate(req *driverv1.MigrateRequest, stream driverv1.DriverService_MigrateServer) error {
 	return streamCall(req, stream, optional(s.driver).Migrate)
 }
 
-func (s *server) CreateHolder(req *driverv1.CreateHolderRequest, stream grpc.ServerStreamingServer[driverv1.CreateHolderResponse]) error {
+func (s *server) CreateHolder(req *driverv1.CreateHolderRequest, stream driverv1.DriverService_CreateHolderServer) error {
 	return streamCall(req, stream, optional(s.driver).CreateHolder)
 }
 
-func (s *server) MoveDisk(req *driverv1.MoveDiskRequest, stream grpc.ServerStreamingServer[driverv1.MoveDiskResponse]) error {
+func (s *server) MoveDisk(req *driverv1.MoveDiskRequest, stream driverv1.DriverService_MoveDiskServer) error {
 	return streamCall(req, stream, optional(s.driver).MoveDisk)
 }
 
@@ -81,22 +81,16 @@ func (s *server) Orphans(ctx context.Context, _ *driverv1.OrphansRequest) (*driv
 
 func (s *server) Config(ctx context.Context, req *driverv1.ConfigRequest) (*driverv1.ConfigResponse, error) {
 	text, err := optional(s.driver).Config(ctx, req.GetIdentity())
-	if err != nil {
-		return nil, rpc.ToStatus(err)
-	}
-	return &driverv1.ConfigResponse{Text: text}, nil
+	return &driverv1.ConfigResponse{Text: text}, rpc.ToStatus(err)
 }
 
-func (s *server) CreateTemplate(req *driverv1.CreateTemplateRequest, stream grpc.ServerStreamingServer[driverv1.CreateTemplateResponse]) error {
+func (s *server) CreateTemplate(req *driverv1.CreateTemplateRequest, stream driverv1.DriverService_CreateTemplateServer) error {
 	return streamCall(req, stream, optional(s.driver).CreateTemplate)
 }
 
 func (s *server) Storages(ctx context.Context, _ *driverv1.StoragesRequest) (*driverv1.StoragesResponse, error) {
 	storages, err := optional(s.driver).Storages(ctx)
-	if err != nil {
-		return nil, rpc.ToStatus(err)
-	}
-	return &driverv1.StoragesResponse{Storages: storages}, nil
+	return &driverv1.StoragesResponse{Storages: storages}, rpc.ToStatus(err)
 }
 
 func (s *server) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) (*driverv1.CheckDestroyResponse, error) {

@@ -3,8 +3,6 @@ package driver
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
@@ -41,7 +39,7 @@ func (c *client) TryStorages(ctx context.Context, req *driverv1.TryStoragesReque
 	return follow(ctx, req, c.service.TryStorages, report)
 }
 
-func (s *server) TryStorages(req *driverv1.TryStoragesRequest, stream grpc.ServerStreamingServer[driverv1.TryStoragesResponse]) error {
+func (s *server) TryStorages(req *driverv1.TryStoragesRequest, stream driverv1.DriverService_TryStoragesServer) error {
 	return streamCall(req, stream, VolumesOf(s.driver).TryStorages)
 }
 
@@ -54,7 +52,7 @@ func (c *client) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 	return follow(ctx, req, c.service.SetCloudInit, report)
 }
 
-func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream grpc.ServerStreamingServer[driverv1.SetCloudInitResponse]) error {
+func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream driverv1.DriverService_SetCloudInitServer) error {
 	return streamCall(req, stream, VolumesOf(s.driver).SetCloudInit)
 }
 
