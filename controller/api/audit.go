@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
@@ -28,11 +29,8 @@ func (s *Service) ListAudit(ctx context.Context, req *controllerv1.ListAuditRequ
 	resp := new(controllerv1.ListAuditResponse)
 	for _, a := range acts {
 		e := &controllerv1.AuditEntry{
-			Time: timestamppb.New(a.Time), Who: a.Who, Method: a.Method, What: a.What, On: a.On,
+			Time: timestamppb.New(a.Time), Ended: status.Stamp(a.Ended), Who: a.Who, Method: a.Method, What: a.What, On: a.On,
 			Result: a.Result, Text: a.Text, Count: int32(a.Count), Controller: a.Controller,
-		}
-		if !a.Ended.IsZero() {
-			e.Ended = timestamppb.New(a.Ended)
 		}
 		resp.Entries = append(resp.Entries, e)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"strconv"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -57,9 +56,6 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 
 // endpointURL returns the URL of the cluster's VIP or load balancer. It adds the API's port if endpoint has none.
 func endpointURL(endpoint string) string {
-	if _, err := netip.ParseAddr(endpoint); err == nil {
-		return "https://" + net.JoinHostPort(endpoint, strconv.Itoa(k3s.APIPort))
-	}
 	if _, _, err := net.SplitHostPort(endpoint); err == nil {
 		return "https://" + endpoint
 	}

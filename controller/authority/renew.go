@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"slices"
 	"time"
 
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
@@ -105,7 +104,7 @@ func (a *Authority) useOwnIssuingCA(ctx context.Context) error {
 		return nil
 	}
 	roots, err := a.roots()
-	if err != nil || slices.ContainsFunc(roots, func(r *x509.Certificate) bool { return leaf.CheckSignatureFrom(r) == nil }) {
+	if err != nil || issuerOf(leaf, roots) >= 0 {
 		return err
 	}
 	return a.renewOwn(ctx)

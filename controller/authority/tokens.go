@@ -117,11 +117,7 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 
 // ownRoot returns the latest root that has signed our issuing CA. A new host looks for that root in the handshake.
 func (a *Authority) ownRoot() (*x509.Certificate, error) {
-	bundle, err := a.creds.Roots()
-	if err != nil {
-		return nil, err
-	}
-	roots, err := pki.ParseRoots(bundle, a.fleet)
+	roots, err := a.roots()
 	if err != nil {
 		return nil, err
 	}

@@ -283,7 +283,7 @@ func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 	if key == "" {
 		return
 	}
-	f.transfers.noteProgress(e.GetStep(), f.run.fleet.Now())
+	f.transfers.progressed.set(e.GetStep(), f.run.fleet.Now())
 	if e.GetImageFault() == "" {
 		return
 	}
@@ -295,5 +295,5 @@ func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 // progresses reports whether a fetch received data recently, or waits for another host that downloads the image.
 func (f *Fetches) progresses(s *homelabv1.Step) bool {
 	t := f.transfers.of(imageKey(s))
-	return t != nil && (t.hasOtherReader(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.lastProgress(s.GetId())) < stallTimeout)
+	return t != nil && (t.hasOtherReader(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.progressed.get(s.GetId())) < stallTimeout)
 }

@@ -62,12 +62,11 @@ func (f *releaseFiles) offersImages() bool {
 	if from := f.run.sp.K3s.Source; from.ReleaseImages || from.Images != "" {
 		return false
 	}
-	founds := func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT }
 	hasArchive := func(host string) bool {
 		name := k3s.Arch(f.cacheOf(host).GetArch()).Images()
 		return slices.ContainsFunc(f.cacheOf(host).GetFiles(), func(c *homelabv1.ImageCopy) bool { return path.Base(c.GetUrl()) == name })
 	}
-	return slices.ContainsFunc(f.run.steps, founds) || slices.ContainsFunc(f.run.sp.HostNames(), hasArchive)
+	return f.run.createsCluster() || slices.ContainsFunc(f.run.sp.HostNames(), hasArchive)
 }
 
 func (f *releaseFiles) cacheOf(host string) *homelabv1.K3SCache {

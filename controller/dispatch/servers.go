@@ -57,7 +57,7 @@ func (sv *servers) markAway(guest string) {
 		sv.away = make(map[string]bool)
 	}
 	sv.away[guest] = true
-	sv.joined = slices.DeleteFunc(sv.joined, func(name string) bool { return name == guest })
+	sv.joined = without(sv.joined, guest)
 }
 
 func (sv *servers) markJoined(guest string, isServer bool) {

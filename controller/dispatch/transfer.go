@@ -166,7 +166,7 @@ func (t *transfer) assign(ctx context.Context, host string) role {
 			t.promised = t.now()
 		}
 		t.readerLost = false
-		others := slices.DeleteFunc(t.order, func(h string) bool { return h == t.reader })
+		others := without(t.order, t.reader)
 		t.order = append([]string{t.reader}, others...)
 		t.wake()
 	}
@@ -183,7 +183,7 @@ func (t *transfer) needsReader(host string) bool {
 	if t.image.Template != 0 {
 		return false // the plan names the host that copies it
 	}
-	others := slices.DeleteFunc(slices.Clone(t.whole), func(h string) bool { return h == host })
+	others := without(t.whole, host)
 	return len(others) == 0 || t.copyFailures[host] > 1
 }
 
@@ -209,6 +209,11 @@ func (t *transfer) replacement(host string, received map[string]int64) string {
 	return found
 }
 
+// without returns a copy of names that lacks one name.
+func without(names []string, name string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == name })
+}
+
 // furthest returns the host with the most data. In a tie, the earlier host wins.
 func furthest(order []string, received map[string]int64) string {
 	best := ""
@@ -224,7 +229,7 @@ func furthest(order []string, received map[string]int64) string {
 // host starts with another. Next is the host's parent in a binary tree over order, so that no host sends to all.
 // The other earlier hosts come last.
 func (t *transfer) peers(host string) []string {
-	whole := slices.DeleteFunc(slices.Clone(t.whole), func(h string) bool { return h == host })
+	whole := without(t.whole, host)
 	place := slices.Index(t.order, host)
 	if n := len(whole); n > 1 {
 		from := place % n
@@ -235,7 +240,7 @@ func (t *transfer) peers(host string) []string {
 	}
 	before := slices.Clone(t.order[:place])
 	parent := before[(place-1)/2]
-	before = append([]string{parent}, slices.DeleteFunc(before, func(h string) bool { return h == parent })...)
+	before = append([]string{parent}, without(before, parent)...)
 	return append(whole, slices.DeleteFunc(before, func(h string) bool { return slices.Contains(whole, h) })...)
 }
 
@@ -306,7 +311,7 @@ func (t *transfer) hasOtherReader(host string) bool {
 func (t *transfer) leave(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.order = slices.DeleteFunc(t.order, func(h string) bool { return h == host })
+	t.order = without(t.order, host)
 	if t.reader == host {
 		t.reader = ""
 		t.readerLost = true
@@ -319,7 +324,7 @@ func (t *transfer) arrived(host string, digest records.Image) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.digest = digest
-	t.order = slices.DeleteFunc(t.order, func(h string) bool { return h == host })
+	t.order = without(t.order, host)
 	if !slices.Contains(t.whole, host) {
 		t.whole = append(t.whole, host)
 	}
@@ -345,11 +350,11 @@ type transfers struct {
 	mu  sync.Mutex
 	all map[string]*transfer
 	// progressed is the time of the last event of each fetch, by step.
-	progressed map[string]time.Time
+	progressed lockedMap[time.Time]
 }
 
 func newTransfers() *transfers {
-	return &transfers{all: make(map[string]*transfer), progressed: make(map[string]time.Time)}
+	return &transfers{all: make(map[string]*transfer)}
 }
 
 func (t *transfers) get(key string, begin func() *transfer) *transfer {
@@ -366,16 +371,4 @@ func (t *transfers) of(key string) *transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.all[key]
-}
-
-func (t *transfers) noteProgress(step string, at time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.progressed[step] = at
-}
-
-func (t *transfers) lastProgress(step string) time.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.progressed[step]
 }

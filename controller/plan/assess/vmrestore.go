@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -51,7 +52,7 @@ func (st *State) ToRestore(g *Guest) remediation.Way {
 	})
 	a := v.GetBackup().GetArchive()
 	storage := parse.Storage(a.GetVolid())
-	what := fmt.Sprintf("%s is in a backup from %s ago", cmp.Or(v.GetClaim(), v.GetName()), human.Span(st.Now.Sub(a.GetAt().AsTime())))
+	what := fmt.Sprintf("%s is in a backup from %s ago", words.VolumeName(v), human.Span(st.Now.Sub(a.GetAt().AsTime())))
 
 	h := hostWithBackup(st, g, v.GetBackup())
 	if h == nil {
