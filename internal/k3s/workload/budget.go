@@ -1,12 +1,17 @@
 package workload
 
-import "slices"
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+)
 
 // Budget holds the parts of a PodDisruptionBudget that we need.
 type Budget struct {
 	Metadata metadata
 	Spec     struct {
 		Selector                   *selector
+		MinAvailable               json.RawMessage // a number, or a percentage in quotes
 		UnhealthyPodEvictionPolicy string
 	}
 	Status struct {
@@ -42,9 +47,11 @@ func (c *Cluster) countsTooMany(b *Budget) bool {
 
 func (b *Budget) outdated() bool { return b.Status.ObservedGeneration < b.Metadata.Generation }
 
-// needsAllPods reports whether the budget is closed even when all its pods are Ready.
-func (b *Budget) needsAllPods() bool {
-	return !b.outdated() && b.Status.DesiredHealthy >= b.Status.ExpectedPods
+// countsFinishedPods reports whether ExpectedPods includes finished pods, such as those that a node's shutdown leaves behind.
+// Kubernetes counts the selected pods if minAvailable is a number, and the workload's replicas otherwise.
+func (b *Budget) countsFinishedPods() bool {
+	_, err := strconv.Atoi(string(b.Spec.MinAvailable))
+	return err == nil
 }
 
 // releasesUnready reports whether a running pod that is not Ready may go without counting.
@@ -85,11 +92,17 @@ func (c *Cluster) keptBy(p *Pod) []*Budget {
 // canOpen reports whether the budgets that keep a pod let it go when more pods are Ready. Pods for which no Node has room
 // never will be, and neither will those on a Node that is down.
 func (c *Cluster) canOpen(keepers []*Budget) bool {
-	if len(keepers) != 1 || keepers[0].needsAllPods() {
+	if len(keepers) != 1 {
 		return false
 	}
+
 	b := keepers[0]
-	stuck := filter(c.Pods, func(p *Pod) bool { return p.live() && b.selects(p) && c.lacksNode(p) })
+	stuck := filter(filter(c.Pods, b.selects), func(p *Pod) bool {
+		if p.finished() {
+			return b.countsFinishedPods()
+		}
+		return p.live() && c.lacksNode(p)
+	})
 	return b.outdated() || b.Status.ExpectedPods-len(stuck) > b.Status.DesiredHealthy
 }
 

@@ -242,3 +242,14 @@ func TestBudgetOfAnOperatorGetsExtraTime(t *testing.T) {
 		}
 	}
 }
+
+func TestBudgetGetsNoExtraTimeForAFinishedPod(t *testing.T) {
+	for minAvailable, want := range map[string]bool{`1`: false, `"50%"`: true, ``: true} {
+		c := twoNodes("", "", pods{wt.Pod("db-1", "a"), wt.Pod("db-2", "a", "{status: {phase: Succeeded}}")})
+		c.Budgets = budgets{wt.Budget("db", 1, 1, 2)}
+		c.Budgets[0].Spec.MinAvailable = []byte(minAvailable)
+		if got := c.RemainingPods(c.Pods[:1], nil).UnderWay; got != want {
+			t.Errorf("minAvailable %s: extra time is %t; want %t", minAvailable, got, want)
+		}
+	}
+}
