@@ -136,7 +136,10 @@ func (l *Lab) faultHostOff(target string, values []string) error {
 	if port, err := netip.ParseAddrPort(strings.Join(values, "")); err == nil { // a guest asks for it
 		return l.freePort(target, port)
 	}
-	return errors.Join(noValue(values), l.hostOff(target))
+	if err := noValue(values); err != nil {
+		return err
+	}
+	return l.hostOff(target)
 }
 
 func (l *Lab) faultHostOn(target string, values []string) error {
