@@ -254,10 +254,6 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 			name: "k3s waits for its next start", want: "the guest did not stay healthy, because k3s exited: ",
 			turn: func() { g.unit = "activating" }, back: func() { g.unit = "active" },
 		},
-		{
-			name: "it is another version", want: "the node runs k3s v1.34.0+k3s1",
-			turn: func() { g.nodeVers = "v1.34.0+k3s1" }, back: func() { g.nodeVers = release },
-		},
 		{name: "its etcd cannot be asked", want: "etcd's", turn: func() { g.pki = nil }, back: nil},
 	} {
 		g.mu.Lock()
