@@ -53,18 +53,12 @@ func useForeignCluster(t *testing.T) *cluster {
 
 func (c *cluster) buildForeign() {
 	c.t.Helper()
-	c.must("install", "-D", "-t", "shared/downloads", "lab/files/stand-in", "lab/files/install-stand-in.sh", "lab/files/app.tar")
 	for _, vm := range foreignVMs {
 		c.script("foreign-vm.sh", vm.name, vm.host, vm.vmid)
 	}
 
 	for _, vm := range foreignVMs {
-		c.await("the first boot of "+vm.name, func() error {
-			if r := c.try(vm.ssh("test -e /var/lib/cloud/instance/boot-finished")...); r.exit != 0 {
-				return errors.New(r.String())
-			}
-			return nil
-		})
+		c.awaitFirstBoot(vm)
 		c.must(vm.ssh("sh -eu /run/site/shared/scripts/foreign-k3s.sh " + foreignToken + " " + foreignAgentToken)...)
 	}
 
@@ -76,4 +70,13 @@ func (c *cluster) buildForeign() {
 	}
 	c.kubectl("wait --timeout=3m --for=condition=Ready nodes --all")
 	c.kubectl(`wait --timeout=3m --for=jsonpath={.metadata.annotations.k3s\.io/node-args} nodes --all`)
+}
+
+func (c *cluster) awaitFirstBoot(vm foreignVM) {
+	c.await("the first boot of "+vm.name, func() error {
+		if r := c.try(vm.ssh("test -e /var/lib/cloud/instance/boot-finished")...); r.exit != 0 {
+			return errors.New(r.String())
+		}
+		return nil
+	})
 }

@@ -154,7 +154,6 @@ func WithBackups(hw *homelabv1.Hardware) *homelabv1.Hardware {
 	return hw
 }
 
-
 func diskAt(disks []*homelabv1.Disk, slot string) int {
 	return slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 }
