@@ -75,6 +75,7 @@ func (ev *eviction) run(ctx context.Context) (staying workload.RemainingPods, wh
 type finding struct {
 	done     bool
 	underWay bool   // the wait gets extra time
+	imminent bool   // the next check follows at once
 	text     string // what it waits for
 }
 
@@ -107,6 +108,7 @@ func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, check fun
 			onlyWaits()
 			return false, last.text, nil
 		},
+		Soon: func() bool { return last.imminent },
 		Overdue: func(text string) error {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "kubectl timed out: %s", text)
 		},

@@ -230,9 +230,9 @@ func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 		fails   error
 	}{
 		"a replica stays on another Node":         {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
-		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 8*s, keeps: 1},
-		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 25 * s, keeps: 1},
-		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: 68 * s, keeps: 1},
+		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 5*s, keeps: 1},
+		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 20 * s, keeps: 1},
+		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: 65 * s, keeps: 1},
 		"a surge crashes":                         {shop: shop{here: 1, surges: true, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
 		"a surge has no room":                     {shop: shop{here: 1, surges: true, successor: wt.Unschedulable}, says: "Insufficient memory"},
 		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},

@@ -87,6 +87,7 @@ func (ev *eviction) followPlan(ctx context.Context, c *workload.Cluster) finding
 		since := cmp.Or(ev.retiring[p.Path()], time.Now())
 		retiring[p.Path()] = since
 		found = finding{underWay: true, text: "waiting for the last requests to pod " + p.Path()}
+		found.imminent = time.Since(since) > workload.RoutingTime-step.LastPoll
 		if time.Since(since) >= workload.RoutingTime {
 			ev.plan.Changes = append(ev.plan.Changes, p.Evict())
 		}
@@ -127,7 +128,7 @@ func (ev *eviction) changePods(ctx context.Context, c *workload.Cluster, changes
 	if err != nil {
 		return finding{text: err.Error()}
 	}
-	return finding{underWay: true, text: changes[0].String()}
+	return finding{underWay: true, imminent: true, text: changes[0].String()}
 }
 
 // settle finishes what drains have left: released pods, and the taints of a rolling change.

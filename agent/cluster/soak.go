@@ -73,6 +73,8 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "the guest did not stay healthy: %s; %v", why, remediation.Why.See(c.guestName()))
 		}
 		return false, why, nil
+	}, Soon: func() bool {
+		return !c.silent && !healthySince.IsZero() && time.Since(healthySince) > need-step.LastPoll
 	}, Overdue: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest was not continuously healthy for %s: %s", need, text)
 	}})

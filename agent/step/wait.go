@@ -15,12 +15,12 @@ import (
 // sayEvery is the maximum interval between the progress events of a wait.
 const sayEvery = 5 * time.Second
 
-// The polling interval of a wait grows from FirstPoll to lastPoll, because most waits end soon.
+// The polling interval of a wait grows from FirstPoll to LastPoll, because most waits end soon.
 // ShortPoll is the maximum for cheap checks whose result a user is waiting for.
 const (
 	FirstPoll = 100 * time.Millisecond
 	ShortPoll = 500 * time.Millisecond
-	lastPoll  = 2 * time.Second
+	LastPoll  = 2 * time.Second
 )
 
 // Waiting describes a condition to wait for.
@@ -85,7 +85,7 @@ func (w Waiting) nextPause(last time.Duration) time.Duration {
 	if last == 0 || (w.Soon != nil && w.Soon()) {
 		return FirstPoll
 	}
-	return min(last*3/2, cmp.Or(w.Pause, lastPoll))
+	return min(last*3/2, cmp.Or(w.Pause, LastPoll))
 }
 
 // end returns the error for a wait that timed out or was canceled.
