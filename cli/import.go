@@ -127,7 +127,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 
 	if do.api.URL != "" {
 		fmt.Fprintln(env.ErrOut, "--from-api cannot look inside the VMs, so k3s is not detected.")
-	} else if err := inspectK3s(cmd.Context(), env, vms, &file); err != nil {
+	} else if err := inspectK3s(cmd.Context(), env, vms, &file, resp); err != nil {
 		return err
 	}
 	vms = slices.DeleteFunc(vms, func(vm importer.VM) bool { return file.GuestOf(vm) != "" && !fact.IsYes(vm.K3s.GetLooked()) })
@@ -162,14 +162,14 @@ func inventory(ctx context.Context, env *command.Env, do importOptions) (importe
 }
 
 // inspectK3s reads the k3s in the VMs to import, and in the servers that the file has already.
-func inspectK3s(ctx context.Context, env *command.Env, vms []importer.VM, file *importer.File) error {
+func inspectK3s(ctx context.Context, env *command.Env, vms []importer.VM, file *importer.File, from importer.Inventory) error {
 	c, err := env.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 
-	importer.ReadK3s(vms, file, func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error) {
+	importer.ReadK3s(vms, file, from, func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error) {
 		resp, err := client.Ask(ctx, c.InspectK3S, &controllerv1.InspectK3SRequest{Host: host, Vmids: vmids})
 		if rpc.IsUnknownCall(err) {
 			return nil, errors.New("the controller is too old to detect k3s")

@@ -25,6 +25,9 @@ func (g *Guest) note(format string, args ...any) {
 	}
 }
 
+// loginKeys are the keys of the Spec that replace Proxmox's cloud-init settings for the login.
+var loginKeys = map[string]string{"ciuser": "user", "sshkeys": "sshKeys"}
+
 // write puts each setting of the VM under its key.
 func (g *Guest) write(n *names) {
 	hw := g.VM.GetHardware()
@@ -78,7 +81,10 @@ func (g *Guest) write(n *names) {
 		g.put("backup", text("exclude"))
 	}
 	for _, line := range g.VM.GetOtherSettings() {
-		g.note("not managed, and lost if the VM is recreated: %s", line)
+		setting, _, _ := strings.Cut(line, ":")
+		if get(g.entry, loginKeys[setting]) == nil {
+			g.note("not managed, and lost if the VM is recreated: %s", line)
+		}
 	}
 	g.lifecycle()
 }

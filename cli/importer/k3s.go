@@ -21,7 +21,7 @@ type Inspect func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, err
 
 // ReadK3s looks into the VMs, except those that homelab knows as nodes of its own making. If any has k3s, it also looks into
 // the file's servers, which show the cluster that the file means.
-func ReadK3s(vms []VM, file *File, inspect Inspect) {
+func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 	anyK3s := false
 	for i, vm := range vms {
 		if m, err := mark.Parse(vm.GetMark()); err == nil && m.Generation > 0 {
@@ -34,9 +34,16 @@ func ReadK3s(vms []VM, file *File, inspect Inspect) {
 		return
 	}
 
-	for _, g := range file.Spec.Guests {
-		if g.IsServer() && g.Host != "" && g.VMID != 0 {
-			file.clusters = append(file.clusters, inspect.one(g.Host, int32(g.VMID)).GetInstallation().GetCaHash())
+	known := map[string]*controllerv1.GuestStatus{}
+	for _, g := range from.partOf(file.Spec).GetGuests() {
+		known[g.GetName()] = g
+	}
+
+	for name, g := range file.Spec.Guests {
+		host := cmp.Or(known[name].GetHost(), g.Host)
+		vmid := cmp.Or(known[name].GetVmid(), int32(g.VMID))
+		if g.IsServer() && host != "" && vmid != 0 {
+			file.clusters = append(file.clusters, inspect.one(host, vmid).GetInstallation().GetCaHash())
 		}
 	}
 }
@@ -70,6 +77,9 @@ func (im *Import) describeCluster(status *controllerv1.ClusterStatus) {
 			g.note("the VM has a k3s %s that homelab cannot manage: %s", g.role(), cmp.Or(strings.Join(in.GetObstacles(), "; "), "k3s has never run"))
 		case in.GetCaHash() == cluster:
 			nodes = append(nodes, g)
+		case cluster == "" && len(im.file.clusters) > 0 && cmp.Or(im.file.clusters...) == "":
+			g.note(uncheckedNote + "its cluster is unknown, because no server of the Spec responds")
+			im.Findings = append(im.Findings, "Import "+g.Name+" again when a server of the Spec and its QEMU guest agent run.")
 		default:
 			g.note("the VM runs a k3s %s of another cluster, so it has no role here and is restarted without a drain", g.role())
 		}

@@ -167,3 +167,19 @@ func TestImportCompletesTheEntryOfAVMThatWasOff(t *testing.T) {
 	expect.DeepEqual(t, "the Spec", fmt.Sprint(got), "[2 true debian-12 /srv/a [htop]]")
 	expect.Contains(t, string(again.Text), "size: 9GiB", "# has the photos", "# fixed", "# for debugging")
 }
+
+func TestImportComparesANewNodeWithServersThatHaveAssignedVMIDs(t *testing.T) {
+	for serverCA, want := range map[string]string{"a": "role: agent", "b": "of another cluster", "": uncheckedNote} {
+		server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "{}")
+		file := importInto(t, File{}, server)
+		file.Spec.Guests["vm101"].VMID = 0
+		fleet := status()
+		fleet.Guests = []*controllerv1.GuestStatus{{Name: "vm101", Vmid: 101}}
+		server.K3s.Installation.CaHash = serverCA
+
+		vms := []VM{vmWithK3s(102, homelabv1.Role_ROLE_AGENT, "a", "{}")}
+		looks := map[int32]*homelabv1.K3SLook{101: server.K3s, 102: vms[0].K3s}
+		ReadK3s(vms, &file, OfFleet(fleet), func(string, []int32) (map[int32]*homelabv1.K3SLook, error) { return looks, nil })
+		expect.Contains(t, string(importInto(t, file, vms...).Text), want)
+	}
+}
