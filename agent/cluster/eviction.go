@@ -92,6 +92,7 @@ func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, check fun
 			c, err := ev.readCluster(ctx)
 			if err != nil {
 				last.text = err.Error()
+				last.imminent = false
 			} else {
 				last = check(ctx, c)
 			}
