@@ -49,7 +49,7 @@ var faults = map[string]fault{
 	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", switchable((*Lab).faultK3sSilent)},
 	"etcd-full":        {"GUEST", "this server fills etcd with history, or with [data] in use, and NOSPACE is raised (off: emptied)", (*Lab).faultEtcdFull},
 	"etcd-slow":        {"GUEST", "the metrics of its etcd say that each write takes [2s] or another DURATION; nothing is slowed down (off: 3ms)", (*Lab).faultEtcdSlow},
-	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the shared address until its holder boots (off: it answers)", switchable((*Lab).faultVIPSilent)},
+	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the virtual IP until its server boots (off: it answers)", switchable((*Lab).faultVIPSilent)},
 	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", switchable((*Lab).faultNodeCordon)},
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},
 	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", switchable((*Lab).faultAddressTaken)},
