@@ -82,9 +82,9 @@ check-generated: generate
 check-breaking: $(BUF)
 	proto/breaking.sh
 
-# The programs of each release, in bin/releases/. The tests of the two promises run them.
+# The programs of the oldest and the newest release, in bin/releases/. A test that needs another release builds that one itself.
 releases:
-	for commit in $$(sed 's/#.*//' test/releases.txt); do test/build-release.sh $$commit || exit; done
+	for commit in $$(grep '^[0-9a-f]' test/releases.txt | sed -n '1p;$$p'); do test/build-release.sh $$commit || exit; done
 
 # The library of the web pages, as npm has it.
 IDIOMORPH := idiomorph@0.8.0

@@ -23,7 +23,12 @@ func (l *lab) dhcpClients() int {
 
 func TestReleasedGuestsKeepTheirDHCPLeases(t *testing.T) {
 	begin(t)
-	forSomeReleases(t, 1, func(t *testing.T, r release) {
+	commits := listReleases(t)
+	if !sweepsAll() {
+		commits = commits[:1] // the newest release already sends the client ids of today
+	}
+
+	forReleases(t, commits, func(t *testing.T, r release) {
 		l := newReleasedLab(t, r)
 		add := func(guest string) {
 			l.spec = l.edited(l.spec, func(d doc) { at(d, "guests")[guest] = doc{"host": "pve1", "networks": []doc{{"network": "lan"}}} })

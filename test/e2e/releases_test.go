@@ -39,11 +39,11 @@ type release struct {
 // forEachRelease runs a subtest for the oldest and the newest release, and in the release check for each one.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Helper()
-	forSomeReleases(t, 2, test)
+	forReleases(t, sample(listReleases(t), 2), test)
 }
 
-// forSomeReleases is forEachRelease with a sample of n releases.
-func forSomeReleases(t *testing.T, n int, test func(*testing.T, release)) {
+// listReleases returns the commits of the releases, oldest first.
+func listReleases(t *testing.T) []string {
 	t.Helper()
 	list, err := os.ReadFile("../releases.txt")
 	if err != nil {
@@ -53,12 +53,16 @@ func forSomeReleases(t *testing.T, n int, test func(*testing.T, release)) {
 	if len(commits) == 0 {
 		t.Fatal("test/releases.txt lists no release")
 	}
+	return commits
+}
 
-	for _, commit := range sample(commits, n) {
+// forReleases runs a subtest for each of the given releases.
+func forReleases(t *testing.T, commits []string, test func(*testing.T, release)) {
+	t.Helper()
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
-			r := buildRelease(t, commit) // before the subtests run beside each other: one compiler at a time
 			t.Parallel()
-			test(t, r)
+			test(t, buildRelease(t, commit))
 		})
 	}
 }
