@@ -37,7 +37,7 @@ CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
 	release-check e2e-releases e2e-slow dist-check-all \
-	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -201,9 +201,19 @@ kubernetes-programs: build $(CRICTL)
 	test/deps.sh kubernetes
 	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
 
-# Real Kubernetes in containers; see docs/developers/kubernetes.md. RUN=PATTERN selects tests.
+# kubernetes_tests FLAGS. They run on real Kubernetes in containers; see docs/developers/kubernetes.md.
+kubernetes_tests = test/run.sh $@ --format testname --packages ./test/kubernetes -- -tags grpcnotrace,kubernetes -vet=off -count 1 -timeout 3h $(1)
+
+# RUN=PATTERN selects tests.
 e2e-kubernetes: kubernetes-programs $(GOTESTSUM)
-	@test/run.sh kubernetes --format testname --packages ./test/kubernetes -- -tags grpcnotrace,kubernetes -vet=off -count 1 -timeout 90m -run '$(RUN)'
+	@$(call kubernetes_tests,-run '$(RUN)')
+
+# % is the first letter of the tests' names. The rolling changes take so long that they are a part of their own.
+e2e-kubernetes-%: kubernetes-programs $(GOTESTSUM)
+	@$(call kubernetes_tests,-run '^Test[$*]' -skip '^TestRolling')
+
+e2e-kubernetes-rolling: kubernetes-programs $(GOTESTSUM)
+	@$(call kubernetes_tests,-run '^TestRolling')
 
 bench-kubernetes: kubernetes-programs
 	go test -tags grpcnotrace,kubernetes,bench -count 1 -timeout 90m -v -run '^TestBench.*($(RUN))' ./test/kubernetes
@@ -212,10 +222,11 @@ ci:
 	.ci/run
 
 # What CI leaves out. Each part is a target, so that a run can be continued.
-release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow e2e-kubernetes dist-check-all
+release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow \
+	e2e-kubernetes-A-S e2e-kubernetes-T-Z e2e-kubernetes-rolling dist-check-all
 release-check: export NO_SKIPS = 1
 release-check: test-deps
-	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts) RUN=
+	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts)
 
 # CI's system tests with every fault and every release, where CI takes a sample. % is the first letter of their names.
 e2e-releases e2e-slow: export SWEEP = all

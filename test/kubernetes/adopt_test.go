@@ -14,7 +14,7 @@ import (
 )
 
 // The name of this file makes its test the first one, which finds the site empty.
-func TestNoRequestFailsInATakeover(t *testing.T) {
+func TestTakeoverFailsNoRequest(t *testing.T) {
 	c := useForeignCluster(t)
 	c.deploy(application{Nodes: []string{"server-3", "worker-1"}})
 	identity := c.identity()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOneApplyBuildsAClusterAndASecondChangesNothing(t *testing.T) {
+func TestApplyBuildsAClusterAndThenChangesNothing(t *testing.T) {
 	if siteHas("kubeconfig") && !siteHas(foreignMark) {
 		t.Skip("it needs empty containers, and the site has a cluster")
 	}

@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-func TestARecreatedWorkerGetsNoPodThatItKeptOff(t *testing.T) {
+func TestRecreationKeepsUnwantedPodsOffAWorker(t *testing.T) {
 	c := useCluster(t)
 	c.mustKeepPodsOff("worker-2", func() { c.hlctl(0, "guests recreate worker-2 --yes") })
 }
 
-func TestADeadWorkerGetsNoPodThatItKeptOff(t *testing.T) {
+func TestRepairKeepsUnwantedPodsOffAWorker(t *testing.T) {
 	c := useCluster(t)
 	c.mustKeepPodsOff("worker-2", func() {
 		c.must("hl-lab", "fault", labDir, "guest-crash", "worker-2")

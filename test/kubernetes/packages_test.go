@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestRealAptAddsAPackageToRunningGuests(t *testing.T) {
+func TestPackagesAreAddedToRunningGuests(t *testing.T) {
 	c := useCluster(t)
 	original := c.must("cat", "homelab.yaml")
 	add := func(name string) {

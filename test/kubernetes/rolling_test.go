@@ -65,7 +65,7 @@ func other(present, a, b string) string {
 	return a
 }
 
-func TestNoRequestFailsInAnUpdateWithoutABudget(t *testing.T) {
+func TestUpdateWithoutABudgetFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: apart, Start: slowStart})
 	c.deploySolo("worker-1", withClaim, recreated, slowDaemon)
@@ -77,21 +77,21 @@ func TestNoRequestFailsInAnUpdateWithoutABudget(t *testing.T) {
 	c.mustHaveAwaitedDaemon(roll)
 }
 
-func TestNoRequestFailsInAnUpdateWithABudget(t *testing.T) {
+func TestUpdateWithABudgetFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: together, Start: slowStart, Budget: true})
 	c.script("publish.sh")
 	c.rollWithoutFailure("update --yes", "bootID", guests)
 }
 
-func TestNoRequestFailsInAChangeOfMemoryWithBothReplicasOnOneNode(t *testing.T) {
+func TestRollingChangeOfMemoryFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: together, Start: slowStart})
 	c.set("memory", other(c.setting("memory"), "4GiB", "3GiB"))
 	c.rollWithoutFailure(apply, "bootID", guests)
 }
 
-func TestNoRequestFailsInARecreation(t *testing.T) {
+func TestRollingRecreationFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: apart, Start: slowStart})
 	c.set("final_message", other(c.setting("final_message"), "up", "running"))
@@ -99,7 +99,7 @@ func TestNoRequestFailsInARecreation(t *testing.T) {
 	c.rollWithoutFailure("guests recreate --outdated --yes", "machineID", guests)
 }
 
-func TestNoRequestFailsInAnUpgrade(t *testing.T) {
+func TestRollingUpgradeFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"server-1", "server-2"}, Start: slowStart})
 	line := c.prepareUpgrade()

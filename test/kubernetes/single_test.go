@@ -104,7 +104,7 @@ func (c *cluster) mustHaveAwaitedDaemon(roll result) {
 	}
 }
 
-func TestNoRequestFailsInARebootOfAHost(t *testing.T) {
+func TestHostRebootFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"server-2", "worker-2"}, Start: 5 * time.Second})
 	c.deploySolo("worker-2", single{Name: "with-budget", Budget: true})
@@ -120,7 +120,7 @@ func TestNoRequestFailsInARebootOfAHost(t *testing.T) {
 	c.mustHaveChanged("bootID", boots, "worker-2", "server-2")
 }
 
-func TestNoRequestFailsWhenTheAgentIsKilledInAMove(t *testing.T) {
+func TestPodMoveSurvivesAKilledAgent(t *testing.T) {
 	c := useCluster(t)
 	c.deploySolo("worker-1")
 
@@ -147,7 +147,7 @@ func TestNoRequestFailsWhenTheAgentIsKilledInAMove(t *testing.T) {
 	c.hlctl(0, apply, "nothing to do")
 }
 
-func TestNoRequestFailsWhenAReplacementCrashes(t *testing.T) {
+func TestPodMoveKeepsTheOldPodIfItsReplacementCrashes(t *testing.T) {
 	c := useCluster(t)
 	c.setTimeout("verify", 20*time.Second)
 	c.deploySolo("worker-1")

@@ -24,7 +24,7 @@ func (c *cluster) setTimeout(key string, limit time.Duration) {
 	c.hlctl(0, apply)
 }
 
-func TestABudgetThatNeverOpensStopsARecreationButNoRestart(t *testing.T) {
+func TestDrainBlockedByABudgetStopsARecreationButNoRestart(t *testing.T) {
 	c := useCluster(t)
 	c.setTimeout("drain", 10*time.Second)
 	c.deploy(application{Nodes: []string{"worker-1"}, Allowed: []string{"worker-1"}, Budget: true})
@@ -49,7 +49,7 @@ func TestABudgetThatNeverOpensStopsARecreationButNoRestart(t *testing.T) {
 	c.mustHaveChanged("machineID", machines, "worker-1")
 }
 
-func TestASuccessorThatCrashesStopsTheRollout(t *testing.T) {
+func TestDrainStopsTheRolloutIfAReplacementCrashes(t *testing.T) {
 	const restart, problem = "guests restart worker-1 worker-2 --yes", "workload-not-back"
 	c := useCluster(t)
 	c.setTimeout("verify", 20*time.Second)
@@ -88,7 +88,7 @@ func TestASuccessorThatCrashesStopsTheRollout(t *testing.T) {
 }
 
 // timeouts.drain and the guest's shutdown together would give this pod only 85 s.
-func TestAPodThatNeeds90SecondsToEndGetsThem(t *testing.T) {
+func TestDrainWaitsForAGracePeriodOf90Seconds(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"worker-1"}, End: 90 * time.Second})
 	pod := c.pods("metadata.name")[0]

@@ -35,7 +35,7 @@ func (c *cluster) mustBeAtRest() {
 	}
 }
 
-func TestNoWriteIsLostInARejoin(t *testing.T) {
+func TestRejoinLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1")
 	c.mustKeepWrites(ledgers, func() { c.hlctl(0, "k3s rejoin worker-1 --yes") })
@@ -43,7 +43,7 @@ func TestNoWriteIsLostInARejoin(t *testing.T) {
 	c.mustBeAtRest()
 }
 
-func TestNoWriteIsLostInAStop(t *testing.T) {
+func TestStopLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1")
 	c.mustKeepWrites(ledgers, func() {
@@ -54,7 +54,7 @@ func TestNoWriteIsLostInAStop(t *testing.T) {
 	c.mustBeAtRest()
 }
 
-func TestNoWriteIsLostInANewMount(t *testing.T) {
+func TestNewMountLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	spec := c.must("cat", "homelab.yaml")
 	// In a kept cluster, some guests have their disk already.
@@ -72,7 +72,7 @@ func TestNoWriteIsLostInANewMount(t *testing.T) {
 }
 
 // The snapshot has an old password of worker-2. Its Secret can only be deleted once worker-1 runs the webhook again.
-func TestNoWriteIsLostInARestoreWithAWebhookAndARecreatedWorker(t *testing.T) {
+func TestRestoreWithAWebhookAndARecreatedWorkerLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1", "server-2")
 	c.deployWebhook("worker-1")
@@ -86,7 +86,7 @@ func TestNoWriteIsLostInARestoreWithAWebhookAndARecreatedWorker(t *testing.T) {
 
 // The pods of server-2 run on without their containerd. worker-2 cannot join until its old Secret is deleted, which
 // needs the webhook, which needs worker-2.
-func TestNoWriteIsLostInARestoreWithoutAnAPIAndPastAWebhookThatCannotStart(t *testing.T) {
+func TestRestoreWithoutAnAPIAndPastABrokenWebhookLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1", "server-2")
 	c.deployWebhook("worker-2")
