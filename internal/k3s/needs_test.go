@@ -69,3 +69,25 @@ func TestTheEarliestCertificateCounts(t *testing.T) {
 		t.Errorf("valid until %v", got)
 	}
 }
+
+func TestNeedsCountAUnitAsStoppedOnlyIfSystemdSaysSo(t *testing.T) {
+	for state, tc := range map[string]struct {
+		exit int
+		want Needs
+	}{
+		"active":    {0, Needs{KillMode: "process"}},
+		"failed":    {3, Needs{Stopped: true, Restarts: 7, Log: "it ended"}},
+		"timed out": {124, Needs{}},
+	} {
+		g := &guest{files: map[string]string{"/etc/systemd/system/k3s.service": ""}, commands: map[string]reply{
+			"systemctl is-active k3s":                 {state, tc.exit},
+			"systemctl is-active k3s-agent":           {"inactive", 3},
+			"systemctl show -p KillMode --value k3s":  {"process", 0},
+			"systemctl show -p NRestarts --value k3s": {"7", 0},
+			"journalctl": {"it ended", 0},
+		}}
+		if diff := cmp.Diff(tc.want, readNeeds(ParseSections(g.run(t, K3sScript)))); diff != "" {
+			t.Errorf("%s: needs (-want +got):\n%s", state, diff)
+		}
+	}
+}

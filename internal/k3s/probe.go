@@ -23,7 +23,9 @@ var lookForFiles = lookFor("files", files)
 // time limit, and a failure does not stop the other commands.
 var (
 	k3sChecks = FindUnits + installationChecks + `section unit-server 5 systemctl is-active "$server_unit"
+server_code=$code
 section unit-agent 5 systemctl is-active "$agent_unit"
+agent_code=$code
 ` + lookForFiles + `section version 10 k3s --version
 ` + tokenSection + configSection + userFileChecks
 	nodesCheck = sh.WithArgs(nodesSh, strings.Fields(NodesAndVolumes)...)

@@ -1,4 +1,4 @@
-# shellcheck disable=SC2154 # find-units.sh sets the variables
+# shellcheck disable=SC2154 # find-units.sh and k3sChecks set the variables
 section space 5 df -P / /var/lib/rancher
 section time 2 date +%s
 # k3s renews the kubelet's certificate at each start, and a server's only near their end. They are named, because
@@ -11,11 +11,15 @@ if [ -e "/etc/systemd/system/$server_unit.service" ]; then
 	done
 fi
 section certificate 2 cat "$@"
-for unit in "$server_unit" "$agent_unit"; do
-	if systemctl is-active -q "$unit"; then
-		section kill-mode 2 systemctl show -p KillMode --value "$unit"
-	elif [ -e "/etc/systemd/system/$unit.service" ]; then
-		section restarts 2 systemctl show -p NRestarts --value "$unit"
-		section log 5 journalctl -u "$unit" -n 100 --no-pager -o cat
+
+# The arguments are a unit, and the exit code of systemctl is-active for that unit. A code from 124 is a timeout.
+check_unit() {
+	if [ "$2" = 0 ]; then
+		section kill-mode 2 systemctl show -p KillMode --value "$1"
+	elif [ "$2" -lt 124 ] && [ -e "/etc/systemd/system/$1.service" ]; then
+		section restarts 2 systemctl show -p NRestarts --value "$1"
+		section log 5 journalctl -u "$1" -n 100 --no-pager -o cat
 	fi
-done
+}
+check_unit "$server_unit" "$server_code"
+check_unit "$agent_unit" "$agent_code"
