@@ -344,3 +344,37 @@ func TestAbandonedMoveReturnsThePodToItsServices(t *testing.T) {
 		}
 	})
 }
+
+// failingAfterChange is an API that stops responding after its first change.
+type failingAfterChange struct {
+	*shop
+	changed     bool
+	failedReads int
+}
+
+func (api *failingAfterChange) change(ctx context.Context, changes ...workload.Change) error {
+	api.changed = api.changed || len(changes) > 0
+	return api.shop.change(ctx, changes...)
+}
+
+func (api *failingAfterChange) read(ctx context.Context, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
+	if api.changed {
+		api.failedReads++
+		return nil, errSilent
+	}
+	return api.shop.read(ctx, moved, away)
+}
+
+func TestDrainBacksOffWhileTheAPIDoesNotRespond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := &failingAfterChange{shop: &shop{}}
+		api.add("a", "", 0)
+		req := &agentv1.RunRequest{Step: &homelabv1.Step{Guest: "a", Through: "b"}, Member: &homelabv1.MemberRef{Node: "a"}}
+
+		began := time.Now()
+		_, _, err := newEviction(api, req, func(*homelabv1.Event) {}).run(t.Context())
+		if seconds := int(time.Since(began).Seconds()); !errors.Is(err, errSilent) || api.failedReads > seconds {
+			t.Errorf("the drain ends with %v after %d reads in %d s; want the API's error, and at most one read a second", err, api.failedReads, seconds)
+		}
+	})
+}
