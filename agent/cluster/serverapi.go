@@ -16,12 +16,13 @@ import (
 // serverCallLimit bounds one call of a serverAPI, in case its connection hangs.
 const serverCallLimit = time.Minute
 
-// serverAPI reaches Kubernetes through kubectl in a server. A drain can outlast a connection, so it connects again after a failure.
+// serverAPI reaches Kubernetes through a server. A drain can outlast a connection, so it connects again after a failure.
 type serverAPI struct {
 	guests *guest.Finder
 	server *homelabv1.GuestWant
 	emit   step.Emit
 	sh     *guest.Shell // nil while there is no connection
+	reader *apiReader   // nil until the first read through sh
 }
 
 func (a *serverAPI) call(ctx context.Context, do func(context.Context, *guest.Shell) error) error {
@@ -45,6 +46,7 @@ func (a *serverAPI) close() {
 	if a.sh != nil {
 		_ = a.sh.Close()
 		a.sh = nil
+		a.reader = nil
 	}
 }
 
@@ -58,7 +60,10 @@ func (a *serverAPI) node(ctx context.Context, ref *homelabv1.MemberRef) (node *k
 
 func (a *serverAPI) read(ctx context.Context, moved []*homelabv1.Workload, away []string) (c *workload.Cluster, err error) {
 	err = a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
-		c, err = readCluster(ctx, sh, moved, away)
+		if a.reader == nil {
+			a.reader = openAPIReader(ctx, sh)
+		}
+		c, err = readCluster(ctx, a.reader, moved, away)
 		return err
 	})
 	return c, err

@@ -157,7 +157,7 @@ func findKubeVIPs(ctx context.Context, sh *guest.Shell, limit time.Duration) (ma
 func listDaemonSets(ctx context.Context, sh *guest.Shell, limit time.Duration) ([]k3s.DaemonSet, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return list[k3s.DaemonSet](ctx, sh, k3s.AllDaemonSets)
+	return list[k3s.DaemonSet](ctx, &apiReader{sh: sh}, k3s.AllDaemonSets)
 }
 
 // keepSharedVIPObjects counts the RBAC objects of an earlier release's kube-vip as moved, and not as gone, if the

@@ -12,13 +12,9 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
-
-// longestPage bounds a page of 500 objects, in bytes.
-const longestPage = 64 << 20
 
 // ReadWorkloads says what outages would cost, and how far workloads are after earlier ones.
 func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
@@ -32,7 +28,7 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 	for _, o := range req.GetOutages() {
 		away = append(away, o.GetNodes()...)
 	}
-	c, err := readCluster(ctx, sh, req.GetMoved(), away)
+	c, err := readCluster(ctx, openAPIReader(ctx, sh), req.GetMoved(), away)
 	if err != nil {
 		return nil, err
 	}
@@ -43,10 +39,9 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 	return resp, nil
 }
 
-// readCluster is readPods with what decides how pods leave the Nodes that go away. Each list costs a kubectl, so it reads only those
-// that matter for these pods.
-func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
-	c, err := readPods(ctx, sh, moved)
+// readCluster is readPods with what decides how pods leave the Nodes that go away. It reads only the lists that matter for these pods.
+func readCluster(ctx context.Context, api *apiReader, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
+	c, err := readPods(ctx, api, moved)
 	if err != nil {
 		return nil, err
 	}
@@ -58,23 +53,23 @@ func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Worklo
 	maySurge := slices.ContainsFunc(leaving, (*workload.Pod).MayRunTwice)
 	retiring := c.PlanMoves().Retire // judged without the lists that can hold them back
 	if len(leaving)+len(retiring) > 0 {
-		g.Go(listInto(ctx, sh, k3s.AllBudgets, &c.Budgets))
+		g.Go(listInto(ctx, api, k3s.AllBudgets, &c.Budgets))
 	}
 	if slices.ContainsFunc(c.Pods, (*workload.Pod).HasClaim) {
-		g.Go(listInto(ctx, sh, k3s.AllVolumes, &c.Volumes))
+		g.Go(listInto(ctx, api, k3s.AllVolumes, &c.Volumes))
 	}
 	if slices.ContainsFunc(retiring, (*workload.Pod).Isolated) {
-		g.Go(listInto(ctx, sh, k3s.AllEndpointSlices, &c.Slices))
+		g.Go(listInto(ctx, api, k3s.AllEndpointSlices, &c.Slices))
 	}
 	if maySurge || slices.ContainsFunc(retiring, func(p *workload.Pod) bool { return !p.Isolated() }) {
-		g.Go(listInto(ctx, sh, k3s.AllServices, &c.Services))
-		g.Go(listInto(ctx, sh, k3s.AllPolicies, &c.Policies))
+		g.Go(listInto(ctx, api, k3s.AllServices, &c.Services))
+		g.Go(listInto(ctx, api, k3s.AllPolicies, &c.Policies))
 	}
 	if maySurge {
-		g.Go(listInto(ctx, sh, k3s.AllDeployments, &deployments))
+		g.Go(listInto(ctx, api, k3s.AllDeployments, &deployments))
 	}
 	if slices.ContainsFunc(leaving, (*workload.Pod).InStatefulSet) {
-		g.Go(listInto(ctx, sh, k3s.AllStatefulSets, &statefulSets))
+		g.Go(listInto(ctx, api, k3s.AllStatefulSets, &statefulSets))
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
@@ -83,58 +78,34 @@ func readCluster(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Worklo
 	c.AddOwners(workload.Deployment, deployments)
 	c.AddOwners(workload.StatefulSet, statefulSets)
 	if c.NeedsEvents(moved) {
-		c.Events, _ = list[workload.Event](ctx, sh, k3s.AllEvents) // they only improve a message
+		c.Events, _ = list[workload.Event](ctx, api, k3s.AllEvents) // they only improve a message
 	}
 	return c, nil
 }
 
-func listInto[T any](ctx context.Context, sh *guest.Shell, c k3s.Collection, all *[]T) func() error {
+func listInto[T any](ctx context.Context, api *apiReader, c k3s.Collection, all *[]T) func() error {
 	return func() (err error) {
-		*all, err = list[T](ctx, sh, c)
+		*all, err = list[T](ctx, api, c)
 		return err
 	}
 }
 
 // readPods reads all that says whether the moved workloads are back.
-func readPods(ctx context.Context, sh *guest.Shell, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
+func readPods(ctx context.Context, api *apiReader, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
 	c = &workload.Cluster{Now: time.Now(), Owners: map[workload.ID]workload.Owner{}}
-	if c.Nodes, err = list[workload.Node](ctx, sh, k3s.AllNodes); err != nil {
+	if c.Nodes, err = list[workload.Node](ctx, api, k3s.AllNodes); err != nil {
 		return nil, err
 	}
-	if c.Pods, err = list[*workload.Pod](ctx, sh, k3s.AllPods); err != nil {
+	if c.Pods, err = list[*workload.Pod](ctx, api, k3s.AllPods); err != nil {
 		return nil, err
 	}
 	c.Pods = slices.DeleteFunc(c.Pods, func(p *workload.Pod) bool { return p == nil }) // a guest's output must not crash the agent
 	for _, id := range c.LackingPods(moved) {
-		if c.Owners[id], err = readOwner(ctx, sh, id); err != nil {
+		if c.Owners[id], err = readOwner(ctx, api.sh, id); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
-}
-
-// list reads all pages of a collection.
-func list[T any](ctx context.Context, sh *guest.Shell, c k3s.Collection) (all []T, err error) {
-	next := ""
-	for {
-		res, err := sh.RunLong(ctx, k3s.PageScript(c, next), longestPage)
-		if err != nil {
-			return nil, err
-		}
-		if res.Exit != 0 {
-			return nil, errNoAnswer(res.Check("get " + string(c)))
-		}
-
-		var items []T
-		items, next, err = k3s.ParsePage[T](res.Stdout)
-		if err != nil {
-			return nil, errNoAnswer(err)
-		}
-		all = append(all, items...)
-		if next == "" {
-			return all, nil
-		}
-	}
 }
 
 // readOwner returns a workload's own object, which is empty if it does not exist. One that kubectl cannot get must not hide the
@@ -154,8 +125,4 @@ func readOwner(ctx context.Context, sh *guest.Shell, id workload.ID) (owner work
 		return workload.Owner{}, nil // an operator may use the same keys for other things
 	}
 	return owner, err
-}
-
-func errNoAnswer(err error) error {
-	return errdefs.Unknownf("the k3s API does not respond: %w", err)
 }

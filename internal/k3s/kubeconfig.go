@@ -2,6 +2,9 @@ package k3s
 
 import (
 	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/url"
@@ -63,4 +66,28 @@ func RewriteKubeconfig(data []byte, serverURL, name string) ([]byte, error) {
 		return nil, errors.New("kubeconfig: it cannot be written as YAML")
 	}
 	return out.Bytes(), nil
+}
+
+// ParseKubeconfig returns the API's URL and the client's credentials from a server's k3s.yaml.
+func ParseKubeconfig(data []byte) (server string, config *tls.Config, err error) {
+	var file struct {
+		Clusters []struct{ Cluster map[string]string }
+		Users    []struct{ User map[string]string }
+	}
+	if yaml.Unmarshal(data, &file) != nil || len(file.Clusters) != 1 || len(file.Users) != 1 {
+		return "", nil, errors.New("kubeconfig: k3s has not written it") // the parser's error may quote a private key
+	}
+	cluster := file.Clusters[0].Cluster
+	user := file.Users[0].User
+
+	decode := func(text string) []byte {
+		pem, _ := base64.StdEncoding.DecodeString(text) // the callers reject what is not PEM
+		return pem
+	}
+	roots := x509.NewCertPool()
+	pair, err := tls.X509KeyPair(decode(user["client-certificate-data"]), decode(user["client-key-data"]))
+	if err != nil || !roots.AppendCertsFromPEM(decode(cluster["certificate-authority-data"])) {
+		return "", nil, errors.New("kubeconfig: it contains no valid credentials")
+	}
+	return cluster["server"], &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{pair}}, nil
 }

@@ -37,12 +37,16 @@ func PageScript(c Collection, next string) string {
 	if c == AllPolicies {
 		return scriptEnv + policiesSh
 	}
+	return scriptEnv + "timeout -k 1 15 k3s kubectl get --raw " + quote(PagePath(c, next)) + "\n"
+}
 
+// PagePath returns the path of a page in the API. AllPolicies has none.
+func PagePath(c Collection, next string) string {
 	path := string(c) + "?limit=500"
 	if next != "" {
 		path += "&continue=" + url.QueryEscape(next)
 	}
-	return scriptEnv + "timeout -k 1 15 k3s kubectl get --raw " + quote(path) + "\n"
+	return path
 }
 
 // ParsePage parses the output of PageScript. next is empty for the last page. Output that is no list is an error, never an
