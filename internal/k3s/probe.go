@@ -23,8 +23,10 @@ var lookForFiles = lookFor("files", files)
 // time limit, and a failure does not stop the other commands.
 var (
 	k3sChecks = FindUnits + installationChecks + `section unit-server 5 systemctl is-active "$server_unit"
+# shellcheck disable=SC2034 # needs.sh uses the code
 server_code=$code
 section unit-agent 5 systemctl is-active "$agent_unit"
+# shellcheck disable=SC2034 # needs.sh uses the code
 agent_code=$code
 ` + lookForFiles + `section version 10 k3s --version
 ` + tokenSection + configSection + userFileChecks

@@ -89,8 +89,10 @@ if [ -n "$searched" ]; then
 	esac
 fi
 section unit-server 5 systemctl is-active "$server_unit"
+# shellcheck disable=SC2034 # needs.sh uses the code
 server_code=$code
 section unit-agent 5 systemctl is-active "$agent_unit"
+# shellcheck disable=SC2034 # needs.sh uses the code
 agent_code=$code
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh
 section version 10 k3s --version
