@@ -81,8 +81,11 @@ func (c *cluster) measureOutage(change func()) time.Duration {
 	change()
 	c.awaitAnswer(databaseURL)
 
-	answers := stop()
-	return time.Duration(strings.Count(answers, "\n")-strings.Count(answers, "ok\n")) * 100 * time.Millisecond
+	failures := slices.DeleteFunc(slices.Collect(strings.Lines(stop())), func(line string) bool { return line == "ok\n" })
+	if len(failures) > 0 {
+		c.t.Logf("the first and the last failed request:\n%s%s", failures[0], failures[len(failures)-1])
+	}
+	return time.Duration(len(failures)) * 100 * time.Millisecond
 }
 
 // An application on a local volume, beside a neighbour whose budget holds the drain for a minute.
@@ -92,6 +95,12 @@ func TestBenchLocalVolume(t *testing.T) {
 	c.deploy(application{Nodes: []string{"worker-1"}, Allowed: []string{"worker-1"}, Budget: true})
 	c.deploySolo("worker-1", databaseOn("worker-1"))
 
+	// The upgrade comes first, because a few requests can time out a minute after an outage, probably on old conntrack entries.
+	upgrade := c.prepareUpgrade()
+	down := c.measureOutage(func() { c.hlctl(0, upgrade) })
+	c.hlctl(0, apply)
+	plantest.Figure(t, down == 0, "in a patch upgrade of k3s, it is down for %v (bound 0)", down)
+
 	ours := c.measureOutage(func() { c.hlctl(0, "guests restart worker-1 --yes", "overrode PodDisruptionBudget") })
 	bare := c.measureOutage(func() {
 		const qm = "hl-lab qm " + labDir + " pve1 "
@@ -99,12 +108,6 @@ func TestBenchLocalVolume(t *testing.T) {
 	})
 	plantest.Figure(t, ours.Seconds() <= bound*bare.Seconds() || ours <= bare+slack,
 		"an application on a local volume is down for %v, against %v in a bare reboot (bound %.1f times, or %v more)", ours, bare, bound, slack)
-
-	upgrade := c.prepareUpgrade()
-	c.awaitAnswer(serviceURL)
-	down := c.measureOutage(func() { c.hlctl(0, upgrade) })
-	c.hlctl(0, apply)
-	plantest.Figure(t, down == 0, "in a patch upgrade of k3s, it is down for %v (bound 0)", down)
 }
 
 // measureCrash kills the VM under solo. It returns the times until that VM runs, if it does, and until solo answers again.

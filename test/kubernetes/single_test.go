@@ -19,13 +19,15 @@ type single struct {
 	Start               time.Duration
 	Claim, OnePerWorker bool
 	Budget              bool // with minAvailable: 1
+	NoProbe             bool
 }
 
 const soloURL, databaseURL = "http://10.43.0.81/", "http://10.43.0.82/"
 
-// databaseOn returns an application with a local volume.
+// databaseOn returns an application with a local volume. It has no readiness probe, because a kubelet before 1.35 can mark a pod
+// with a probe as not Ready after any restart of k3s, until the next probe (KEP-4781).
 func databaseOn(node string) single {
-	return single{Name: "database", Address: "10.43.0.82", Setting: "strategy: {type: Recreate}", Claim: true, VolumeOn: node, Start: 5 * time.Second}
+	return single{Name: "database", Address: "10.43.0.82", Setting: "strategy: {type: Recreate}", Claim: true, VolumeOn: node, Start: 5 * time.Second, NoProbe: true}
 }
 
 var (

@@ -59,7 +59,9 @@ spec:
         args: ["-listen=:8080", "-start={{.Start}}", "-crash=$(CRASH)"]
         envFrom: [{configMapRef: {name: single}}]
         volumeMounts: [{name: ended, mountPath: /ended}]
+        {{- if not .NoProbe}}
         readinessProbe: {httpGet: {port: 8080}, periodSeconds: 1, timeoutSeconds: 3}
+        {{- end}}
 ---
 apiVersion: v1
 kind: Service
