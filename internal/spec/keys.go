@@ -65,7 +65,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "updates", Form: section,
-		What: "[automatic package updates](upkeep.md#maintenance-window) for guests",
+		What: "[automatic package updates](maintenance.md#maintenance-window) for guests",
 	},
 	{
 		Path: "updates.window", Form: text("days, time and time zone", window.Example, nil).required(),
@@ -76,13 +76,13 @@ var Keys = []Key{
 	{Path: "networks", Form: section.byName(), What: "logical networks"},
 	{
 		Path: "networks.*.subnet", Form: text("subnet", "192.0.2.0/24", subnetForm),
-		What:   "subnet in CIDR notation. By default, [detected from the hosts](short.md#what-comes-from-the-hosts)",
+		What:   "subnet in CIDR notation. By default, [detected from the hosts](assigned-values.md#what-comes-from-the-hosts)",
 		Change: Recreate,
 	},
 	{
 		Path:   "networks.*.range",
 		Form:   orList(text("addresses", "192.0.2.20-192.0.2.49", addressRangeForm)),
-		What:   "[addresses to assign](short.md#addresses) to guests without an `ip`: a range, a CIDR, or a list",
+		What:   "[addresses to assign](assigned-values.md#addresses) to guests without an `ip`: a range, a CIDR, or a list",
 		Change: Live, How: "for new guests",
 	},
 	{Path: "networks.*.gateway", Form: ipAddress, What: "default gateway", Change: Restart, How: "for guests with a static address"},
@@ -121,7 +121,7 @@ var Keys = []Key{
 	{Path: "hosts.*.reserve", Form: section, What: "resources reserved for the host"},
 	{
 		Path: "hosts.*.reserve.memory", Form: size("2GiB"),
-		What: "reserved memory. Defaults to [1.5 GiB plus the ZFS cache](short.md#capacity)", Change: Live,
+		What: "reserved memory. Defaults to [1.5 GiB plus the ZFS cache](assigned-values.md#capacity)", Change: Live,
 		How: "for new guests",
 	},
 	{Path: "hosts.*.reserve.cpus", Form: number(0, 4096), What: "reserved CPUs", Change: Live, How: "for new guests"},
@@ -172,12 +172,12 @@ var Keys = []Key{
 	{Path: "guests", Form: section.byName(), What: "VMs"},
 	{
 		Path: "guests.*.count", Form: number(0, maxCount),
-		What: "number of guests in a [node pool](short.md#counts), named NAME-1, NAME-2 and so on", Change: Live,
+		What: "number of guests in a [node pool](assigned-values.md#counts), named NAME-1, NAME-2 and so on", Change: Live,
 		How: "lowering the count deletes the guests with the highest numbers",
 	},
 	{
 		Path: "guests.*.host", Form: text("key of `hosts`", "pve1", nil),
-		What: "host that runs the VM. By default, [assigned automatically](short.md#placement)", Change: Live,
+		What: "host that runs the VM. By default, [assigned automatically](assigned-values.md#placement)", Change: Live,
 		How: "the VM is migrated if possible. Otherwise, a node without data is recreated on the new host",
 	},
 	{
@@ -444,7 +444,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "k3s.verify", Form: text("command", "k3s kubectl get --raw /readyz", nil).list(),
-		What:   "health checks: commands that must succeed on a server, [before and after](upkeep.md#health-checks-in-a-rolling-update) a working node is interrupted",
+		What:   "health checks: commands that must succeed on a server, [before and after](maintenance.md#health-checks-in-a-rolling-update) a working node is interrupted",
 		Change: Live,
 	},
 	{Path: "k3s.existing", Form: section, What: "joins the guests to a cluster that homelab did not create"},
@@ -484,7 +484,7 @@ var Keys = []Key{
 	{Path: "k3s.registries.configs", Form: anyKeys, What: "registry settings in k3s's format, without passwords", Change: Live},
 	{
 		Path: "k3s.env", Form: anyValue("HTTPS_PROXY: http://192.0.2.1:3128").byName(),
-		What:   "environment variables for k3s. [Proxy settings](neighbours.md#a-proxy) also apply to downloads on the nodes",
+		What:   "environment variables for k3s. [Proxy settings](add-ons.md#a-proxy) also apply to downloads on the nodes",
 		Change: Live, How: "k3s is restarted, one node at a time",
 	},
 	{

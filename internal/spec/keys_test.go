@@ -92,7 +92,7 @@ guests:
   worker: {count: 3, memory: 8GiB, k3s: {role: agent}}
 '''
 
-Most keys are optional, and [short Specs](short.md) explains how missing values are assigned. For a longer example, see
+Most keys are optional, and [short Specs](assigned-values.md) explains how missing values are assigned. For a longer example, see
 [examples/homelab.yaml](../examples/homelab.yaml). 'hlctl schema' prints a JSON Schema for your editor.
 
 ## Keys

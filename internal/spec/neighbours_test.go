@@ -28,7 +28,7 @@ func withK3s(t *testing.T, lines string) *Spec {
 }
 
 func TestTheExamplesOfNeighboursAreValid(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/neighbours.md")
+	page, err := os.ReadFile("../../docs/reference/add-ons.md")
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) == 0 {
 		t.Fatal("no examples", err)

@@ -69,7 +69,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: WindowStopped, Check: CheckChanges, Severity: Warning, Delay: WithItsRun,
-		Meaning: "An update in the [maintenance window](upkeep.md#maintenance-window) has failed, so automatic updates are suspended",
+		Meaning: "An update in the [maintenance window](maintenance.md#maintenance-window) has failed, so automatic updates are suspended",
 		WayOut:  "find the cause with `hlctl runs show RUN`, fix it, then run `hlctl update`",
 	},
 	{
@@ -325,7 +325,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VerifyFailed, Check: CheckGuests, Severity: Warning,
-		Meaning: "A `verify` or `k3s.verify` command has failed, so [no other guest is interrupted](upkeep.md#health-checks-in-a-rolling-update)",
+		Meaning: "A `verify` or `k3s.verify` command has failed, so [no other guest is interrupted](maintenance.md#health-checks-in-a-rolling-update)",
 		WayOut:  "fix the cause or the Spec, then run `hlctl apply`",
 	},
 	{
@@ -335,12 +335,12 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: UpdateFailed, Check: CheckGuests, Severity: Warning, Delay: shortly,
-		Meaning: "The update of a guest or a host did not finish, or left the machine unhealthy. In the second case, [those package versions are blocked](upkeep.md#a-failed-update) on other machines",
+		Meaning: "The update of a guest or a host did not finish, or left the machine unhealthy. In the second case, [those package versions are blocked](maintenance.md#a-failed-update) on other machines",
 		WayOut:  "repair the machine, then run `hlctl update NAME`",
 	},
 	{
 		Kind: UpdateLeftOut, Check: CheckGuests, Severity: Warning,
-		Meaning: "The guest was not updated in the last three [maintenance windows](upkeep.md#maintenance-window)",
+		Meaning: "The guest was not updated in the last three [maintenance windows](maintenance.md#maintenance-window)",
 		WayOut:  "fix the cause, then run `hlctl update GUEST`",
 	},
 	{
@@ -419,7 +419,7 @@ var Kinds = []KindInfo{
 	{
 		Kind: NoCNI, Check: CheckCluster, Severity: Warning, Delay: later,
 		Meaning: "With `flannel-backend: none`, nodes are not Ready until a CNI runs on them. This does not trigger a repair",
-		WayOut:  "[install a CNI](neighbours.md#cilium), or check its pods",
+		WayOut:  "[install a CNI](add-ons.md#cilium), or check its pods",
 	},
 	{
 		Kind: NodeCordoned, Check: CheckCluster, Severity: Warning, Delay: later,
