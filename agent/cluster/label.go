@@ -6,6 +6,7 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // label updates a Node's labels and taints through a server. It keeps those that others have set.
@@ -23,20 +24,24 @@ func (s *Steps) label(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		}
 	}
 
-	changes := map[string][]k3s.Setting{}
+	changes := map[setting.Key][]k3s.Setting{}
 	for _, annotation := range req.GetNodeAnnotations() {
 		changes["annotations"] = append(changes["annotations"], k3s.Setting{To: annotation})
 	}
 	for _, c := range req.GetStep().GetChanges() {
-		changes[c.GetSetting()] = append(changes[c.GetSetting()], k3s.Setting{From: c.GetFrom(), To: c.GetTo()})
+		key := setting.Parse(c).Key
+		changes[key] = append(changes[key], k3s.Setting{From: c.GetFrom(), To: c.GetTo()})
 	}
 
 	// Taints come last, because their change may let pods onto the Node.
-	for _, kind := range []struct{ setting, verb string }{{"annotations", "annotate"}, {"k3s.labels", "label"}, {"k3s.taints", "taint"}} {
-		if len(changes[kind.setting]) == 0 {
+	for _, kind := range []struct {
+		key  setting.Key
+		verb string
+	}{{"annotations", "annotate"}, {setting.K3sLabels, "label"}, {setting.K3sTaints, "taint"}} {
+		if len(changes[kind.key]) == 0 {
 			continue
 		}
-		if err := runOnNode(ctx, sh, e, kind.verb, node, k3s.LabelScript(kind.verb, node, changes[kind.setting])); err != nil {
+		if err := runOnNode(ctx, sh, e, kind.verb, node, k3s.LabelScript(kind.verb, node, changes[kind.key])); err != nil {
 			return nil, err
 		}
 	}

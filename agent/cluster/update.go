@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -19,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -154,7 +154,7 @@ func (u *k3sUpdate) runsOwnCNI(ctx context.Context) (bool, error) {
 // relabel changes the labels in config.yaml. A separate step applies them to the Node.
 func (u *k3sUpdate) relabel(ctx context.Context, changes []*homelabv1.Change) error {
 	for _, c := range changes {
-		if c.GetSetting() != "k3s.config."+k3s.NodeLabel {
+		if !setting.Parse(c).IsOption(setting.K3sConfig, k3s.NodeLabel) {
 			continue
 		}
 
@@ -199,9 +199,10 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	user := map[string]any{}
 	drop := []string(nil)
 	for _, c := range req.GetStep().GetChanges() {
-		key, ok := strings.CutPrefix(c.GetSetting(), "k3s.config.")
+		change := setting.Parse(c)
+		key := change.Option
 		switch value, there := wanted[key]; {
-		case !ok || key == k3s.NodeLabel:
+		case !change.Is(setting.K3sConfig) || key == k3s.NodeLabel:
 		case c.GetTo() == "":
 			drop = append(drop, key)
 		case there:
@@ -220,7 +221,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	}
 
 	files := slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool {
-		return k3s.IsFile(c.GetSetting()) || c.GetSetting() == k3s.TokenSetting
+		return setting.Parse(c).IsK3sFile() || setting.Parse(c).Is(setting.K3sToken)
 	})
 	u.config = config
 	u.differs = files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
@@ -233,7 +234,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 // the part of k3s that wrote them may be gone afterwards.
 func startAfter(changes []*homelabv1.Change) k3s.Start {
 	for _, c := range changes {
-		if key, ok := strings.CutPrefix(c.GetSetting(), "k3s.config."); ok && k3s.LeavesRules(key) {
+		if change := setting.Parse(c); change.Is(setting.K3sConfig) && k3s.LeavesRules(change.Option) {
 			return k3s.StartByScript
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // mount changes the mounts of the data disks that the step names, or moves the files of their folders onto them.
@@ -88,11 +89,12 @@ func mountRequest(req *agentv1.RunRequest, vm *homelabv1.VirtualMachine) (mount.
 	}
 
 	for _, c := range slices.Concat(req.GetStep().GetChanges(), req.GetStep().GetMoves()) {
-		slot, ok := diskslot.OfMountSetting(c.GetSetting())
+		change := setting.Parse(c)
+		slot := change.Device
 		mounts := c.GetTo() != ""
 		inSlot := func(d *homelabv1.Disk) bool { return d.GetSlot() == slot }
 		switch {
-		case !ok, mounts && !diskslot.MountPath.MatchString(c.GetTo()), !mounts && len(req.GetStep().GetMoves()) > 0:
+		case !change.IsMount(), mounts && !diskslot.MountPath.MatchString(c.GetTo()), !mounts && len(req.GetStep().GetMoves()) > 0:
 			return r, errdefs.Errorf(errdefs.ErrInvalid, "%s %q is not a mount of a data disk", c.GetSetting(), c.GetTo())
 		case mounts && !slices.ContainsFunc(vm.GetDisks(), inSlot):
 			return r, errdefs.Errorf(errdefs.ErrRefused, "VM %d has no disk of its own in %s; %v", vm.GetVmid(), slot, remediation.Apply.To("to add it"))

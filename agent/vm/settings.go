@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,8 +16,8 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
@@ -111,27 +110,26 @@ type sortedChanges struct {
 	network     bool // the network data may change
 }
 
-var networkSetting = regexp.MustCompile(`^(net\d+(\.ip)?|gateway|dns|search)$`)
-
 func sortChanges(changes []*homelabv1.Change) sortedChanges {
 	all := sortedChanges{inside: map[string]bool{}}
 	for _, c := range changes {
-		all.network = all.network || networkSetting.MatchString(c.GetSetting())
-		switch s := c.GetSetting(); {
-		case s == "sshKeys" || s == "dns" || s == "search":
-			all.inside[s] = true
-			if s == "sshKeys" && c.GetTo() == "" {
+		change := setting.Parse(c)
+		all.network = all.network || change.IsDevice(setting.NIC) || change.IsAddress() || change.Is(setting.DNS, setting.Search)
+		switch {
+		case change.Is(setting.SSHKeys, setting.DNS, setting.Search):
+			all.inside[c.GetSetting()] = true
+			if change.Is(setting.SSHKeys) && change.Op == setting.Remove {
 				all.removedKeys = append(all.removedKeys, c.GetFrom())
 			}
-		case s == action.PackagesSetting:
+		case change.Is(setting.Packages):
 			all.packages = strings.Fields(c.GetTo())
-		case s == "gateway" || strings.HasSuffix(s, ".ip"):
+		case change.IsAddress():
 			all.addresses = append(all.addresses, c)
 		case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART:
-			all.later = append(all.later, s)
+			all.later = append(all.later, c.GetSetting())
 		default:
-			all.now = append(all.now, s)
-			removesNIC := strings.HasPrefix(s, "net") && !strings.Contains(s, ".") && c.GetTo() == ""
+			all.now = append(all.now, c.GetSetting())
+			removesNIC := change.IsDevice(setting.NIC) && change.Op == setting.Remove
 			all.unplugs = all.unplugs || removesNIC
 		}
 	}
@@ -170,7 +168,7 @@ const addressesInside = "addresses"
 func addressSettings(changes []*homelabv1.Change, h *homelabv1.Hardware) []string {
 	var settings []string
 	for _, c := range changes {
-		if c.GetSetting() != "gateway" {
+		if !setting.Parse(c).Is(setting.Gateway) {
 			settings = append(settings, c.GetSetting())
 			continue
 		}
@@ -220,8 +218,7 @@ const growLimit = time.Minute
 // grownDisks returns the slots of the disks that a step has enlarged in a running VM.
 func grownDisks(s *homelabv1.Step, vm *homelabv1.VirtualMachine) (slots []string) {
 	for _, c := range s.GetChanges() {
-		grows := strings.HasPrefix(c.GetSetting(), "scsi") && !strings.Contains(c.GetSetting(), ".") && c.GetFrom() != "" && c.GetTo() != ""
-		if grows && vm.GetPower() == homelabv1.Power_POWER_RUNNING {
+		if setting.Parse(c).ResizesDisk() && vm.GetPower() == homelabv1.Power_POWER_RUNNING {
 			slots = append(slots, c.GetSetting())
 		}
 	}

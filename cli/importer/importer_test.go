@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -166,7 +167,7 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 				}
 			}
 			for _, c := range change.Diff(change.Target(want, have, nil), have) {
-				if g.Own[change.Key(c.GetSetting())] { // all that is changed of an adopted guest
+				if g.Own[setting.Parse(c).Key.TopLevel()] { // all that is changed of an adopted guest
 					t.Errorf("%s: %s changes %s from %q to %q, want no change\n%s", name, vm.GetName(), c.GetSetting(), c.GetFrom(), c.GetTo(), text)
 				}
 			}

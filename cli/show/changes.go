@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // takeChanges collects the changed settings, which get lines of their own, and drops their steps. It keeps a step
@@ -26,8 +26,8 @@ func (g *group) takeChanges() {
 	// A label changes on the Node and in k3s's config.yaml. Show that as one change.
 	all := slices.Clone(g.changes)
 	g.changes = slices.DeleteFunc(g.changes, func(c *homelabv1.Change) bool {
-		return c.GetSetting() == "k3s.config."+k3s.NodeLabel && slices.ContainsFunc(all, func(o *homelabv1.Change) bool {
-			return o.GetSetting() == "k3s.labels" && o.GetFrom() == c.GetFrom() && o.GetTo() == c.GetTo()
+		return setting.Parse(c).IsOption(setting.K3sConfig, k3s.NodeLabel) && slices.ContainsFunc(all, func(o *homelabv1.Change) bool {
+			return setting.Parse(o).Is(setting.K3sLabels) && o.GetFrom() == c.GetFrom() && o.GetTo() == c.GetTo()
 		})
 	})
 }
@@ -50,10 +50,11 @@ func (g *group) onlySetsUp() bool {
 		return slices.ContainsFunc(g.steps, func(s *homelabv1.Step) bool { return slices.Contains(actions, s.GetAction()) })
 	}
 	return !slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool {
-		if _, mounts := diskslot.OfMountSetting(c.GetSetting()); mounts {
+		change := setting.Parse(c)
+		if change.IsMount() {
 			return !has(homelabv1.Action_ACTION_CREATE)
 		}
-		return c.GetSetting() != "k3s.labels" || c.GetFrom() != "" || !has(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN)
+		return !change.Is(setting.K3sLabels) || change.Op != setting.Add || !has(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -216,9 +217,9 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 			return merge("To use the new cluster with kubectl")
 		}
 		for _, c := range s.GetChanges() {
-			switch {
-			case c.GetSetting() != "k3s.endpoint":
-			case c.GetFrom() != "" && c.GetTo() != "": // the values are digests of kube-vip's manifest, which holds more than the address
+			switch change := setting.Parse(c); {
+			case !change.Is(setting.K3sEndpoint):
+			case change.Op == setting.Modify: // the values are digests of kube-vip's manifest, which holds more than the address
 				return merge("If the address of the API has changed, update kubectl")
 			default:
 				return merge("The address of the API has changed. To update kubectl")
@@ -244,6 +245,6 @@ func Creates(p *homelabv1.Plan) bool { return stepOf(p.GetSteps(), creation.Need
 // ChangesManifests reports whether a plan changes the manifests of the servers.
 func ChangesManifests(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
-		return slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return strings.HasPrefix(c.GetSetting(), "k3s.manifests.") })
+		return setting.Contains(s.GetChanges(), setting.K3sManifest)
 	})
 }

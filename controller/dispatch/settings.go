@@ -2,12 +2,12 @@ package dispatch
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -18,7 +18,7 @@ func fillSettings(r *run, s *homelabv1.Step, before, rec records.Guest, req *age
 		return err
 	}
 	req.Want.Hardware = change.Target(want, r.VM(s).GetHardware(), before.LastApplied())
-	if !slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return change.IsAddress(c.GetSetting()) }) {
+	if !setting.ContainsAddress(s.GetChanges()) {
 		return nil
 	}
 	return setAddresses(r.sp, s, rec, req.GetWant().GetHardware())

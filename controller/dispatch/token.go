@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/records"
@@ -14,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; %v", remediation.K3sStatus.See())
@@ -82,7 +82,7 @@ func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, e
 // server returns the token, the agent tries the token in its guest, and reports what is missing.
 func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	s := req.GetStep()
-	changesToken := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == k3s.TokenSetting })
+	changesToken := setting.Contains(s.GetChanges(), setting.K3sToken)
 	if s.GetAction() == homelabv1.Action_ACTION_TAKEOVER {
 		changesToken = !t.run.cluster.Rotated
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -34,8 +34,8 @@ func (r Guest) LastApplied() *homelabv1.Hardware {
 // hardware before the step. While a change is postponed, the record keeps the Spec's earlier settings.
 // Otherwise they would count as manual settings and never be removed.
 func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change) {
-	made := func(setting string) bool {
-		return slices.ContainsFunc(done, func(c *homelabv1.Change) bool { return c.GetSetting() == setting })
+	made := func(name string) bool {
+		return slices.ContainsFunc(done, func(c *homelabv1.Change) bool { return c.GetSetting() == name })
 	}
 	applied := r.LastApplied()
 	r.Applied = want
@@ -100,15 +100,16 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 
 	inside := change.GuestSettings(r.sp, g)
 	for _, c := range s.GetChanges() {
-		switch setting := c.GetSetting(); {
+		name := c.GetSetting()
+		switch parsed := setting.Parse(c); {
 		case rec.Inside == nil:
-		case setting == action.PackagesSetting && rec.Packages != nil:
+		case parsed.Is(setting.Packages) && rec.Packages != nil:
 			rec.Packages = new(*rec.Packages)
 			rec.Packages.Names = slices.Concat(rec.Packages.Names, strings.Fields(c.GetTo()))
-		case change.IsAddress(setting):
-			rec.Inside[setting] = change.Arrived(rec.Inside[setting])
-		case change.InGuest(setting):
-			rec.Inside[setting] = inside[setting]
+		case parsed.IsAddress():
+			rec.Inside[name] = change.Arrived(rec.Inside[name])
+		case parsed.IsInGuest():
+			rec.Inside[name] = inside[name]
 		}
 	}
 }
@@ -117,6 +118,6 @@ func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
 // setting that later leaves the entry is removed from the VM, as from a VM that we created.
 func hasOwnSettings(have, want *homelabv1.Hardware, g *spec.Guest) bool {
 	return have != nil && !slices.ContainsFunc(change.Diff(change.Target(want, have, nil), have), func(c *homelabv1.Change) bool {
-		return g.States(change.Key(c.GetSetting()))
+		return g.States(setting.Parse(c).Key.TopLevel())
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -117,8 +118,9 @@ func (r *Run) settings(s *homelabv1.Step, b StepInput) Change {
 
 		inside := change.GuestSettings(r.sp, stated)
 		for _, c := range s.GetChanges() {
-			if setting := c.GetSetting(); change.InGuest(setting) && setting != action.PackagesSetting && rec.Inside != nil {
-				rec.Inside[setting] = change.Sent(setting, rec.Inside[setting], inside[setting])
+			if parsed := setting.Parse(c); parsed.IsInGuest() && !parsed.Is(setting.Packages) && rec.Inside != nil {
+				name := c.GetSetting()
+				rec.Inside[name] = change.Sent(name, rec.Inside[name], inside[name])
 			}
 		}
 		return nil
@@ -135,8 +137,8 @@ func (r *Guest) addAppliedK3sKeys(sp *spec.Spec, g *spec.Guest) {
 
 // needsHardware reports whether a change can be made only if the VM's present settings are known.
 func needsHardware(c *homelabv1.Change) bool {
-	inProxmox := !change.InGuest(c.GetSetting()) && !change.SetsProtection(c) && !change.Grows(c)
-	return inProxmox || change.IsAddress(c.GetSetting())
+	inProxmox := !setting.Parse(c).IsInGuest() && !change.SetsProtection(c) && !setting.Parse(c).ResizesDataDisk()
+	return inProxmox || setting.Parse(c).IsAddress()
 }
 
 // assignMACs returns a MAC for each interface of a guest: from the Spec, else the one that it had, else a new one.

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -230,7 +230,7 @@ func (r *Guest) Mounted(changes []*homelabv1.Change) {
 	all := map[string]string{} // other steps read the cached record
 	maps.Copy(all, r.Mounts)
 	for _, c := range changes {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		all[slot] = c.GetTo()
 		if c.GetTo() == "" {
 			delete(all, slot)

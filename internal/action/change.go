@@ -9,15 +9,12 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 )
-
-// PackagesSetting is the change that installs packages in a running guest. Its new value is their names, separated by spaces.
-const PackagesSetting = "cloudInit.packages"
 
 // packagesTime returns the time that a step gets for installing packages.
 func packagesTime(req *agentv1.RunRequest) time.Duration {
-	if slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == PackagesSetting }) {
+	if setting.Contains(req.GetStep().GetChanges(), setting.Packages) {
 		return installLimit
 	}
 	return 0
@@ -26,45 +23,48 @@ func packagesTime(req *agentv1.RunRequest) time.Duration {
 // ChangeText describes a changed setting for the user, under its name in the Spec: "memory 4 GiB ->
 // 8 GiB".
 func ChangeText(c *homelabv1.Change) string {
-	if slot, ok := diskslot.OfMountSetting(c.GetSetting()); ok {
-		return mountText(slot, c.GetFrom(), c.GetTo())
+	change := setting.Parse(c)
+	if change.IsMount() {
+		return mountText(change.Device, c.GetFrom(), c.GetTo())
 	}
 
-	name := strings.TrimPrefix(c.GetSetting(), "options.")
-	if slot, option, _ := strings.Cut(name, "."); slot == "scsi0" {
-		name = strings.TrimSuffix("disk."+option, ".")
-	}
-	if name == "k3s.config."+k3s.NodeLabel {
+	name := c.GetSetting()
+	switch {
+	case change.Is(setting.Options, setting.Pool):
+		name = change.Option
+	case change.Is(setting.SystemDisk):
+		name = strings.TrimSuffix("disk."+change.Option, ".")
+	case change.IsOption(setting.K3sConfig, k3s.NodeLabel):
 		name = "label in k3s's config.yaml"
 	}
 
 	switch {
-	case name == "sshKeys" && c.GetFrom() == "":
+	case change.Is(setting.SSHKeys) && change.Op == setting.Add:
 		return "add SSH key " + shortKey(c.GetTo())
-	case name == "sshKeys":
+	case change.Is(setting.SSHKeys):
 		return "remove SSH key " + shortKey(c.GetFrom())
-	case strings.HasSuffix(name, ".ip") && c.GetFrom() != "" && c.GetTo() != "":
-		which := " on " + strings.TrimSuffix(name, ".ip")
+	case change.IsIP() && change.Op == setting.Modify:
+		which := " on " + change.Device
 		return fmt.Sprintf("address%s %s -> %s", strings.TrimSuffix(which, " on net0"), c.GetFrom(), c.GetTo())
-	case strings.HasSuffix(name, ".ip") && c.GetTo() != "":
-		return fmt.Sprintf("bring up %s with %s", strings.TrimSuffix(name, ".ip"), c.GetTo())
-	case name == k3s.TokenSetting:
+	case change.IsIP() && change.Op == setting.Add:
+		return fmt.Sprintf("bring up %s with %s", change.Device, c.GetTo())
+	case change.Is(setting.K3sToken):
 		return "new cluster token"
-	case name == PackagesSetting:
+	case change.Is(setting.Packages):
 		return "install " + strings.ReplaceAll(c.GetTo(), " ", ", ")
-	case name == "cloudInit":
+	case change.Is(setting.CloudInit):
 		return "cloudInit changed"
-	case k3s.IsFile(name) && c.GetFrom() == "": // a file's values are digests, so they are not shown
+	case change.IsK3sFile() && c.GetFrom() == "": // a file's values are digests, so they are not shown
 		return "add " + name
-	case k3s.IsFile(name) && c.GetTo() == "":
+	case change.IsK3sFile() && c.GetTo() == "":
 		return "remove " + name
-	case k3s.IsFile(name):
+	case change.IsK3sFile():
 		return "update " + name
 	case c.GetFrom() == c.GetTo(): // the result of the last attempt is unknown
 		return "set " + strings.TrimSpace(name+" "+c.GetTo()) + " again (the last attempt did not finish)"
 	case c.GetFrom() == "":
 		return fmt.Sprintf("add %s %s", name, c.GetTo())
-	case c.GetTo() == "" && strings.HasPrefix(name, "scsi") && !strings.Contains(name, "."):
+	case change.RemovesDataDisk():
 		return fmt.Sprintf("detach and retain %s %s", name, c.GetFrom())
 	case c.GetTo() == "":
 		return fmt.Sprintf("remove %s %s", name, c.GetFrom())
@@ -90,7 +90,7 @@ func LiveOnly(changes []*homelabv1.Change) bool {
 
 // Upgrades reports whether the changes include the k3s version.
 func Upgrades(changes []*homelabv1.Change) bool {
-	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return c.GetSetting() == "k3s.version" })
+	return setting.Contains(changes, setting.K3sVersion)
 }
 
 // shortKey abbreviates an SSH key to its comment, or else to its type and last characters.

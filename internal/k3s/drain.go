@@ -5,6 +5,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // FieldManager is the field manager name for our changes to a Node, and marks our cordons. The API
@@ -30,19 +31,24 @@ func UncordonScript(node string) string {
 	return scriptEnv + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
 }
 
-// harmlessSetting matches the settings that do not affect a running container. The pod network, the container runtime and the
+// harmlessConfig matches the keys of config.yaml that do not affect a running container. The pod network, the container runtime and the
 // kubelet's arguments can affect one.
-var harmlessSetting = regexp.MustCompile(`^k3s\.(token|registries|env|images\..*|config\.(tls-san.*|disable|etcd-.*|write-kubeconfig.*|` +
-	`kube-(apiserver|controller-manager|scheduler)-arg|debug|v)\+?)$`)
+var harmlessConfig = regexp.MustCompile(`^(tls-san.*|disable|etcd-.*|write-kubeconfig.*|kube-(apiserver|controller-manager|scheduler)-arg|debug|v)\+?$`)
 
 // NeedsNewContainers reports whether a Node must be empty for a change of its k3s. Kubernetes requires that for another minor version.
 func NeedsNewContainers(c *homelabv1.Change) bool {
-	if c.GetSetting() == "k3s.version" {
+	change := setting.Parse(c)
+	if change.Is(setting.K3sVersion) {
 		from, _ := ParseVersion(c.GetFrom())
 		to, err := ParseVersion(c.GetTo())
 		return err != nil || !from.SameMinor(to)
 	}
-	return c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE && !harmlessSetting.MatchString(c.GetSetting())
+
+	harmless := change.Is(setting.K3sToken, setting.K3sRegistries, setting.K3sEnv, setting.K3sImage)
+	if change.Is(setting.K3sConfig) {
+		harmless = harmlessConfig.MatchString(change.Option)
+	}
+	return c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE && !harmless
 }
 
 // DrainRefusal returns the message for a guest that is not removed because its Node could not be

@@ -45,20 +45,8 @@ func (f File) Is(sum string) bool {
 	return f.stated != "" && sum == File{Text: f.Text}.Sum()
 }
 
-// IsFile reports whether a Spec key, including its "k3s." prefix, is written to a separate file.
-func IsFile(key string) bool {
-	setting, ok := strings.CutPrefix(key, "k3s.")
-	readAtStart := setting == "registries" || setting == "env" || strings.HasPrefix(setting, "images.") || setting == kernelSetting
-	return ok && (IsLive(setting) || readAtStart)
-}
-
 // kernelSetting names the sysctl file that protect-kernel-defaults in k3s.config requires.
 const kernelSetting = "kernel"
-
-// IsLive reports whether k3s picks up changes to a setting's file without a restart.
-func IsLive(setting string) bool {
-	return setting == VIPSetting || strings.HasPrefix(setting, "manifests.")
-}
 
 // Sums returns the digest of each file, keyed by setting.
 func Sums(files []File) map[string]string {

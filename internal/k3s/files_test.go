@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 func TestFilesBesideTheConfiguration(t *testing.T) {
@@ -17,7 +19,7 @@ func TestFilesBesideTheConfiguration(t *testing.T) {
 	var b strings.Builder
 	for _, f := range x.Files(Server) {
 		b.WriteString("== " + f.Setting + " " + f.Path + " " + f.From + "\n" + f.Text)
-		if !IsFile("k3s." + f.Setting) {
+		if !setting.ParseName("k3s." + f.Setting).IsK3sFile() {
 			t.Error(f.Setting, "is not known as one that has a file")
 		}
 	}

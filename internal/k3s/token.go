@@ -103,9 +103,6 @@ func TokenOutdated(member, cluster string) bool {
 	return member != "" && cluster != "" && member != cluster
 }
 
-// TokenSetting is the name of the change that gives a member the cluster's current token.
-const TokenSetting = "k3s.token"
-
 // tokenSection prints the SHA-256 of the password in the member's token file. It skips an agent token, which
 // a rotation does not change.
 const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && [ "$t" = "${t#K10*::` + agentUser + `:}" ] && printf %s "${t#K10*::*:}" | sha256sum'

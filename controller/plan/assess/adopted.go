@@ -11,13 +11,14 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
 // carriesOut reports whether apply makes a change of an adopted VM's hardware. Only the keys in the guest's own entry
 // count, and a system disk only at scsi0.
 func (dr Drift) carriesOut(c *homelabv1.Change) bool {
-	key := change.Key(c.GetSetting())
+	key := setting.Parse(c).Key.TopLevel()
 	ofSystemDisk := key == "disk" || key == "backup"
 	return dr.g.Want.States(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
 }
@@ -55,7 +56,7 @@ func (dr Drift) LeftOut() []blocker.Reason {
 		all = append(all, blocker.Info(strings.Join(inVM, ", ")+": changed in the Spec, but an adopted VM uses only the values in its own entry").With(
 			dr.st.Edit("guests."+dr.g.Name, "set the value in guests.%s", dr.g.Name)))
 	}
-	inGuest = slices.DeleteFunc(inGuest, func(setting string) bool { return named[setting] })
+	inGuest = slices.DeleteFunc(inGuest, func(name string) bool { return named[name] })
 	if len(inGuest) > 0 {
 		all = append(all, blocker.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.adoptAgain("change the guest by hand or leave it as it is")))
 	}
@@ -79,7 +80,7 @@ func (dr Drift) systemDiskLeftOut() []blocker.Reason {
 
 	var all []blocker.Reason
 	for _, c := range change.DiffSystemDisk(want, have) {
-		_, option, _ := strings.Cut(c.GetSetting(), ".")
+		option := setting.Parse(c).Option
 		stated := g.Want.Own["disk"]
 		if option == "backup" {
 			stated = g.Want.Own["backup"] || g.Want.DiskBackup != ""
@@ -104,23 +105,23 @@ func (dr Drift) systemDiskLeftOut() []blocker.Reason {
 func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) {
 	then := dr.g.Record.AtAdoption
 	now := change.Digests(dr.st.Spec, want)
-	changed := func(setting string) bool { return then[setting] != "" && then[setting] != now[setting] }
+	changed := func(name string) bool { return then[name] != "" && then[name] != now[name] }
 
 	for _, c := range dr.differences() {
-		if key := change.Key(c.GetSetting()); !want.States(key) && (changed(key) || c.GetTo() == "") {
+		if key := setting.Parse(c).Key.TopLevel(); !want.States(key) && (changed(key) || c.GetTo() == "") {
 			inVM = append(inVM, key)
 		}
 	}
 
-	for setting := range now {
-		ofVM := slices.Contains([]string{"firmware", "machine", "hookscript", "startup", "tags", "options", "backup"}, setting)
-		applied := (setting == change.SSHKeys && want.Own[setting]) || (setting == "user" && want.User == dr.g.VM.GetUser())
+	for name := range now {
+		ofVM := slices.Contains([]string{"firmware", "machine", "hookscript", "startup", "tags", "options", "backup"}, name)
+		applied := (name == change.SSHKeys && want.Own[name]) || (name == "user" && want.User == dr.g.VM.GetUser())
 		if ofVM || applied {
 			continue
 		}
-		newInterface := change.IsAddress(setting) && then != nil && then[setting] == ""
-		if changed(setting) || newInterface {
-			inGuest = append(inGuest, setting)
+		newInterface := setting.ParseName(name).IsAddress() && then != nil && then[name] == ""
+		if changed(name) || newInterface {
+			inGuest = append(inGuest, name)
 		}
 	}
 

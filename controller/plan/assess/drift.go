@@ -9,9 +9,9 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -51,7 +51,7 @@ func (dr Drift) revertible() map[string]bool {
 	groups := map[string]bool{}
 	for _, c := range dr.differencesTo(dr.g.VM.GetHardware()) {
 		possible := c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_LIVE || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
-		isWholeDisk := change.Key(c.GetSetting()) == "dataDisks" && c.GetSetting() == settingGroup(c)
+		isWholeDisk := setting.Parse(c).IsDevice(setting.DataDisk)
 		groups[settingGroup(c)] = possible && !isWholeDisk
 	}
 	for _, c := range dr.differencesTo(running) {
@@ -62,8 +62,11 @@ func (dr Drift) revertible() map[string]bool {
 
 // settingGroup returns the name that change.OfSpec has for the Proxmox key of a change.
 func settingGroup(c *homelabv1.Change) string {
-	name, _, _ := strings.Cut(strings.TrimPrefix(c.GetSetting(), "options."), ".")
-	return name
+	parsed := setting.Parse(c)
+	if parsed.Is(setting.Options, setting.Pool) {
+		return parsed.Option
+	}
+	return cmp.Or(parsed.Device, parsed.Key.TopLevel())
 }
 
 func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
@@ -77,7 +80,7 @@ func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
 	}
 	all := change.Diff(change.KeepManual(want, have, dr.g.Record.LastApplied()), have)
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
-		return change.Releases(c) && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
+		return setting.Parse(c).RemovesDataDisk() && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
 	})
 }
 
@@ -94,9 +97,11 @@ func (dr Drift) Inside() []*homelabv1.Change {
 	}
 	all := change.DiffGuestSettings(change.GuestSettings(dr.st.Spec, want), got)
 	if has := dr.g.Record.Packages; has != nil {
-		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return c.GetSetting() == "cloudInit" && has.IsPartOf(want.Packages) })
+		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
+			return setting.Parse(c).Is(setting.CloudInit) && has.IsPartOf(want.Packages)
+		})
 		if missing := has.Missing(want.Packages); len(missing) > 0 {
-			all = append(all, &homelabv1.Change{Setting: action.PackagesSetting, To: strings.Join(missing, " "), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+			all = append(all, &homelabv1.Change{Setting: string(setting.Packages), To: strings.Join(missing, " "), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 		}
 	}
 
@@ -108,8 +113,8 @@ func (dr Drift) Inside() []*homelabv1.Change {
 
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		// A guest gets its role and labels when it joins.
-		joins := !dr.g.Record.Joined && (c.GetSetting() == "k3s.role" || c.GetSetting() == "k3s.labels")
-		ownInGuest := change.InGuest(c.GetSetting()) && want.Own[c.GetSetting()]
+		joins := !dr.g.Record.Joined && setting.Parse(c).Is(setting.K3sRole, setting.K3sLabels)
+		ownInGuest := setting.Parse(c).IsInGuest() && want.Own[c.GetSetting()]
 		return joins || (dr.g.Adopted() && !ownInGuest)
 	})
 }
@@ -117,7 +122,7 @@ func (dr Drift) Inside() []*homelabv1.Change {
 // NewAddress reports whether the Spec gives the guest another address at its next start.
 func (dr Drift) NewAddress() bool {
 	return slices.ContainsFunc(dr.Inside(), func(c *homelabv1.Change) bool {
-		return change.IsAddress(c.GetSetting()) && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
+		return setting.Parse(c).IsAddress() && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
 	})
 }
 
@@ -198,11 +203,13 @@ func (dr Drift) Unmanaged() []string {
 
 // ExplainRefusal explains why a change is refused, and what to do instead.
 func ExplainRefusal(g *Guest, c *homelabv1.Change) blocker.Reason {
-	slot, moves := strings.CutSuffix(c.GetSetting(), ".storage")
-	key := "guests." + g.Name + "." + change.Key(c.GetSetting())
+	parsed := setting.Parse(c)
+	slot := parsed.Device
+	moves := parsed.Option == "storage"
+	key := "guests." + g.Name + "." + setting.Parse(c).Key.TopLevel()
 	stays := blocker.Refused("homelab does not move a data disk to another storage")
 	switch {
-	case strings.HasSuffix(c.GetSetting(), ".backup"):
+	case parsed.Option == "backup":
 		return OldAgent(g.Host.Name, "for that")
 	case !moves:
 		return blocker.Refused("a disk cannot shrink").With(remediation.Edit(key, "", "set the current size in the Spec: "+strings.ReplaceAll(c.GetFrom(), " ", "")))

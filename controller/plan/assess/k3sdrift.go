@@ -7,6 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/redact"
 )
@@ -25,11 +26,11 @@ func (dr Drift) K3s() []*homelabv1.Change {
 
 	var all []*homelabv1.Change
 	if v := node.GetVersion(); v != "" && v != dr.st.Spec.K3s.Version {
-		all = append(all, &homelabv1.Change{Setting: "k3s.version", From: v, To: dr.st.Spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+		all = append(all, &homelabv1.Change{Setting: string(setting.K3sVersion), From: v, To: dr.st.Spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 	// An unhealthy agent would not start with a token that its servers do not accept yet.
 	if dr.st.OldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.OfK3s()) {
-		all = append(all, &homelabv1.Change{Setting: k3s.TokenSetting, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+		all = append(all, &homelabv1.Change{Setting: string(setting.K3sToken), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 
 	files := dr.st.Spec.K3s.FilesOf(want.K3s)
@@ -90,9 +91,9 @@ func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
 // filesChanged compares the settings of k3s that have files of their own with the digests that a member got.
 func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
 	var all []*homelabv1.Change
-	add := func(setting, from, to string) {
-		c := &homelabv1.Change{Setting: "k3s." + setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
-		if k3s.IsLive(setting) {
+	add := func(name, from, to string) {
+		c := &homelabv1.Change{Setting: "k3s." + name, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
+		if setting.Parse(c).IsLiveK3sFile() {
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_LIVE
 		}
 		all = append(all, c)

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -88,7 +89,7 @@ func MayMount(g *Guest) blocker.Reason {
 
 // MovesFiles reports whether a change of a mount moves files: its folder has some, or their move was interrupted.
 func (ds Disks) MovesFiles(c *homelabv1.Change) bool {
-	slot, _ := diskslot.OfMountSetting(c.GetSetting())
+	slot := setting.Parse(c).Device
 	hasFiles := c.GetFrom() == "" && slices.Contains(ds.g.Look.GetFoldersWithFiles(), c.GetTo())
 	return c.GetTo() != "" && (hasFiles || ds.Moving()[slot] == c.GetTo())
 }

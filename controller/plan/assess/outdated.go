@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // Outdated is what a guest gets only with a new system disk.
@@ -17,7 +18,7 @@ func (o Outdated) Any() bool { return o.Image || len(o.Changes) > 0 }
 
 // Role returns the change of the guest's role in the cluster, or nil.
 func (o Outdated) Role() *homelabv1.Change {
-	if i := slices.IndexFunc(o.Changes, func(c *homelabv1.Change) bool { return c.GetSetting() == "k3s.role" }); i >= 0 {
+	if i := slices.IndexFunc(o.Changes, func(c *homelabv1.Change) bool { return setting.Parse(c).Is(setting.K3sRole) }); i >= 0 {
 		return o.Changes[i]
 	}
 	return nil
@@ -30,7 +31,7 @@ func (st *State) Outdated(g *Guest) Outdated {
 		return o
 	}
 	for _, c := range slices.Concat(st.Drift(g).Hardware(), st.Drift(g).Inside()) {
-		leavesCluster := c.GetSetting() == "k3s.role" && c.GetTo() == "" // that needs no new disk
+		leavesCluster := setting.Parse(c).Is(setting.K3sRole) && c.GetTo() == "" // that needs no new disk
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE && !leavesCluster {
 			o.Changes = append(o.Changes, c)
 		}

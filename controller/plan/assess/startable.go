@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -33,7 +33,7 @@ func (st *State) CheckStartable(g *Guest) blocker.Reason {
 // checkRestartable is CheckStartable, without the obstacles that this run removes before the start.
 func (st *State) checkRestartable(g *Guest) blocker.Reason {
 	return explainObstacles(g, slices.DeleteFunc(findStartObstacles(st, g), func(o startObstacle) bool {
-		changes := slices.ContainsFunc(st.Drift(g).Hardware(), func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == o.key })
+		changes := slices.ContainsFunc(st.Drift(g).Hardware(), func(c *homelabv1.Change) bool { return setting.Parse(c).Key.TopLevel() == o.key })
 		return o.ownDrive || (changes && st.Desired.Operation == nil)
 	}))
 }

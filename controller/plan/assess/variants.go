@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // The functions here return copies of a guest as it would be after a change. Later stages use them, so
@@ -97,18 +98,18 @@ func AsFound(g *Guest, at inventory.Place) *Guest {
 func (st *State) WithoutDroppedDevices(g *Guest) *Guest {
 	next := *g
 	for _, c := range st.Drift(g).Hardware() {
-		if ofDevice := c.GetSetting() == "pci" || c.GetSetting() == "usb"; !ofDevice || c.GetTo() != "" {
+		if !setting.Parse(c).Is(setting.PCI, setting.USB) || c.GetTo() != "" {
 			continue
 		}
 
 		next.VM = proto.CloneOf(next.VM)
-		if c.GetSetting() == "pci" {
+		if setting.Parse(c).Is(setting.PCI) {
 			next.VM.Hardware.Pci = nil
 		} else {
 			next.VM.Hardware.Usb = nil
 		}
 		if c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE {
-			next.VM.Pending = append(next.VM.Pending, map[string]string{"pci": "hostpci0", "usb": "usb0"}[c.GetSetting()])
+			next.VM.Pending = append(next.VM.Pending, map[setting.Key]string{setting.PCI: "hostpci0", setting.USB: "usb0"}[setting.Parse(c).Key])
 		}
 	}
 	return &next

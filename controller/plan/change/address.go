@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // A new address or gateway takes effect at the guest's next start. Until the guest is seen to have it, the
@@ -32,8 +33,8 @@ func AddressOf(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
 // Unplugged returns the recorded settings (GuestSettings) without the addresses of the interfaces from position nics on,
 // unless they are changing. An interface that is added there later is new to the guest.
 func Unplugged(got map[string]string, nics int) map[string]string {
-	unplugged := func(setting, text string) bool {
-		number, ok := strings.CutSuffix(strings.TrimPrefix(setting, "net"), ".ip")
+	unplugged := func(name, text string) bool {
+		number, ok := strings.CutSuffix(strings.TrimPrefix(name, "net"), ".ip")
 		if !ok {
 			return false
 		}
@@ -45,9 +46,6 @@ func Unplugged(got map[string]string, nics int) map[string]string {
 	maps.DeleteFunc(got, unplugged)
 	return got
 }
-
-// IsAddress reports whether a setting is an address or the gateway.
-func IsAddress(setting string) bool { return setting == Gateway || strings.HasSuffix(setting, ".ip") }
 
 // address is a parsed address or gateway setting.
 type address struct {
@@ -78,8 +76,8 @@ func Arrived(got string) string {
 
 // Waits reports whether a recorded address or gateway takes effect at the guest's next start.
 func Waits(got map[string]string) bool {
-	for setting, text := range got {
-		if IsAddress(setting) && addressIn(text).how == waiting {
+	for name, text := range got {
+		if setting.ParseName(name).IsAddress() && addressIn(text).how == waiting {
 			return true
 		}
 	}
@@ -88,9 +86,9 @@ func Waits(got map[string]string) bool {
 
 // Waiting names the Spec's addresses and gateway that take effect at the guest's next start.
 func Waiting(want, got map[string]string) (names []string) {
-	for _, setting := range slices.Sorted(maps.Keys(got)) {
-		if a := addressIn(got[setting]); IsAddress(setting) && a.how == waiting && a.next == want[setting] {
-			name, _, _ := strings.Cut(setting, ".")
+	for _, name := range slices.Sorted(maps.Keys(got)) {
+		if a := addressIn(got[name]); setting.ParseName(name).IsAddress() && a.how == waiting && a.next == want[name] {
+			name := cmp.Or(setting.ParseName(name).Device, name)
 			if name != Gateway {
 				name = "the address of " + name
 			}
@@ -145,15 +143,15 @@ func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 // Proxmox received the new value.
 func ResolveAddresses(got map[string]string, addresses []string, restarted bool) map[string]string {
 	var settled map[string]string
-	for setting, text := range got {
+	for name, text := range got {
 		a := addressIn(text)
-		if !a.changes() || !IsAddress(setting) || len(addresses) == 0 {
+		if !a.changes() || !setting.ParseName(name).IsAddress() || len(addresses) == 0 {
 			continue
 		}
 
 		started := restarted && a.how == waiting
 		taken := started // a start is the only evidence for a gateway
-		if setting != Gateway {
+		if name != Gateway {
 			at := func(text string) bool {
 				address, _, _ := strings.Cut(text, "/")
 				return slices.Contains(addresses, address)
@@ -174,11 +172,11 @@ func ResolveAddresses(got map[string]string, addresses []string, restarted bool)
 		switch {
 		case !taken:
 			a.how = refused
-			settled[setting] = a.String()
+			settled[name] = a.String()
 		case a.next == "":
-			delete(settled, setting)
+			delete(settled, name)
 		default:
-			settled[setting] = a.next
+			settled[name] = a.next
 		}
 	}
 	return settled
@@ -193,13 +191,13 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 
 	have := AddressesOf(nics)
 	got = maps.Clone(got)
-	for _, setting := range append(slices.Collect(maps.Keys(have)), Gateway) {
+	for _, name := range append(slices.Collect(maps.Keys(have)), Gateway) {
 		switch {
-		case have[setting] != want[setting] || addressIn(got[setting]).how != 0:
-		case have[setting] == "":
-			delete(got, setting)
+		case have[name] != want[name] || addressIn(got[name]).how != 0:
+		case have[name] == "":
+			delete(got, name)
 		default:
-			got[setting] = have[setting]
+			got[name] = have[name]
 		}
 	}
 	return got
@@ -227,14 +225,14 @@ func enoughAddresses(got map[string]string, addresses []string) bool {
 func HasAddress(got map[string]string, nic int) bool { return addressIn(got[AddressOf(nic)]).has != "" }
 
 // address adds a difference of an address or the gateway.
-func (l *list) address(setting, got, to string) {
+func (l *list) address(name, got, to string) {
 	switch a := addressIn(got); {
 	case a.how == refused && a.has == to, a.how == waiting && a.next == to:
 	case a.how == refused && a.next == to:
-		l.add(setting, a.has, to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
+		l.add(name, a.has, to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
 	case a.changes() && a.has == to: // the Spec wants the old one again
-		l.add(setting, a.next, to, homelabv1.ChangeCost_CHANGE_COST_RESTART)
+		l.add(name, a.next, to, homelabv1.ChangeCost_CHANGE_COST_RESTART)
 	default:
-		l.differ(setting, "networks[].ip", a.has, to)
+		l.differ(name, "networks[].ip", a.has, to)
 	}
 }

@@ -90,16 +90,6 @@ func (l *list) nics(target, have []*homelabv1.Nic) {
 	}
 }
 
-// Releases reports whether a change removes a data disk from its guest.
-func Releases(c *homelabv1.Change) bool {
-	return Key(c.GetSetting()) == "dataDisks" && !strings.Contains(c.GetSetting(), ".") && c.GetTo() == ""
-}
-
-// Grows reports whether a change gives a data disk another size.
-func Grows(c *homelabv1.Change) bool {
-	return Key(c.GetSetting()) == "dataDisks" && !strings.Contains(c.GetSetting(), ".") && c.GetFrom() != "" && c.GetTo() != ""
-}
-
 func nic(n *homelabv1.Nic) string {
 	text := n.GetBridge()
 	if n.GetVlan() != 0 {

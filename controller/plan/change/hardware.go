@@ -5,6 +5,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -102,5 +103,5 @@ func Protect() *homelabv1.Change {
 
 // SetsProtection reports whether a change switches the protection flag on.
 func SetsProtection(c *homelabv1.Change) bool {
-	return c.GetSetting() == "options."+Protection && parse.Same(Protection, c.GetTo(), "1")
+	return setting.Parse(c).IsOption(setting.Options, Protection) && parse.Same(Protection, c.GetTo(), "1")
 }

@@ -7,40 +7,43 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // A hotplugRule says when a running VM takes a change at once.
 type hotplugRule struct {
-	settings *regexp.Regexp
-	live     func(vm plugs, c *homelabv1.Change) bool
+	keys    []setting.Key
+	options *regexp.Regexp // an empty match stands for the key or the device itself
+	live    func(vm plugs, c *homelabv1.Change) bool
 }
 
-func rule(settings string, live func(plugs, *homelabv1.Change) bool) hotplugRule {
-	return hotplugRule{regexp.MustCompile("^(" + settings + ")$"), live}
+func rule(options string, live func(plugs, *homelabv1.Change) bool, keys ...setting.Key) hotplugRule {
+	return hotplugRule{keys, regexp.MustCompile("^(" + options + ")$"), live}
 }
 
 // hotplugRules follow vmconfig_hotplug_pending, vmconfig_update_net and vmconfig_update_disk in PVE::QemuServer. A
 // setting without a rule costs what the Spec's reference says.
 var hotplugRules = []hotplugRule{
-	rule(`options\.(cpulimit|cpuunits|migrate_downtime|migrate_speed|pool|protection|shares|vmstatestorage)`, always),
-	rule(`net\d+\.(firewall|link_down|rate|trunks)`, always),
-	rule(`scsi\d+\.((iops|m?bps)(_\w+)?|backup|replicate|shared)`, always),
+	rule(`cpulimit|cpuunits|migrate_downtime|migrate_speed|pool|protection|shares|vmstatestorage`, always, setting.Options, setting.Pool),
+	rule(`firewall|link_down|rate|trunks`, always, setting.NIC),
+	rule(`(iops|m?bps)(_\w+)?|backup|replicate|shared`, always, setting.SystemDisk, setting.DataDisk),
 	// With 0, the VM has no balloon device.
-	rule(`options\.balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }),
-	rule(`options\.hotplug`, func(_ plugs, c *homelabv1.Change) bool {
+	rule(`balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }, setting.Options),
+	rule(`hotplug`, func(_ plugs, c *homelabv1.Change) bool {
 		both := c.GetFrom() + c.GetTo()
 		return !strings.Contains(both, "cpu") && !strings.Contains(both, "memory")
-	}),
-	rule(`options\.tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.takes("usb") }),
-	rule(`usb`, func(vm plugs, _ *homelabv1.Change) bool {
+	}, setting.Options),
+	rule(`tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.takes("usb") }, setting.Options),
+	rule(``, func(vm plugs, _ *homelabv1.Change) bool {
 		return vm.takes("usb") && usbSystems.MatchString(vm.have.GetOptions()["ostype"]) && !withoutXHCI.MatchString(vm.have.GetMachine())
-	}),
+	}, setting.USB),
 	// Another bridge or VLAN, and a larger disk, need no new device.
-	rule(`net\d+`, func(vm plugs, c *homelabv1.Change) bool {
-		sameDevice := c.GetFrom() != "" && c.GetTo() != ""
-		return sameDevice || vm.takes("network")
-	}),
-	rule(`scsi\d+`, func(vm plugs, c *homelabv1.Change) bool { return c.GetFrom() != "" || vm.takes("disk") }),
+	rule(``, func(vm plugs, c *homelabv1.Change) bool {
+		return setting.Parse(c).Op == setting.Modify || vm.takes("network")
+	}, setting.NIC),
+	rule(``, func(vm plugs, c *homelabv1.Change) bool {
+		return setting.Parse(c).Op != setting.Add || vm.takes("disk")
+	}, setting.SystemDisk, setting.DataDisk),
 }
 
 var (
@@ -62,7 +65,8 @@ func hotPlugs(hw *homelabv1.Hardware, kind string) bool {
 
 // cost returns the cost of a change that has the given cost in the Spec's reference.
 func (vm plugs) cost(c *homelabv1.Change, usual homelabv1.ChangeCost) homelabv1.ChangeCost {
-	switch i := slices.IndexFunc(hotplugRules, func(r hotplugRule) bool { return r.settings.MatchString(c.GetSetting()) }); {
+	parsed := setting.Parse(c)
+	switch i := slices.IndexFunc(hotplugRules, func(r hotplugRule) bool { return parsed.Is(r.keys...) && r.options.MatchString(parsed.Option) }); {
 	case i < 0:
 		return usual
 	case hotplugRules[i].live(vm, c):
@@ -78,14 +82,14 @@ func NeedsStop(c *homelabv1.Change, have *homelabv1.Hardware) bool {
 	if c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART {
 		return false
 	}
-	switch Key(c.GetSetting()) {
-	case "networks":
-		return !IsAddress(c.GetSetting())
-	case "dataDisks":
-		return !strings.Contains(c.GetSetting(), ".")
-	case "cpus":
+	switch parsed := setting.Parse(c); parsed.Key {
+	case setting.NIC:
+		return !parsed.IsIP()
+	case setting.DataDisk:
+		return parsed.IsDevice(setting.DataDisk)
+	case setting.CPUs:
 		return hotPlugs(have, "cpu")
-	case "memory":
+	case setting.Memory:
 		return hotPlugs(have, "memory")
 	}
 	return false

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -20,9 +20,9 @@ const (
 // guest's record stores what was applied. A value that may hold a secret is replaced by its digest.
 func GuestSettings(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{}
-	set := func(setting, value string) {
+	set := func(name, value string) {
 		if value != "" {
-			all[setting] = value
+			all[name] = value
 		}
 	}
 
@@ -85,20 +85,20 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 	}
 
 	var l list
-	for _, setting := range differingKeys(want, got) {
-		from := got[setting]
-		to := want[setting]
+	for _, name := range differingKeys(want, got) {
+		from := got[name]
+		to := want[name]
 		switch {
-		case strings.HasSuffix(setting, ".ip") && to == "": // its interface was removed
-		case setting == "k3s.labels": // compared with the Node instead
-		case setting == SSHKeys:
+		case setting.ParseName(name).IsIP() && to == "": // its interface was removed
+		case setting.ParseName(name).Is(setting.K3sLabels): // compared with the Node instead
+		case name == SSHKeys:
 			l.keys(lines(from), lines(to))
-		case setting == Gateway, IsAddress(setting) && got[AddressOf(0)] != "": // from is empty for a new interface
-			l.address(setting, from, to)
-		case setting == DNS && to != "", setting == Search:
-			l.add(setting, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_LIVE)
+		case name == Gateway, setting.ParseName(name).IsAddress() && got[AddressOf(0)] != "": // from is empty for a new interface
+			l.address(name, from, to)
+		case name == DNS && to != "", name == Search:
+			l.add(name, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_LIVE)
 		default:
-			l.add(setting, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
+			l.add(name, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
 		}
 	}
 	return l.changes
@@ -124,11 +124,11 @@ func differingKeys(a, b map[string]string) []string {
 // Sent returns the value to record for an in-guest setting while the result of its change is unknown. A
 // question mark precedes each value that may have arrived. Such a setting is applied again, whatever the Spec
 // wants by then.
-func Sent(setting, from, to string) string {
-	if IsAddress(setting) {
+func Sent(name, from, to string) string {
+	if setting.ParseName(name).IsAddress() {
 		return address{addressIn(from).has, to, sent}.String()
 	}
-	if setting != SSHKeys {
+	if name != SSHKeys {
 		return "?" + to
 	}
 	all := lines(from)
@@ -157,9 +157,4 @@ func (l *list) keys(from, to []string) {
 
 func lines(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == '\n' })
-}
-
-// InGuest reports whether a setting is changed inside the guest. An address is changed in Proxmox too.
-func InGuest(setting string) bool {
-	return slices.Contains([]string{SSHKeys, DNS, Search, action.PackagesSetting}, setting) || IsAddress(setting)
 }

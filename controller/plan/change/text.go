@@ -8,24 +8,9 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
-
-// Key returns the Spec key that a setting belongs to, such as "networks" for "net0".
-func Key(setting string) string {
-	name, _, _ := strings.Cut(setting, ".")
-	switch bare := strings.TrimRight(name, "0123456789"); {
-	case setting == "options."+spec.PoolOption:
-		return "pool"
-	case name == "scsi0":
-		return "disk"
-	case bare == "scsi":
-		return "dataDisks"
-	case bare == "net":
-		return "networks"
-	}
-	return name
-}
 
 // RecreateTexts describes each of the changes that need a recreation of the guest.
 func RecreateTexts(all []*homelabv1.Change) []string {
@@ -37,11 +22,12 @@ func RecreateTexts(all []*homelabv1.Change) []string {
 }
 
 func recreateText(c *homelabv1.Change) string {
-	if c.GetSetting() == "k3s.name" { // also of a guest without k3s
+	parsed := setting.Parse(c)
+	if parsed.Is(setting.K3sName) { // also of a guest without k3s
 		return "hostname " + c.GetFrom() + " -> " + c.GetTo()
 	}
-	nic, isAddress := strings.CutSuffix(c.GetSetting(), ".ip")
-	if !isAddress || c.GetTo() == "" {
+	nic := parsed.Device
+	if !parsed.IsIP() || c.GetTo() == "" {
 		return action.ChangeText(c)
 	}
 

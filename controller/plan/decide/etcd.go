@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -187,7 +188,7 @@ func raiseQuota(p *planner) {
 
 // refuseOtherChanges refuses changes of k3s besides etcd's flags, because no soak could show that they work.
 func refuseOtherChanges(changes []*homelabv1.Change) blocker.Reason {
-	others := slices.DeleteFunc(slices.Clone(changes), func(c *homelabv1.Change) bool { return c.GetSetting() == assess.ConfigPrefix+k3s.EtcdArg })
+	others := slices.DeleteFunc(slices.Clone(changes), func(c *homelabv1.Change) bool { return setting.Parse(c).IsOption(setting.K3sConfig, k3s.EtcdArg) })
 	if len(others) == 0 {
 		return blocker.Reason{}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // k3sUpdate is a change of a member's k3s that needs a restart of k3s.
@@ -45,7 +46,7 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 		return false
 	}
 	return g.Look.GetK3S().GetVersion() == p.Spec.K3s.Version && slices.ContainsFunc(p.Drift(g).K3s(), func(c *homelabv1.Change) bool {
-		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S && c.GetSetting() != "k3s.version"
+		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S && !setting.Parse(c).Is(setting.K3sVersion)
 	})
 }
 
@@ -91,7 +92,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	var changes []*homelabv1.Change
 	for _, c := range drift {
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
-			p.noteFleet(blocker.Refused("this change is not possible (" + action.ChangeText(c) + "): " + k3s.WhyFixed(strings.TrimPrefix(c.GetSetting(), assess.ConfigPrefix))))
+			p.noteFleet(blocker.Refused("this change is not possible (" + action.ChangeText(c) + "): " + k3s.WhyFixed(setting.Parse(c).Option)))
 		} else {
 			changes = append(changes, c)
 		}

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // RefusedVersion returns why a member cannot go to the Spec's version of k3s.
@@ -27,7 +28,7 @@ func RefusedVersion(st *assess.State) blocker.Reason {
 // checkVersionChange is checkUpgrade for the version among a member's changes.
 func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason {
 	for _, c := range changes {
-		if c.GetSetting() == "k3s.version" {
+		if setting.Parse(c).Is(setting.K3sVersion) {
 			return checkUpgrade(p, c.GetFrom())
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // A guest that runs gets its mounts at once: before a restart takes a disk away, and before it moves. What remains
@@ -50,7 +51,7 @@ func mountNow(p *planner, g *assess.Guest) {
 
 	var plain, moves []*homelabv1.Change
 	for _, c := range changes {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		if g.Disks().MovesFiles(c) || (touchesMove(g, c) && !mayMoveFiles(p)) {
 			moves = append(moves, c)
 			continue
@@ -176,7 +177,7 @@ func withDisks(p *planner, g *assess.Guest, changes []*homelabv1.Change, booted 
 	}
 
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		return c.GetTo() != "" && !g.Disks().Has(slot) && !slices.Contains(coming, slot)
 	})
 }
@@ -214,7 +215,7 @@ func withInterruptedMoves(g *assess.Guest, changes []*homelabv1.Change) []*homel
 
 // touchesMove reports whether a change moves files, or ends an interrupted move.
 func touchesMove(g *assess.Guest, c *homelabv1.Change) bool {
-	slot, _ := diskslot.OfMountSetting(c.GetSetting())
+	slot := setting.Parse(c).Device
 	return g.Disks().MovesFiles(c) || g.Disks().Moving()[slot] != ""
 }
 
@@ -223,7 +224,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 	d := Decision{Guest: g, Kind: MoveFiles, Cause: SpecChanged, Details: Details{Moves: moves}}
 	var texts []string
 	for _, c := range moves {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		if c.GetFrom() == c.GetTo() {
 			texts = append(texts, fmt.Sprintf("finishes the interrupted move of %s to %s (the copy is already verified)", c.GetTo(), slot))
 			continue

@@ -5,10 +5,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // Recovery waits for nothing that it does not need. In a restore, a rejoin or a repair, k3s comes back first, with the Spec's
@@ -30,7 +30,7 @@ func untilRejoined(what string) blocker.Reason {
 
 // isNewMount reports whether a node can go on without a change of its mounts.
 func isNewMount(g *assess.Guest, c *homelabv1.Change) bool {
-	slot, _ := diskslot.OfMountSetting(c.GetSetting())
+	slot := setting.Parse(c).Device
 	return c.GetTo() != "" && c.GetFrom() != c.GetTo() && !g.Disks().MountFailed(slot)
 }
 
@@ -88,16 +88,18 @@ func takeNewMounts(p *planner, g *assess.Guest) (all []*homelabv1.Change) {
 // precedesRecovery reports whether a change is made first: the recovery may need it, or it takes effect when this plan starts
 // the VM.
 func precedesRecovery(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
-	setting := c.GetSetting()
-	mountsIt := func(d *Decision) bool { return slices.Contains(SettingsOf(d.Mounts), diskslot.MountSetting(setting)) }
+	parsed := setting.Parse(c)
+	mountsIt := func(d *Decision) bool {
+		return slices.Contains(SettingsOf(d.Mounts), diskslot.MountSetting(c.GetSetting()))
+	}
 	switch {
-	case change.Key(setting) == "networks", change.IsAddress(setting), p.last(g, mountsIt) != nil:
+	case parsed.Is(setting.NIC, setting.Gateway), p.last(g, mountsIt) != nil:
 		return true
-	case change.InGuest(setting):
+	case parsed.IsInGuest():
 		return false
 	}
 
-	mayCureFullDisk := change.Grows(c) && fact.IsNo(g.Look.GetK3S().GetProvided())
+	mayCureFullDisk := setting.Parse(c).ResizesDataDisk() && fact.IsNo(g.Look.GetK3S().GetProvided())
 	return mayCureFullDisk || !g.NotStopped() || p.has(g, Restart, Migrate, MoveFiles)
 }
 

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -335,7 +336,7 @@ func changesText(o assess.Outdated) string {
 
 // outdatedText is the reason for the recreation of an outdated guest.
 func outdatedText(p *planner, g *assess.Guest, o assess.Outdated) string {
-	otherName := slices.ContainsFunc(o.Changes, func(c *homelabv1.Change) bool { return c.GetSetting() == "image" })
+	otherName := setting.Contains(o.Changes, setting.Image)
 	if !o.Image || otherName {
 		return changesText(o)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -84,7 +85,7 @@ func reserveChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
 
 // setsKey reports whether one of the changes gives a value to a key of the Spec.
 func setsKey(changes []*homelabv1.Change, key string) bool {
-	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == key && c.GetTo() != "" })
+	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return setting.Parse(c).Key.TopLevel() == key && c.GetTo() != "" })
 }
 
 // sortChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes
@@ -94,7 +95,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 	hardware := slices.DeleteFunc(p.Drift(g).Hardware(), change.SetsProtection)
 	for _, c := range append(hardware, p.Drift(g).Inside()...) {
 		text := action.ChangeText(c)
-		if change.InGuest(c.GetSetting()) && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
+		if setting.Parse(c).IsInGuest() && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
 			p.note(g, blocker.Info(text+" is postponed until the guest has booted"))
 			continue
 		}
@@ -108,7 +109,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
-		if key := c.GetSetting(); g.Target != nil && c.GetTo() != "" && (key == "pci" || key == "usb") {
+		if g.Target != nil && c.GetTo() != "" && setting.Parse(c).Is(setting.PCI, setting.USB) {
 			p.note(g, blocker.Info(text+" is postponed until the guest is on "+g.Target.Name).With(thenApply))
 			continue
 		}
@@ -125,7 +126,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 
 		switch c.GetCost() {
 		case homelabv1.ChangeCost_CHANGE_COST_RECREATE:
-			if c.GetSetting() == "k3s.role" && c.GetTo() == "" {
+			if parsed := setting.Parse(c); parsed.Is(setting.K3sRole) && parsed.Op == setting.Remove {
 				p.note(g, blocker.Info("the guest is no longer a cluster node in the Spec").With(remediation.Remove.To("to remove it from the cluster", g.Name)))
 			} else {
 				atRecreation = append(atRecreation, c)
@@ -146,7 +147,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 		default:
 		}
 
-		addsDisk := change.Key(c.GetSetting()) == "dataDisks" && c.GetFrom() == ""
+		addsDisk := setting.Parse(c).Is(setting.DataDisk) && c.GetFrom() == ""
 		if addsDisk && slices.Contains(g.Disks().Wanted(), c.GetSetting()) {
 			noteDetached(p, g, c.GetSetting())
 		}
@@ -217,33 +218,34 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason 
 	}
 
 	var all blocker.Reasons
-	if c.GetSetting() == "options.cpu" && g.Record.Image == g.Want.Image {
+	parsed := setting.Parse(c)
+	if parsed.IsOption(setting.Options, "cpu") && g.Record.Image == g.Want.Image {
 		assess.CheckProcessor(p.State, g, &all)
 	}
-	switch change.Key(c.GetSetting()) {
-	case "networks":
-		if !change.IsAddress(c.GetSetting()) || c.GetFrom() == "" { // the address of a new interface needs the interface
+	switch parsed.Key {
+	case setting.NIC:
+		if !parsed.IsIP() || parsed.Op == setting.Add { // the address of a new interface needs the interface
 			assess.CheckBridges(p.State, g, &all)
 		}
-	case "cpus":
+	case setting.CPUs:
 		assess.CheckHostCPUs(p.State, g, &all)
-	case "memory":
+	case setting.Memory:
 		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
 			p.capacity.CheckMoreMemory(g, &all)
 		}
-	case "pci", "usb", "hookscript":
+	case setting.PCI, setting.USB, setting.Hookscript:
 		assess.CheckDevices(p.State, g, &all)
-	case "cloudInit":
+	case setting.CloudInit, setting.Packages:
 		if !g.Host.Obs.GetInstallsPackages() {
 			all.Add(assess.OldAgent(g.Host.Name, "to install packages"))
 		}
-	case "pool":
+	case setting.Pool:
 		assess.CheckPool(p.State, g, &all)
-	case "disk":
-		if c.GetSetting() == diskslot.System {
+	case setting.SystemDisk:
+		if parsed.IsDevice(setting.SystemDisk) {
 			p.capacity.CheckSystemDisk(g, &all)
 		}
-	case "dataDisks":
+	case setting.DataDisk:
 		p.capacity.CheckDataDisks(g, &all)
 	}
 	return all.Reason()
@@ -252,21 +254,21 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason 
 // checkSettingChange returns the reasons against a change. lacks is what hostLacks has found.
 func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks blocker.Reason) blocker.Reason {
 	var all blocker.Reasons
-	slot, _, _ := strings.Cut(c.GetSetting(), ".")
+	slot := setting.Parse(c).Device
 	switch v := g.Disks().ForeignAt(slot); {
 	case v != nil && slot == diskslot.System:
 		return blocker.Refused(foreignText(v) + ", so it is not changed")
 	case v != nil:
 		return blocker.Refused(foreignText(v) + ", so it is not changed").With(p.Edit("guests."+g.Name+".dataDisks", "choose another slot in guests.%s.dataDisks", g.Name))
-	case change.Releases(c):
+	case setting.Parse(c).RemovesDataDisk():
 		return checkDiskRelease(p, g, slot)
 	}
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return blocker.Reason{}
 	}
 
-	key := change.Key(c.GetSetting())
-	if key == "networks" && change.IsAddress(c.GetSetting()) { // not the gateway, which may be a guest
+	key := setting.Parse(c).Key.TopLevel()
+	if setting.Parse(c).IsIP() { // not the gateway, which may be a guest
 		all.Add(addressTaken(p, g, c.GetTo()))
 	}
 	all.Add(lacks)
@@ -316,7 +318,7 @@ func detachedDisks(g *assess.Guest, c *homelabv1.Change) []*homelabv1.Volume {
 
 // needsStop reports whether a change must be made while the VM is stopped.
 func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
-	movesDisk := change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting())
+	movesDisk := setting.Parse(c).RemovesDataDisk() || assess.DiskIn(g.Disks().InHolder(), c.GetSetting())
 	return movesDisk || (g.NotStopped() && change.NeedsStop(c, g.VM.GetHardware()))
 }
 
@@ -344,7 +346,7 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 	o := &OfflineChanges{Holder: p.capacity.VMIDs.Holder(g)}
 	for _, c := range changes {
 		switch retained := assess.DiskAt(g.Disks().InHolder(), c.GetSetting()); {
-		case change.Releases(c):
+		case setting.Parse(c).RemovesDataDisk():
 			o.Released = append(o.Released, c)
 		case retained != nil:
 			o.Returned = append(o.Returned, c)

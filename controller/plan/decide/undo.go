@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -178,7 +179,7 @@ func mountDifferences(g *assess.Guest, back *assess.KeptDisk) (texts []string) {
 	had, known := g.MountsOn(back)
 	lacksDisk := func(slot string) bool { return !hasDiskAfterUndo(g, slot) }
 	for _, c := range g.Disks().MountChanges(had, lacksDisk) {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		from := c.GetFrom()
 		to := c.GetTo()
 		switch {
@@ -206,7 +207,7 @@ func mountsAfterUndo(g *assess.Guest, back *assess.KeptDisk) (changes []*homelab
 	}
 
 	for _, c := range g.Disks().MountChanges(had, func(string) bool { return true }) {
-		slot, _ := diskslot.OfMountSetting(c.GetSetting())
+		slot := setting.Parse(c).Device
 		switch {
 		case c.GetTo() == "":
 			changes = append(changes, c)

@@ -7,12 +7,13 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // takeNetwork gives a guest the addresses that Proxmox has for it, as each start does.
 func (vm *VM) takeNetwork() {
 	vm.Network = maps.Clone(vm.Inside)
-	maps.DeleteFunc(vm.Network, func(setting, _ string) bool { return !change.IsAddress(setting) })
+	maps.DeleteFunc(vm.Network, func(name, _ string) bool { return !setting.ParseName(name).IsAddress() })
 }
 
 // configureAddresses gives the interfaces in Proxmox the addresses of want.

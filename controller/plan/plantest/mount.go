@@ -6,7 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 func (vm *VM) hasData(slot string) bool { return diskAt(vm.Hardware.GetDataDisks(), slot) >= 0 }
@@ -17,7 +17,7 @@ func (w *World) mount(s *homelabv1.Step, vm *VM) {
 		w.violate("step %s mounts in VM %d, which has not booted", s.GetId(), vm.VMID)
 	}
 	for _, c := range s.GetChanges() {
-		if slot, _ := diskslot.OfMountSetting(c.GetSetting()); c.GetTo() != "" && (!vm.hasData(slot) || slices.Contains(vm.Plugged, slot)) {
+		if slot := setting.Parse(c).Device; c.GetTo() != "" && (!vm.hasData(slot) || slices.Contains(vm.Plugged, slot)) {
 			w.violate("step %s mounts %s, which is no disk of VM %d", s.GetId(), slot, vm.VMID)
 		}
 	}

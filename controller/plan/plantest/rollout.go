@@ -3,12 +3,12 @@ package plantest
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -49,7 +49,8 @@ func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome)
 		config[key] = value
 	}
 	for _, c := range s.GetChanges() {
-		if key, ok := strings.CutPrefix(c.GetSetting(), "k3s.config."); ok {
+		if parsed := setting.Parse(c); parsed.Is(setting.K3sConfig) {
+			key := parsed.Option
 			delete(config, key)
 			if c.GetTo() != "" {
 				config[key] = c.GetTo()
@@ -66,7 +67,7 @@ func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome)
 func (w *World) label(s *homelabv1.Step, m *Member) {
 	for _, c := range s.GetChanges() {
 		list := &m.Labels
-		if c.GetSetting() == "k3s.taints" {
+		if setting.Parse(c).Is(setting.K3sTaints) {
 			list = &m.Taints
 		}
 		*list = slices.DeleteFunc(slices.Clone(*list), func(l string) bool { return l == c.GetFrom() })

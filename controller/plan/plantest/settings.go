@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -44,12 +45,12 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.
 		switch {
 		case c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART:
 			w.violate("step %s changes %s, which costs %s", s.GetId(), c.GetSetting(), c.GetCost())
-		case change.InGuest(c.GetSetting()):
+		case setting.Parse(c).IsInGuest():
 			if !vm.Booted || vm.Power != homelabv1.Power_POWER_RUNNING {
 				w.violate("step %s changes %s in VM %d, which has not booted", s.GetId(), c.GetSetting(), vm.VMID)
 			}
 			vm.Inside[c.GetSetting()] = inside[c.GetSetting()]
-			if change.IsAddress(c.GetSetting()) {
+			if setting.Parse(c).IsAddress() {
 				vm.configureAddresses(w.hardware(wanted, h.Name, r))
 			}
 		default:

@@ -1,15 +1,13 @@
 package steps
 
 import (
-	"slices"
-
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/rollout"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // builder holds the steps of a plan while the recipes run.
@@ -66,7 +64,7 @@ func (c *chain) toleratedFailures(last string) (ids []string) {
 	}
 
 	before := b.entries[b.added[last]]
-	changesAddress := slices.ContainsFunc(before.step.GetChanges(), func(c *homelabv1.Change) bool { return change.IsAddress(c.GetSetting()) })
+	changesAddress := setting.ContainsAddress(before.step.GetChanges())
 	if before.recovery == decide.BeforeRecovery && before.step.GetAction() == homelabv1.Action_ACTION_CHANGE && !changesAddress {
 		return []string{last}
 	}

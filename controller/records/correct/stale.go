@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -107,7 +108,7 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 		change.HasSize(have.GetSystemDisk().GetSizeBytes(), want.Disk)
 
 	inside := change.GuestSettings(sp, want)
-	maps.DeleteFunc(inside, func(setting, _ string) bool { return !change.IsAddress(setting) })
+	maps.DeleteFunc(inside, func(name, _ string) bool { return !setting.ParseName(name).IsAddress() })
 	sameAddresses := g.rec.Generation == 0 || maps.Equal(inside, change.AddressesOf(have.GetNics())) // an adopted guest may set its own
 
 	differs := func(d spec.DataDisk) bool {

@@ -28,12 +28,6 @@ var MountPath = regexp.MustCompile(`^(/[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}){1,10}$`
 // MountSetting returns the name of a slot's folder in the changes of a step.
 func MountSetting(slot string) string { return slot + ".mount" }
 
-// OfMountSetting returns the slot that a MountSetting is about.
-func OfMountSetting(setting string) (slot string, ok bool) {
-	slot, ok = strings.CutSuffix(setting, ".mount")
-	return slot, ok && IsData(slot)
-}
-
 // Overlap reports whether two clean paths are the same, or one is inside the other.
 func Overlap(a, b string) bool {
 	return strings.HasPrefix(a+"/", b+"/") || strings.HasPrefix(b+"/", a+"/")
