@@ -107,7 +107,7 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 		return Image{}, false, "", err
 	}
 	if img, ok := Find(src, job.To); ok && !job.readsSource() {
-		s.closePart(p, false, false) // another host on the same storage has fetched it
+		s.discardPart(p) // another host on the same storage has fetched it
 		return img, false, "", nil
 	}
 
@@ -117,14 +117,17 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 	}
 	img, err = f.run(ctx)
 	interrupted := errdefs.KindOf(err) == errdefs.ErrUnavailable || ctx.Err() != nil
-	keep := err != nil && interrupted && p.resumable()
-	if keep && p.save() != nil {
-		keep = false
+	end := partDiscarded
+	switch {
+	case err == nil:
+		end = partComplete
+	case interrupted && p.resumable() && p.save() == nil:
+		end = partResumable
 	}
-	s.closePart(p, err == nil, keep)
+	s.closePart(p, end)
 
 	if err != nil {
-		if !keep && made {
+		if end == partDiscarded && made {
 			_ = os.Remove(job.To.Local) // succeeds only if the folder is empty
 		}
 		return Image{}, true, "", fmt.Errorf("image %s: %w", src.GetName(), err)

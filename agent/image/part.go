@@ -125,16 +125,26 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 
 	p.f = f
 	if err := p.load(ctx); err != nil {
-		s.closePart(p, false, false)
+		s.discardPart(p)
 		return nil, err
 	}
 	return p, nil
 }
 
-// closePart closes a part. It deletes an incomplete part unless keep is set.
-func (s *Store) closePart(p *part, whole, keep bool) {
+// partEnd says what becomes of a part when it is closed.
+type partEnd int
+
+const (
+	partDiscarded partEnd = iota
+	partResumable         // a later fetch continues it
+	partComplete
+)
+
+func (s *Store) discardPart(p *part) { s.closePart(p, partDiscarded) }
+
+func (s *Store) closePart(p *part, end partEnd) {
 	p.settle()
-	if !keep && !whole {
+	if end == partDiscarded {
 		_ = os.Remove(p.path)
 		_ = os.Remove(p.side)
 	}
@@ -145,7 +155,7 @@ func (s *Store) closePart(p *part, whole, keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.over = true
-	p.whole = whole
+	p.whole = end == partComplete
 	p.wake()
 }
 
