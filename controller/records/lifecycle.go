@@ -10,6 +10,9 @@ type Lifecycle struct {
 	Membership Membership
 }
 
+// InCluster reports whether the guest has joined the cluster, and has not left it since.
+func (l Lifecycle) InCluster() bool { return l.Membership == Member }
+
 // VMState says whether a guest has a VM, as far as its record knows.
 type VMState int
 
