@@ -164,11 +164,9 @@ sweep: $(GOTESTSUM)
 test-deps:
 	test/deps.sh
 
-# What strangers send, looked for a short while for what was not thought of; what was
-# found before is tried in every test. So many inputs instead of so many seconds: where
-# the time ends, Go before 1.27 fails now and then with "context deadline exceeded" and
-# no input (golang/go#75804). FUZZTIMES=20 looks twenty times as long. Not made smaller
-# than it was found: that can take a minute for each input that is new.
+# Fuzz each parser of untrusted input for a fixed number of inputs. FUZZTIMES=20 tries twenty times as many.
+# The limit is not a time, because Go before 1.27 then sometimes fails with "context deadline exceeded" (golang/go#75804).
+# New inputs are not minimised, because that can take a minute each. make test runs the inputs that were found before.
 FUZZTIMES := 1
 fuzz_one = go test ./$(1) -run '^$$' -fuzz '^$(2)$$' -fuzztime $$(($(3) * $(FUZZTIMES)))x -fuzzminimizetime 1x
 fuzz:
@@ -243,7 +241,7 @@ e2e-slow: build releases $(NFPM) $(GOTESTSUM)
 dist-check-all: build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	deploy/packages/twice.sh dist-all
 
-# What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.
+# Run the random tests with new seeds, fuzz for longer, and check for new vulnerabilities. A failure prints its seed.
 NIGHTLY_ROUNDS := 10
 random_packages = git grep -l pgregory.net/rapid '*_test.go' | sed 's|^|./|; s|/[^/]*$$||' | sort -u
 nightly: $(GOTESTSUM)
@@ -262,9 +260,7 @@ bench: build
 
 soak: soak-random soak-life
 
-# An hour under CPU load: no false alarm of the gossip. And a third of a million
-# random fleets and faults against the planner, and 50,000 with changed Specs, which take
-# longer each.
+# Run the planner's property tests on many more random fleets, and check that the gossip raises no false alarm in an hour under CPU load.
 soak-random: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'FirstWayOut' -rapid.checks 100000
@@ -292,8 +288,7 @@ clean:
 
 tools: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC) $(GOLANGCI_LINT) $(DEADCODE) $(GOTESTSUM) $(NFPM)
 
-# install NAME, PACKAGE, VERSION: the stamp of another version is another file,
-# so a tool is built again exactly when its version here changes.
+# install NAME, PACKAGE, VERSION builds a tool. Its stamp file is named after the version, so a new version rebuilds the tool.
 define install
 	@mkdir -p bin
 	@go version -m bin/$(1) 2>/dev/null | grep -qE '\smod\s+\S+\s+$(3)(\s|$$)' || \
