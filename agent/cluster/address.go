@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// updateAddresses updates a member's k3s with the current token, the guest's current addresses, and the
+// updateAddresses updates a node's k3s with the current token, the guest's current addresses, and the
 // current address of the server it joined through. k3s does not start with an address that the
 // guest no longer has. A server then waits until etcd knows its new address (movePeer), even after
 // an interrupted attempt.
@@ -59,7 +59,7 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 }
 
 // currentAddresses returns the addresses in used, with each address that the guest no longer has replaced
-// by its successor in has. lost is the address that was replaced.
+// by its new one in has. lost is the address that was replaced.
 func currentAddresses(used []string, has []netip.Addr, p k3s.Probe) (own []netip.Addr, lost string) {
 	for _, text := range used {
 		a, err := netip.ParseAddr(text)

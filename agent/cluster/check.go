@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// check verifies that this member can get the wanted k3s, before any member is changed. The host
+// check verifies that this node can get the wanted k3s, before any node is changed. The host
 // must have the files and the snapshot to restore, and the guest must have the disk space and the
 // addresses. Before an upgrade, check stages the host's release in the guest. It changes nothing else.
 func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {

@@ -46,7 +46,7 @@ func ownAddresses(want *homelabv1.GuestWant, vip string, p k3s.Probe) []netip.Ad
 }
 
 // nodeSettings returns the Spec's k3s settings, and the Node addresses that follow from them and the guest's own. A
-// server that is already a member keeps the critical settings of its config.yaml, which is "" for any other guest. Only
+// server that is already a node keeps the critical settings of its config.yaml, which is "" for any other guest. Only
 // an update changes those, where k3s allows it.
 func nodeSettings(want *homelabv1.K3SWant, own []netip.Addr, serverConfig string) (user map[string]any, nodeIPs []netip.Addr, err error) {
 	user = map[string]any{}
@@ -63,7 +63,7 @@ func nodeSettings(want *homelabv1.K3SWant, own []netip.Addr, serverConfig string
 	return user, nodeIPs, nil
 }
 
-// config returns the member's config.yaml.
+// config returns the node's config.yaml.
 func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if p.Datastore == homelabv1.Datastore_DATASTORE_SQLITE { // cluster-init would convert the database
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "cannot reinstall k3s: %w", k3s.ErrSQLite)

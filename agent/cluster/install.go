@@ -29,7 +29,7 @@ type installer struct {
 	installed bool
 	// kept is true if the guest has kept its installation when the cluster's state was removed.
 	kept bool
-	// newMember is true if the guest has never been a full member, so that a server may soon wait for its promotion.
+	// newMember is true if the guest has never finished a join, so that a server may soon wait for its promotion.
 	newMember bool
 }
 
@@ -40,7 +40,7 @@ func (s *Steps) newInstaller(u *k3sUnit, req *agentv1.RunRequest) *installer {
 	}
 }
 
-// timeForChecks returns how long a member may take to become healthy after the install script.
+// timeForChecks returns how long a node may take to become healthy after the install script.
 func (i *installer) timeForChecks() time.Duration { return max(time.Until(i.until), i.reserve()) }
 
 // reserve returns the part of the join timeout that is set aside for diagnosing a failure and for

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// joining makes one guest a member: it finds out what the guest has of k3s, and then installs, repairs or only waits.
+// joining makes one guest a node: it finds out what the guest has of k3s, and then installs, repairs or only waits.
 type joining struct {
 	*k3sUnit
 	installer *installer
@@ -30,7 +30,7 @@ type joining struct {
 	token k3s.Secret
 	init  bool
 	from  *restoration // nil unless the cluster starts from a snapshot
-	// returning is true for a former member that got no token, because all other servers may still be
+	// returning is true for a former node that got no token, because all other servers may still be
 	// starting. Nothing is then installed, cleaned or restarted.
 	returning bool
 	// older is the role of an older k3s installation that must be removed first.
@@ -139,7 +139,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 	return r, nil
 }
 
-// becomeMember removes an older k3s, installs the wanted one, and waits until the guest is a healthy member.
+// becomeMember removes an older k3s, installs the wanted one, and waits until the guest is a healthy node.
 func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if j.blind() && errdefs.IsUnknown(j.sh.SSHError()) {
 		return fmt.Errorf("a server cannot join without SSH: %w", j.sh.SSHError())
@@ -230,7 +230,7 @@ func checkK3sRequest(req *agentv1.RunRequest, init bool) error {
 	return nil
 }
 
-// isMember reports whether the guest is already a member. It refuses a guest with a k3s
+// isMember reports whether the guest is already a node. It refuses a guest with a k3s
 // installation that is not ours.
 func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error) {
 	for _, r := range []struct {
@@ -357,13 +357,13 @@ func (j *joining) findOlder(ctx context.Context, p k3s.Probe, word string) error
 	return nil
 }
 
-// awaitMember waits until the guest is a healthy member. A former member's k3s may keep crashing meanwhile, because it
+// awaitMember waits until the guest is a healthy node. A former node's k3s may keep crashing meanwhile, because it
 // may only be missing the other servers.
 func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
 	return j.health.await(ctx, limit, j.marker.joined || j.returning)
 }
 
-// awaitReturn waits for a member whose k3s is starting with its existing data. A server may need a
+// awaitReturn waits for a node whose k3s is starting with its existing data. A server may need a
 // quorum, and so wait for other servers to start.
 func (j *joining) awaitReturn(ctx context.Context) error {
 	j.e.OnlyWaits()
@@ -393,7 +393,7 @@ func (j *joining) awaitForeign(ctx context.Context, p k3s.Probe) error {
 	return j.awaitReturn(ctx)
 }
 
-// awaitRecovery gives a running member time to become healthy, for example after a boot, before k3s
+// awaitRecovery gives a running node time to become healthy, for example after a boot, before k3s
 // is reinstalled and restarted. It does not restart an etcd voter unless k3s keeps crashing,
 // because the cluster would lose that vote for a while.
 func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {

@@ -24,7 +24,7 @@ const worthTrying = 30 * time.Second
 // install writes k3s's files and runs the install script. It first retries with the data that an
 // earlier attempt left. If that fails, and the guest was a learner (since removed from etcd) or
 // logs that the cluster removed it, install cleans the guest and joins once
-// more. It never cleans a guest that was a full member or that starts the cluster, because its data
+// more. It never cleans a guest that has finished a join or that starts the cluster, because its data
 // may be the cluster's only copy.
 func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 	j.installer.newMember = !j.marker.joined
@@ -177,7 +177,7 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; k3s was stopped", cause)
 }
 
-// clean removes the remains of a member that the cluster has removed, or of an older k3s without
+// clean removes the remains of a node that the cluster has removed, or of an older k3s without
 // valuable data.
 func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 	j.progress("cleaning up after an earlier attempt")

@@ -28,7 +28,7 @@ import (
 type Inspector struct {
 	Guests *guest.Finder
 	// Packages returns a guest's pending updates as last read in that boot, or nil. It may use sh later to read them.
-	// Without it, a look has none.
+	// Without it, a probe has none.
 	Packages func(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages
 	Now      func() time.Time
 

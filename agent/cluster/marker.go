@@ -22,7 +22,7 @@ type joinMarker struct {
 	unit *k3sUnit
 	// began is true if an earlier attempt left its marker file in the guest. learner is true if
 	// that attempt was stopped as an etcd learner, which has since been removed. joined is true if
-	// the guest was once a full member. Its data may then be the cluster's only copy, so it is
+	// the guest once finished a join. Its data may then be the cluster's only copy, so it is
 	// never cleaned.
 	began, learner, joined bool
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// memberCheck asks whether a guest is a healthy member. Every step that starts k3s uses it to decide whether it succeeded.
+// memberCheck asks whether a guest is a healthy node. Every step that starts k3s uses it to decide whether it succeeded.
 type memberCheck struct {
 	*k3sUnit
 	k3s *homelabv1.K3SWant
-	// updating is true while a member gets a new version, so that its Node may still report the old one.
+	// updating is true while a node gets a new version, so that its Node may still report the old one.
 	updating bool
 	// keepsVersion is true if the step installs no k3s, so that any version counts as healthy.
 	keepsVersion bool
@@ -43,7 +43,7 @@ type memberCheck struct {
 	starts  int
 }
 
-// missing returns why the guest is not yet a healthy member, or "" if it is. ErrUnavailable means
+// missing returns why the guest is not yet a healthy node, or "" if it is. ErrUnavailable means
 // that the check itself failed. If wait is true, a Node that is not Ready gets a few seconds.
 func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, err error) {
 	if c.restartedAt.IsZero() {
@@ -196,7 +196,7 @@ func (c *memberCheck) whySilent(ctx context.Context, said string) string {
 
 var errKeepsEnding = errors.New("k3s keeps crashing")
 
-// await waits until the guest is a healthy member. Unless it is patient, it fails early if k3s keeps crashing.
+// await waits until the guest is a healthy node. Unless it is patient, it fails early if k3s keeps crashing.
 func (c *memberCheck) await(ctx context.Context, limit time.Duration, patient bool) error {
 	again := false
 	c.started = time.Time{}

@@ -62,7 +62,7 @@ func secretOf(ctx context.Context, shell *guest.Shell, node string) ([]byte, err
 }
 
 // deletePassword deletes the password Secret of the request's Node. It waits for a webhook, whose pods may be starting on
-// another member.
+// another node.
 func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunRequest, e step.Emit) error {
 	node := req.GetMember().GetNode()
 	webhook := ""
@@ -90,7 +90,7 @@ func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunReq
 	})
 }
 
-// pastWebhook returns the command that lets requests pass a silent webhook. If its configuration cannot be read, a person
+// pastWebhook returns the command that lets requests pass an unreachable webhook. If its configuration cannot be read, a person
 // must fill in the name.
 func pastWebhook(ctx context.Context, shell *guest.Shell, webhook string) []string {
 	for _, kind := range k3s.WebhookKinds {

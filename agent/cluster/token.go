@@ -64,7 +64,7 @@ func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
 	return t.Full(), nil
 }
 
-// renewToken replaces an outdated token in a member's token file, and reports whether it did. id and given
+// renewToken replaces an outdated token in a node's token file, and reports whether it did. id and given
 // are those of currentToken.
 func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given k3s.Secret) (renewed bool, err error) {
 	if !k3s.TokenOutdated(p.TokenID, id) {
@@ -87,7 +87,7 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	return true, u.writeToken(ctx, token)
 }
 
-// writeToken gives a member the server token. If the cluster has an agent token, an agent gets that instead.
+// writeToken gives a node the server token. If the cluster has an agent token, an agent gets that instead.
 func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
 		token = forAgents.Full()
@@ -105,7 +105,7 @@ func (j *joining) acceptAgentToken(ctx context.Context) error {
 	return j.writeSecret(ctx, "token", k3s.AgentTokenConfigPath, k3s.AgentTokenConfig(forAgents))
 }
 
-// startWithToken updates the token and restarts k3s on a member that cannot start with the token
+// startWithToken updates the token and restarts k3s on a node that cannot start with the token
 // from before a rotation.
 func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
 	if active(p, j.role) {

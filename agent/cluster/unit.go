@@ -106,7 +106,7 @@ func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
 	return voter, err == nil
 }
 
-// caHash returns the SHA-256 of this member's copy of the cluster's CA.
+// caHash returns the SHA-256 of this node's copy of the cluster's CA.
 func (u *k3sUnit) caHash(ctx context.Context) (string, error) {
 	file := k3s.CACerts
 	if u.role == k3s.Agent {

@@ -148,7 +148,7 @@ func offError(id *homelabv1.Identity, vm *homelabv1.VirtualMachine) error {
 }
 
 // Agent returns the VM's guest agent, or nil if it has not answered the driver's ping. Each command
-// starts a process on the host, which would wait seconds for a silent agent.
+// starts a process on the host, which would wait seconds for an unreachable agent.
 func (f *Finder) Agent(vm *homelabv1.VirtualMachine) Execer {
 	if fact.IsYes(vm.GetGuestAgent()) {
 		return f.Driver

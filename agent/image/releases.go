@@ -43,7 +43,7 @@ func (r Releases) Open(version, sha256 string) (f *os.File, size int64, err erro
 	return f, img.Record.Bytes, err
 }
 
-// Use records that a version is in use, and removes all others except the one that was used last. Members that an
+// Use records that a version is in use, and removes all others except the one that was used last. Nodes that an
 // upgrade has not reached, and a way back, need that one.
 func (r Releases) Use(version string) error {
 	now := time.Now()

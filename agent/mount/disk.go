@@ -51,7 +51,7 @@ func (d disk) empty() bool {
 	return d.blkid == blkidNothing && d.zeroEnds && d.fileSystem+d.partitions == ""
 }
 
-// byHand is the way out for a disk that people must look after themselves.
+// byHand is the fix for a disk that people must look after themselves.
 const byHand = "\nto mount the disk yourself, remove its mount key from the Spec"
 
 // diskRefusal returns why the disk is neither formatted nor mounted, or no text.
@@ -121,7 +121,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 	return remediation.Text{}
 }
 
-// bothHaveFiles is the refusal of a disk that is not empty, for a folder that has files. Its way out puts those where no
+// bothHaveFiles is the refusal of a disk that is not empty, for a folder that has files. Its fix puts those where no
 // removal of k3s deletes them.
 func bothHaveFiles(guest string, d disk) remediation.Text {
 	aside := d.folder + ".old"

@@ -33,7 +33,7 @@ import (
 var moveScript string
 
 // Prepare checks that the files of the request's folders can move onto their disks, and formats those that are empty.
-// It stops nothing. It returns ErrRefused with the way out.
+// It stops nothing. It returns ErrRefused with the fix.
 func Prepare(ctx context.Context, shell Shell, req Request) (Result, error) {
 	return eachMove(ctx, shell, req, func(j *job, ctx context.Context, r *record) error {
 		_, err := j.prepare(ctx, r)

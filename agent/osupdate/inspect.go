@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// scriptLimit is the time limit of a script that downloads nothing.
+	// scriptLimit is the timeout of a script that downloads nothing.
 	scriptLimit  = 2 * time.Minute
 	refreshLimit = 10 * time.Minute
 	// lockLimit is how long a step waits for another program to release dpkg's lock.

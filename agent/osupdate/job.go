@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// pollLimit is the time limit of one wait on the machine, which takes a few seconds.
+// pollLimit is the timeout of one wait on the machine, which takes a few seconds.
 const pollLimit = time.Minute
 
 var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Add: "installing", packages.Remove: "removing"}

@@ -1,4 +1,4 @@
-// Package pods ends the pods of a member without a drain, as a kubelet would: each container gets its preStop hook, its
+// Package pods stops the pods of a node without a drain, as a kubelet would: each container gets its preStop hook, its
 // stop signal and its grace period, and applications end before their storage.
 //
 // It works through containerd alone, so it needs neither the API nor a kubelet. k3s must be stopped first, or its kubelet
@@ -42,7 +42,7 @@ func Of(shell Shell, e step.Emit, phase string) Member {
 	return Member{Shell: shell, Progress: func(text string) { e.Progress(phase, text) }, Warn: e.Warn}
 }
 
-// NotePriorities saves what only the API knows of the member's pods, until its next boot. Call it before k3s stops. If the API
+// NotePriorities saves what only the API knows of the node's pods, until its next boot. Call it before k3s stops. If the API
 // does not answer, the last note stays.
 func (m Member) NotePriorities(ctx context.Context) {
 	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without a note, the pods' volumes decide the order
@@ -63,7 +63,7 @@ func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 	return false
 }
 
-// EndApplications ends the applications only. Those of other members may still need this member's storage.
+// EndApplications stops the applications only. Those of other nodes may still need this node's storage.
 func (m Member) EndApplications(ctx context.Context) error {
 	err := m.end(ctx, applications)
 	if errors.Is(err, errNoRuntime) {

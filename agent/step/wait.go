@@ -96,7 +96,7 @@ func (w Waiting) end(ctx context.Context, began time.Time, said string) error {
 	return Overduef("%v", w.Overdue(said))
 }
 
-// Overduef returns an OverdueError that keeps the ways out among its arguments.
+// Overduef returns an OverdueError that keeps the fixes among its arguments.
 func Overduef(format string, args ...any) error {
 	text := remediation.Textf(format, args...)
 	return remediation.Worded(OverdueError(text.Words), text.Ways)

@@ -46,10 +46,10 @@ func (s *Images) parts(path string, folders []image.Folder) []*homelabv1.ImagePa
 	return parts
 }
 
-// hungFetchLimit is how long a folder may be silent during a fetch, as long as a sender may be.
+// hungFetchLimit is how long a folder may be unreachable during a fetch, as long as a sender may be.
 const hungFetchLimit = time.Minute
 
-// fetchUnlessHung gives a fetch up when its storage or its source file stops answering. A fetch has no other time limit.
+// fetchUnlessHung gives a fetch up when its storage or its source file stops answering. A fetch has no other timeout.
 // It ends by itself when the folder is back, and until then no other fetch begins there.
 func (s *Images) fetchUnlessHung(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -346,7 +346,7 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 	return r, nil
 }
 
-// free deletes a guest's kept system disk together with its placeholder VM. The expiry time in the
+// free deletes a guest's retained system disk together with its placeholder VM. The expiry time in the
 // placeholder's mark must have passed, and the driver verifies that mark right before the destroy. Before
 // that time, and for a placeholder with data disks, the user must have asked for it.
 func (s *placeholders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {

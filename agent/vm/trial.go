@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-// tryStorages proves that the storages create a volume for the VM's successor.
+// tryStorages proves that the storages create a volume for the replacement VM.
 func (s *site) tryStorages(ctx context.Context, id *homelabv1.Identity, storages []string, e step.Emit) error {
 	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).TryStorages, &driverv1.TryStoragesRequest{Identity: id, Storages: storages}, e)
 	if err == nil || errors.Is(err, errdefs.ErrUnsupported) {
@@ -24,7 +24,7 @@ func (s *site) tryStorages(ctx context.Context, id *homelabv1.Identity, storages
 	return fmt.Errorf("recreating the VM would fail: %w", err)
 }
 
-// storagesToTry returns the storages on which the successor of vm gets new disks. It leaves out a thick storage that has
+// storagesToTry returns the storages on which the replacement of vm gets new disks. It leaves out a thick storage that has
 // room only after the destruction.
 func storagesToTry(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, hw *homelabv1.Hardware) []string {
 	added := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return slotOf(vm, d.GetSlot()) != "" })

@@ -171,9 +171,9 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	return snip, err
 }
 
-// writeKeptDiskMetaData writes the meta-data for a kept system disk that a VM gets back. It restores the
+// writeKeptDiskMetaData writes the meta-data for a retained system disk that a VM gets back. It restores the
 // disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
-// member, it also keeps k3s from starting. It skips a VM without our meta-data.
+// node, it also keeps k3s from starting. It skips a VM without our meta-data.
 func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {

@@ -91,7 +91,7 @@ func (d *Driver) deleteAccessSettings(vmid int32) error {
 	return durable.Remove(d.accessSettingsPath(vmid))
 }
 
-// savedAccessSettings returns the saved surroundings for a guest's next VM, or nil if there are none. It
+// savedAccessSettings returns the saved access settings for a guest's next VM, or nil if there are none. It
 // deletes a file that belongs to an earlier guest with the same VMID.
 func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, error) {
 	data, err := os.ReadFile(d.accessSettingsPath(id.GetVmid()))
@@ -125,7 +125,7 @@ func (k *accessSettings) filtered(req *driverv1.CreateRequest) *driverv1.CreateR
 	return req
 }
 
-// restore applies the previous VM's surroundings to the new VM. If a part cannot be restored (the
+// restore applies the previous VM's access settings to the new VM. If a part cannot be restored (the
 // pool may be gone), the create still succeeds, and a note gives the command to run.
 func (s *session) restore(ctx context.Context) error {
 	kept, err := s.d.savedAccessSettings(s.id)

@@ -100,7 +100,7 @@ func (s *session) existsAsOurs() (bool, error) {
 }
 
 // finish verifies that the new VM has everything that was requested, grows its system disk, and
-// restores the previous VM's surroundings.
+// restores the previous VM's access settings.
 func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) error {
 	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
