@@ -8,12 +8,12 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// repairHint is the way out of every damaged file of a controller: all of them come from the saved keys or a backup.
+// repairHint is the fix for any damaged file of a controller, because each can be restored from the saved keys or a backup.
 func (c Config) repairHint() remediation.Way {
 	return remediation.Recover.To("to restore the controller, run on your workstation", "root@"+c.Advertise)
 }
 
-// explainFiles adds the way out to an error about the controller's keys or certificates.
+// explainFiles adds the fix to an error about the controller's keys or certificates.
 func (c Config) explainFiles(err error) error {
 	if errors.Is(err, errdefs.ErrInvalid) && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 		return remediation.Errorf("%w\n  the file is damaged, or the configuration names the wrong one\n  %s", err, c.repairHint())

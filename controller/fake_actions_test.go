@@ -182,7 +182,7 @@ func (f *fakeFleet) powerOff(vm *fakeVM) {
 	f.unserved(vm)
 }
 
-// unserved is a member as the others see it when nothing in it answers.
+// unserved is a node as the others see it when nothing in it answers.
 func (f *fakeFleet) unserved(vm *fakeVM) {
 	if n := f.nodes[vm.k3s]; n != nil {
 		n.Ready = noFact()

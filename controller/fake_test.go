@@ -75,7 +75,7 @@ type fakeFleet struct {
 	nodes   map[string]*homelabv1.Node
 	members map[string]*homelabv1.EtcdMember // by node
 	inits   int
-	joins   int // members that ever were
+	joins   int // how many nodes have ever joined
 	calls   int // changing calls
 	steps   []string
 	reboots []string // the hosts that a step has rebooted
@@ -93,7 +93,7 @@ type fakeFleet struct {
 	bootID        string                // empty: the agents are too old to be inspected
 	apps          fakePods
 	budget        bool // pods stay on every Node that is drained
-	silentLooks   int  // for so many more looks into servers, their API and etcd do not answer
+	silentLooks   int  // the API and etcd of servers do not respond to this many more probes
 }
 
 // joinToken is called with the mutex held.

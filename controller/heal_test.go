@@ -42,7 +42,7 @@ func (r *running) listed(t *testing.T) []*controllerv1.RunRecord {
 func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	// A look that was under way when all was paused begins a run that finds it so, and
+	// A probe that was under way when all was paused begins a run that finds it so, and
 	// the controller rests after it.
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = 20 * time.Millisecond

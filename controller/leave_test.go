@@ -26,7 +26,7 @@ func without(text []byte, guest string) []byte {
 	return []byte(string(text)[:from] + rest[to+1:])
 }
 
-// The host of a deleted server has no guests left, and so none to look into: what was
+// The host of a deleted server has no guests left, and so none to probe: what was
 // seen in the server before must not count as a voter for ever. Of the two that are left, one leaves
 // etcd before it stops.
 func TestADeletedServerIsCountedNoMore(t *testing.T) {

@@ -130,7 +130,7 @@ func TestAChangedHostMigratesTheVM(t *testing.T) {
 	f.well(4, 3)
 }
 
-// Without a PVE cluster in common a member is recreated on its new host.
+// Without a PVE cluster in common, a node is recreated on its new host.
 func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
@@ -258,7 +258,7 @@ func TestAGuestIsRenamed(t *testing.T) {
 	}
 }
 
-// A member without its key k3s stays one until somebody takes it out, also when it starts again.
+// A node without its key k3s stays in the cluster until somebody removes it, also when it starts again.
 func TestAMemberThatTheSpecHasInNoClusterStartsAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)

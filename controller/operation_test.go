@@ -445,7 +445,7 @@ func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
 	}
 }
 
-// standalone is a Spec of one guest that is no member of any cluster.
+// standalone is a Spec of one guest that is not a node of any cluster.
 func standalone() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))

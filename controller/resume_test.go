@@ -50,7 +50,7 @@ func (r *running) lastRunSaid(t *testing.T) string {
 	}
 }
 
-// failsDoctor leaves out certificates, because those of a test are short-lived.
+// failsDoctor skips certificates, because those of a test are short-lived.
 func failsDoctor(p problem.Problem) bool {
 	return p.Severity > problem.Info && p.Subject.Type != problem.Certificate
 }

@@ -145,7 +145,7 @@ func (o outcome) texts(kind homelabv1.EventKind) string {
 	return b.String()
 }
 
-// well fails the test unless every guest is there once and a member.
+// well fails the test unless every guest exists once and is a node.
 func (f *fakeFleet) well(guests, servers int) {
 	f.T.Helper()
 	f.mu.Lock()

@@ -123,7 +123,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			var looks atomic.Int32
 			f.tune = func(c *Controller) {
-				c.engine.Timing.GuestBusy = 10 * time.Second // the third look ends it, however slow the machine
+				c.engine.Timing.GuestBusy = 10 * time.Second // the third probe ends it, however slow the machine
 				c.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 					switch {
 					case looks.Load() == 0:

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// alone is a Spec with one guest, which is no cluster member.
+// alone is a Spec with one guest, which is not a k3s node.
 func alone() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))
@@ -141,7 +141,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	c.operate(t, undo, "k3s-1").did(t)
 	wantDisks("the photos", "of generation 2", "of generation 3")
 
-	// Each disk that was in use is kept, whatever else is. The newest comes back.
+	// Each disk that was in use is retained, whatever else is. The newest comes back.
 	c.operate(t, opRecreate, "k3s-1").did(t)
 	c.operate(t, opRecreate, "k3s-1").did(t)
 	c.operate(t, undo, "k3s-1").did(t)

@@ -13,13 +13,13 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// The lengths of a silence, in looks into servers and steps through them. A blip outlasts all attempts of a step.
+// How long servers do not respond, counted in probes of servers and steps through them. A blip outlasts all attempts of a step.
 const (
 	blip    = 24
 	forGood = 1 << 30
 )
 
-// silentAt returns three servers that fall silent at a moment such as "after drain". also happens at that moment too.
+// silentAt returns three servers that become unreachable at a moment such as "after drain". also happens at that moment too.
 func silentAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)

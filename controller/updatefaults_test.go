@@ -32,7 +32,7 @@ const (
 	personPauses     updateFault = "pause"
 )
 
-// turnPhase is a moment in the turn of a host.
+// turnPhase is a moment in the update of a host.
 type turnPhase string
 
 const (
@@ -42,7 +42,7 @@ const (
 	duringReturn       turnPhase = "return"
 )
 
-// Each fault strikes in the turn of pve2, so one host is done and one is to come. With -v, the test prints what came of each.
+// Each fault strikes during the update of pve2, so one host is done and one is to come. With -v, the test prints what came of each.
 func TestAFaultInAnUpdateOfHostsIsOvercomeOrReachesAPerson(t *testing.T) {
 	t.Parallel()
 	faults := []updateFault{killedController, hostPowerCut, fullPowerCut, hostStaysOff, personPauses}
@@ -272,7 +272,7 @@ func (u *struckUpdate) notified(word string) bool {
 	return slices.ContainsFunc(u.notifications(), func(text string) bool { return strings.Contains(text, word) })
 }
 
-// firstAdvice returns the first way out of doctor's that changes something, or the zero Way.
+// firstAdvice returns the first fix from doctor that changes something, or the zero Way.
 func (r *running) firstAdvice(t *testing.T) remediation.Way {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
@@ -297,7 +297,7 @@ func changingCommands(way remediation.Way) (commands []remediation.Way) {
 	return commands
 }
 
-// follow runs the commands of a way out with --yes, and returns them.
+// follow runs the commands of a fix with --yes, and returns them.
 func (r *running) follow(t *testing.T, way remediation.Way) (lines []string) {
 	t.Helper()
 	for _, w := range changingCommands(way) {
