@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Orphans lists volumes that no configuration names, and the VMs of ours that keep disks.
+// Orphans lists volumes that no configuration names, and the VMs of ours that retain disks.
 func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (*controllerv1.OrphansResponse, error) {
 	resp := new(controllerv1.OrphansResponse)
 	sp, err := s.Fleet.LastSpec(ctx)
@@ -66,7 +66,7 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	return resp, nil
 }
 
-// withHosts returns a copy of the Spec that also has the other hosts that answer. They may keep disks too.
+// withHosts returns a copy of the Spec that also has the other hosts that answer. They may retain disks too.
 func withHosts(sp *spec.Spec, hosts map[string]fleet.HostState) *spec.Spec {
 	all := *sp
 	all.Hosts = maps.Clone(sp.Hosts)
@@ -78,7 +78,7 @@ func withHosts(sp *spec.Spec, hosts map[string]fleet.HostState) *spec.Spec {
 	return &all
 }
 
-// markPossibleDataDisks warns of orphans that have the VMID of a guest with data disks, or of its holder VM. Such
+// markPossibleDataDisks warns of orphans that have the VMID of a guest with data disks, or of its placeholder VM. Such
 // an orphan may be a data disk that an interrupted move left out of all configurations.
 func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]records.Guest) {
 	for _, o := range orphans {
@@ -94,7 +94,7 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 	}
 }
 
-// markMovedDisks does the same by the marks of the VMs that keep disks, so also for system disks and without records.
+// markMovedDisks does the same by the marks of the VMs that retain disks, so also for system disks and without records.
 func markMovedDisks(orphans []*homelabv1.Orphan, st *assess.State) {
 	keepers := st.Holders()
 	for _, k := range st.Kept {

@@ -30,7 +30,7 @@ func (s *Service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*c
 	return resp, err
 }
 
-// Resume ends a pause, dismisses failed goals, retries a parked guest, or lets changes go on without a workload.
+// Resume ends a pause, dismisses failed goals, retries a guest whose repair is suspended, or lets changes go on without a workload.
 func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	if err != nil {
