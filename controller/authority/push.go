@@ -30,7 +30,7 @@ const (
 )
 
 // pusher sends the present trust to every agent: at once when it changes, and again after a failure. It also tries
-// agents that the gossip has lost, because anybody with the gossip key can make a host look silent.
+// agents that the gossip has lost, because anybody with the gossip key can make a host appear unreachable.
 type pusher struct {
 	a      *Authority
 	wakeup chan struct{}

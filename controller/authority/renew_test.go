@@ -111,7 +111,7 @@ func TestARevokedCertificateIsNotRenewed(t *testing.T) {
 	_, err = renew(t, c.enrolAddress, creds)
 	expect.Error(t, err, errdefs.ErrDenied, "revoked")
 
-	// By its holder, the one that it was renewed to goes too.
+	// Revoking by user also revokes the renewed certificate.
 	if err := creds.SetCertificate(resp.GetCertificate()); err != nil {
 		t.Fatal(err)
 	}
