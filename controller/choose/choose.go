@@ -141,7 +141,7 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 	return result, ctx.Err()
 }
 
-// lookInside looks into the guests of a short Spec, where the choices so far have them.
+// lookInside probes the guests of a short Spec, on the hosts assigned to them so far.
 func (c *Chooser) lookInside(ctx context.Context, short *spec.Spec, choices *spec.Choices) (*resolve.GuestFacts, error) {
 	sp, faults := short.Complete(choices)
 	if len(faults) > 0 {

@@ -17,7 +17,7 @@ import (
 )
 
 // answerVersion finds the version for a Spec that leaves it open. A cluster shows it itself: its channel may have
-// moved since, and a version that the last Spec stated may never have been installed.
+// moved since, and a version that was set in the last Spec may never have been installed.
 func (c *Chooser) answerVersion(ctx context.Context, in *resolve.Input, result resolve.Result) (err error) {
 	channel := result.Needs.Channel
 	last := ""

@@ -21,7 +21,7 @@ import (
 // probesLast is how long an apply relies on the probes of its plan. New ones would delay its first step.
 const probesLast = time.Minute
 
-// probed is the result of the latest probes of stated addresses.
+// probed is the result of the latest probes of the addresses that are set in the Spec.
 type probed struct {
 	probes []resolve.Probe
 	macs   map[netip.Addr]string
