@@ -44,7 +44,7 @@ func (c *clusterRecord) begin(ctx context.Context, guest string) error {
 	})
 }
 
-// recordCA stores the hash of the CA that a new member reports. It refuses a hash that differs from the stored one.
+// recordCA stores the hash of the CA that a new node reports. It refuses a hash that differs from the stored one.
 func (c *clusterRecord) recordCA(ctx context.Context, caHash string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// disks prepares the steps that move disks out of a guest's VM and back. A holder VM has the data disks during a
+// disks prepares the steps that move disks out of a guest's VM and back. A placeholder VM has the data disks during a
 // recreation. A rollback-disk VM has an old system disk, for hlctl guests undo.
 type disks struct {
 	run    *run
@@ -25,7 +25,7 @@ func (d *disks) fillPlaceholder(s *homelabv1.Step, req *agentv1.RunRequest) erro
 	have := rec.Holder
 	seen, err := mark.Parse(d.run.HolderVM(s).GetMark())
 	switch {
-	case err == nil && seen.Guest == assess.HolderName(s.GetGuest()): // a guest may have several holders, but its record names one
+	case err == nil && seen.Guest == assess.HolderName(s.GetGuest()): // a guest may have several placeholder VMs, but its record names one
 		rec.Name = s.GetGuest()
 		rec.Holder = records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
 	case s.GetHolderVmid() == 0:
@@ -57,7 +57,7 @@ func (d *disks) fillRollbackDiskVM(s *homelabv1.Step, req *agentv1.RunRequest) e
 	return nil
 }
 
-// fillRename adds the old and the new identity of a holder or rollback-disk VM.
+// fillRename adds the old and the new identity of a placeholder VM or a rollback-disk VM.
 func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.run.HolderVM(s), s.GetWas(), s.GetGuest())
 	if req.GetHolder() == nil {

@@ -70,7 +70,7 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	secrets, server, err := j.tokens.readFor(ctx, s.GetGuest())
 	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.optionalFor(s.GetGuest()) {
-		return nil // the other servers may be waiting for this member
+		return nil // the other servers may be waiting for this node
 	}
 	if err != nil {
 		return err
@@ -111,8 +111,8 @@ func (j *joiner) fillRejoinCheck(s *homelabv1.Step, req *agentv1.RunRequest) (er
 	return err
 }
 
-// k3sWant returns the k3s settings of a guest, with the addresses of all servers that have joined. A member keeps
-// its role until it is recreated, and stays a member when the Spec drops its key k3s.
+// k3sWant returns the k3s settings of a guest, with the addresses of all servers that have joined. A node keeps
+// its role until it is recreated, and stays a node when the Spec drops its key k3s.
 func k3sWant(sp *spec.Spec, guests map[string]records.Guest, guest string, cluster *homelabv1.ClusterRecord) (*homelabv1.K3SWant, error) {
 	want, err := fleet.K3sWant(sp, guests[guest].AsCreated(sp.Guests[guest]), cluster)
 	if err != nil {

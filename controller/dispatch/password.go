@@ -14,7 +14,7 @@ import (
 // passwordTimeout bounds the reading of a guest's Node password.
 const passwordTimeout = 30 * time.Second
 
-// admit deletes the password that an earlier VM of a new member has left in the cluster. A cluster that this run has created has
+// admit deletes the password that an earlier VM of a new node has left in the cluster. A cluster that this run has created has
 // none, and one that was created elsewhere may have no server of ours.
 func (j *joiner) admit(ctx context.Context, join *agentv1.RunRequest) error {
 	s := join.GetStep()

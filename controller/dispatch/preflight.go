@@ -101,7 +101,7 @@ const mayLeaveTimeout = 15 * time.Second
 
 // checkQuorum returns an error unless the cluster is known to keep its quorum without the step's guest.
 //
-// The check is skipped when a person stops the member by name or the plan says that the cluster pauses, when the
+// The check is skipped when a person stops the node by name or the plan says that the cluster pauses, when the
 // cluster is destroyed or restored, when the server leaves etcd first (that step makes the check), and when etcd takes
 // no writes anyway.
 func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.State) error {

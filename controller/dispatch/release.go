@@ -83,7 +83,7 @@ func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 	return rel
 }
 
-// installsK3s reports whether a step installs k3s, or checks that a later step can. The join of a member that only
+// installsK3s reports whether a step installs k3s, or checks that a later step can. The join of a node that only
 // starts again does neither. has reports whether the plan has an action for the step's guest.
 func installsK3s(r *run, s *homelabv1.Step, has func(homelabv1.Action) bool) bool {
 	g := r.sp.Guests[s.GetGuest()]
@@ -186,7 +186,7 @@ func (r *Release) supplyHost(ctx context.Context, h *hostSupply) {
 	}
 }
 
-// fetchOptionalImages returns the SHA-256 of the archive of images, or "" if members pull the images by themselves.
+// fetchOptionalImages returns the SHA-256 of the archive of images, or "" if nodes pull the images by themselves.
 func (r *Release) fetchOptionalImages(ctx context.Context, h *hostSupply, emit func(*homelabv1.Event)) string {
 	if !r.offersImages {
 		return ""

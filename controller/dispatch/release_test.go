@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// releaseRun returns the release of a run with steps for k3s-1, which is a member on pve1, and the run's notes.
+// releaseRun returns the release of a run with steps for k3s-1, which is a node on pve1, and the run's notes.
 func releaseRun(t *testing.T, from spec.Source, cache *homelabv1.K3SCache, actions ...homelabv1.Action) (*Release, *[]string) {
 	t.Helper()
 	notes := new([]string)

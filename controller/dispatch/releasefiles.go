@@ -56,7 +56,7 @@ func (f *releaseFiles) wanted() bool {
 	return k != nil && (k.Source.ReleaseBinary() || k.Source.ReleaseImages)
 }
 
-// offersImages reports whether members get k3s's container images although the Spec names none. A new cluster gets them.
+// offersImages reports whether nodes get k3s's container images although the Spec names none. A new cluster gets them.
 // It goes on getting them while a host has an archive, because k3s would import an outdated one at every start.
 func (f *releaseFiles) offersImages() bool {
 	if from := f.run.sp.K3s.Source; from.ReleaseImages || from.Images != "" {

@@ -95,5 +95,5 @@ func (r *run) namedForDestroy(guest string) bool {
 
 func creates(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE }
 
-// joins reports whether a step makes a guest a member of the cluster.
+// joins reports whether a step makes a guest a node of the cluster.
 func joins(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Joins }

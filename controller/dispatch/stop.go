@@ -59,7 +59,8 @@ func (r *run) keepsDisks(guest string) bool {
 	return destroy == nil || action.VariantOf(destroy).OnRetainedDisk() || r.StepOf(guest, homelabv1.Action_ACTION_DETACH) != nil
 }
 
-// vipToHandOver returns the virtual IP if a step interrupts its holder, and the other servers keep the cluster running. Otherwise it returns "".
+// vipToHandOver returns the virtual IP if a step interrupts the server that has it, and the other servers keep the cluster running.
+// Otherwise it returns "".
 func (r *run) vipToHandOver(s *homelabv1.Step, w fleet.State) string {
 	hasVIP := w.Hosts[s.GetHost()].Looks[s.GetGuest()].GetK3S().GetHoldsVip()
 	stopsCluster := s.GetPausesCluster() || r.state.Request.Op.Is(assess.OpDestroy, assess.OpRestore)

@@ -26,7 +26,7 @@ type tokens struct {
 	servers  *servers
 }
 
-// optionalFor reports whether a guest can start k3s without a token, because it is a member that still has its data.
+// optionalFor reports whether a guest can start k3s without a token, because it is a node that still has its data.
 func (t *tokens) optionalFor(guest string) bool {
 	return t.guests.get(guest).Lifecycle().Membership == records.Member && !t.progress.created.get(guest) && !t.run.Recreates(guest)
 }

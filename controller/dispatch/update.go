@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// updater prepares the steps that check, update and soak the k3s of a member.
+// updater prepares the steps that check, update and soak the k3s of a node.
 type updater struct {
 	run      *run
 	guests   *guestRecords
@@ -22,7 +22,7 @@ type updater struct {
 	tokens   *tokens
 }
 
-// fillUpdate adds the member's k3s settings to an update or a check.
+// fillUpdate adds the node's k3s settings to an update or a check.
 func (u *updater) fillUpdate(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	want, err := k3sWant(u.run.sp, u.guests.all(), s.GetGuest(), u.cluster.get())
 	if err != nil {
@@ -56,7 +56,7 @@ func (u *updater) fillCheck(s *homelabv1.Step, req *agentv1.RunRequest) {
 	}
 }
 
-// fillSoak adds how long a guest must stay healthy, and its k3s settings if it is a member. A member that soaked
+// fillSoak adds how long a guest must stay healthy, and its k3s settings if it is a node. A node that soaked
 // during its update, and was not started in this run, does not wait again.
 func (u *updater) fillSoak(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
 	sp := u.run.sp
