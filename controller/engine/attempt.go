@@ -158,7 +158,7 @@ func (r *run) forwardEvent(e *homelabv1.Event) {
 }
 
 // awaitHost waits until a step that has failed with cause may be sent again: its host answers, and runs no step for the guest.
-// A host that stays silent counts as down.
+// A host that stays unreachable counts as down.
 func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v outcome, isIdle bool) {
 	host := s.GetHost()
 	var seen fleet.HostState

@@ -59,7 +59,7 @@ func (g *workloadGuard) deferRestart(s *homelabv1.Step, err error) bool {
 	return g.progress.leaveOutIfNeedless(s)
 }
 
-// refuseIfKept gives a DrainBlockedError its ways out, and returns any other error as it is.
+// refuseIfKept adds fixes to a DrainBlockedError, and returns any other error as it is.
 func refuseIfKept(s *homelabv1.Step, err error) error {
 	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok {

@@ -25,7 +25,7 @@ type journal struct {
 	fleet   *fleet.Fleet
 	run     int64
 	by      string
-	spec    string                 // the Spec that ways out name, or empty; it does not change once steps run
+	spec    string                 // the Spec that suggested fixes name, or empty; it does not change once steps run
 	send    func(*homelabv1.Event) // must not block
 	toStore *queue.Queue[*homelabv1.Event]
 	written int64 // only write uses it

@@ -246,7 +246,7 @@ func (mr *maintenanceRecords) storeStepEnd(s *homelabv1.Step, failure error) err
 		why := remediation.TextOf(failure).Fact()
 		switch s.GetAction() {
 		case homelabv1.Action_ACTION_INSTALL, homelabv1.Action_ACTION_HOST_INSTALL:
-			if m.State == records.Installing { // else the gate has kept it from being sent
+			if m.State == records.Installing { // otherwise the health checks between nodes prevented the step from being sent
 				m.Fail(why)
 			}
 		case homelabv1.Action_ACTION_REBOOT:

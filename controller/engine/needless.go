@@ -16,7 +16,8 @@ import (
 
 // A plan only announces a reboot. The result of the installation decides it, and may make later steps needless.
 
-// mayStayOn reports whether a plan begins the turn of a host. One whose guests have stopped already is finished as announced.
+// mayStayOn reports whether a plan begins the update of a host. If the host's guests have stopped already, the update
+// is finished as announced.
 func mayStayOn(w fleet.State, p *homelabv1.Plan) bool {
 	_, drained := w.Drained[p.GetDrain().GetHost()]
 	return p.GetDrain() != nil && !drained

@@ -24,7 +24,7 @@ type progress struct {
 	succeeded  []*homelabv1.Step
 	failed     []*homelabv1.Step
 	mayHaveRun map[*homelabv1.Step]bool // the steps that were sent, unless the agent is known to have changed nothing
-	needless   int                      // the steps that were left out, because their guests do not restart
+	needless   int                      // the steps that were skipped, because their guests do not restart
 	reboots    map[string]bool          // by guest: its install has said that it needs a reboot
 	deferred   map[string]string        // by guest: why a window leaves its restart for the next one
 	leftUndone string                   // why the first step that failed did, or else why the first was skipped
@@ -101,7 +101,7 @@ func (pr *progress) reportNote(guest string, kind homelabv1.NoteKind, text strin
 	pr.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Text: text, Note: noteName(kind)})
 }
 
-// warnf adds a warning, with the ways out among its arguments. guest may be empty.
+// warnf adds a warning, with the fixes among its arguments. guest may be empty.
 func (pr *progress) warnf(guest, format string, args ...any) {
 	note := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)}
 	pr.emit(worded(note, remediation.Textf(format, args...)))
@@ -117,7 +117,7 @@ func noteName(k homelabv1.NoteKind) string {
 	return human.Word(k, "NOTE_KIND_")
 }
 
-// worded gives an event its text and its ways out.
+// worded gives an event its text and its fixes.
 func worded(e *homelabv1.Event, text remediation.Text) *homelabv1.Event {
 	e.Text, e.WaysOut = text.Fields()
 	return e

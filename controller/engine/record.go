@@ -158,7 +158,7 @@ func (rc *recorder) finishRecord(state string, text remediation.Text, sum *homel
 	rc.runEnded(ctx, rc.record)
 }
 
-// FinalState returns the state of a run that was not interrupted. If the k3s API is silent, the cluster's members are
+// FinalState returns the state of a run that was not interrupted. If the k3s API is unreachable, the cluster's nodes are
 // unknown, so the run is partial. hlctl exits with 3 for the same reason.
 func FinalState(sum *homelabv1.Summary) string {
 	switch {
@@ -172,7 +172,7 @@ func FinalState(sum *homelabv1.Summary) string {
 	return store.StateFailed
 }
 
-// advisedSpec returns the name that the run's ways out need. It is empty for the only Spec, and for one that --spec would not find.
+// advisedSpec returns the Spec name that the run's fixes need. It is empty for the only Spec, and for one that --spec would not find.
 func (rc *recorder) advisedSpec(ctx context.Context) (string, error) {
 	set, err := rc.fleet.Specs(ctx)
 	if err != nil {

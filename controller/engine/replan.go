@@ -33,7 +33,7 @@ type planning struct {
 }
 
 // planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
-// locks and tasks on our guests, for a cluster that is silent, and for symptoms that must persist before the planner
+// locks and tasks on our guests, for an unreachable cluster, and for symptoms that must persist before the planner
 // acts on them. Each wait has a limit, and a pause ends it.
 func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if p, w := pl.planner.TakeIdlePlan(pl.req.Request); p != nil {
@@ -224,8 +224,8 @@ func (pl *planning) checkOwners(w fleet.State) error {
 	return w.Specs.RefuseTakeover(pl.req.Spec, true)
 }
 
-// rolls reports whether the request takes working members through their turns. Any other may be the repair that a silent
-// cluster needs.
+// rolls reports whether the request updates working nodes one at a time. Any other request may be the repair that an
+// unreachable cluster needs.
 func (pl *planning) rolls() bool {
 	op := pl.req.Options.Op
 	if op == nil || op.WithoutQuorum {
@@ -234,7 +234,7 @@ func (pl *planning) rolls() bool {
 	return op.Maintenance != nil || op.Is(assess.OpDrain, assess.OpUpgrade, assess.OpRecreateOutdated)
 }
 
-// silenceBehind returns the silence because of which p may lack steps, or "" if the run does not wait for one.
+// silenceBehind says what is unreachable and may cause p to lack steps. It returns "" if the run does not wait for that.
 func (pl *planning) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 	changed := pl.req.Digest != "" && pl.req.Digest != p.GetDigest()
 	lostItsSteps := changed && len(p.GetSteps()) == 0 && !pl.req.Unattended
@@ -250,5 +250,5 @@ func (pl *planning) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 		return pl.fleet.Assess(pl.req.Spec, w).AnySilence()
 	}
 	st := pl.fleet.Assess(pl.req.Spec, w)
-	return cmp.Or(st.ClusterSilence(), st.NodeSilence()) // a drain or an uncordon is left out without a note
+	return cmp.Or(st.ClusterSilence(), st.NodeSilence()) // a drain or an uncordon is skipped without a note
 }

@@ -34,7 +34,7 @@ type run struct {
 	span    tracing.Span
 
 	number   int64
-	specName string   // the Spec that ways out name, or empty
+	specName string   // the Spec that suggested fixes name, or empty
 	repairs  []string // guests for which a failed step leads to the next repair
 	fence    *homelabv1.Fence
 	stopped  <-chan struct{} // closed when no new step may start

@@ -36,7 +36,7 @@ type scheduler struct {
 	ready      []*homelabv1.Step
 	working    map[string]bool              // guests with a step running
 	parked     map[string][]*homelabv1.Step // by guest: steps that are ready, but wait for the guest's running step
-	down       map[string]string            // hosts that fell silent, with the reason
+	down       map[string]string            // hosts that became unreachable, with the reason
 	running    int
 	stopped    string // why no new step starts
 }

@@ -175,7 +175,7 @@ func (sr *specRecords) forgetEndedSpecs(ctx context.Context) error {
 	}
 	for _, h := range sr.fleet.Observer.All() {
 		if h.Observation == nil && h.State != homelabv1.HostState_HOST_STATE_DISABLED {
-			return nil // it may keep disks of such a Spec
+			return nil // it may retain disks of such a Spec
 		}
 	}
 

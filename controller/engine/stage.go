@@ -238,7 +238,7 @@ func (sr *stageRun) observeResult(w fleet.State) fleet.State {
 	return sr.fleet.Survey(sr.life, sr.req.Spec, stored, nil, true)
 }
 
-// awaitResult observes until the hosts of the steps and the k3s API answer, so that a short silence does not make a complete run
+// awaitResult observes until the hosts of the steps and the k3s API answer, so that a brief outage does not make a complete run
 // partial. w is the state after the steps of p.
 func (sr *stageRun) awaitResult(ctx context.Context, p *homelabv1.Plan, before, w fleet.State) fleet.State {
 	why := sr.whyResultUnknown(p, before, w)

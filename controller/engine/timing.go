@@ -16,7 +16,7 @@ import (
 type Timing struct {
 	// Poll is the interval between two observations while a run waits.
 	Poll time.Duration
-	// ReleaseHost is how long a fetch of k3s waits for a silent host. The guests can do without that fetch.
+	// ReleaseHost is how long a fetch of k3s waits for an unreachable host. The guests can do without that fetch.
 	ReleaseHost time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration

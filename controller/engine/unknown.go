@@ -32,7 +32,7 @@ type poller struct {
 	stopped     <-chan struct{}
 	pauseReason func() string
 	progress    *progress
-	// gaveUp is true once something has stayed silent for the whole of Timing.Answer.
+	// gaveUp is true once something has stayed unreachable for the whole of Timing.Answer.
 	gaveUp atomic.Bool
 }
 

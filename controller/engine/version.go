@@ -31,7 +31,7 @@ func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *home
 	return sr.storeVersion(ctx, version)
 }
 
-// unchooseVersion takes the earlier choice back after an upgrade that no member has kept. Otherwise no member could be
+// unchooseVersion takes the earlier choice back after an upgrade that has not remained on any node. Otherwise no node could be
 // recreated until a person notices.
 func (sr *specRecords) unchooseVersion(w fleet.State) {
 	if sr.versionBefore == "" || len(fleet.StepsInFlight(w.Hosts)) > 0 {
@@ -45,7 +45,7 @@ func (sr *specRecords) unchooseVersion(w fleet.State) {
 	}
 }
 
-// membersHaveVersion reports whether any member has the version of the run's Spec, and whether all members were seen.
+// membersHaveVersion reports whether any node has the version of the run's Spec, and whether all nodes were seen.
 func (sr *specRecords) membersHaveVersion(w fleet.State) (has, known bool) {
 	all, unseen := sr.fleet.Assess(sr.req.Spec, w).MemberVersions()
 	return slices.ContainsFunc(all, func(v k3s.Version) bool { return v.String() == sr.req.Spec.K3s.Version }), len(unseen) == 0

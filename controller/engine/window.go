@@ -37,7 +37,8 @@ type updateWindow struct {
 	maintenance *maintenanceRecords
 }
 
-// whyNoTurn says why no further guest's turn begins in a window, if s is the first step of one. A turn that has begun is finished.
+// whyNoTurn says why the update of another guest may not begin in a window, if s is the first step of that update.
+// An update that has begun is finished.
 func (uw *updateWindow) whyNoTurn(s *homelabv1.Step) string {
 	op := uw.req.Options.Op
 	switch {
@@ -82,7 +83,7 @@ func (uw *updateWindow) end(p *homelabv1.Plan) {
 	}
 }
 
-// storeWindow stores that the window is used, at which guests it has failed, and which it has left out.
+// storeWindow stores that the window is used, at which guests it has failed, and which guests it has skipped.
 func (uw *updateWindow) storeWindow(p *homelabv1.Plan) (err error) {
 	op := uw.req.Options.Op
 	reasons := whyLeftOut(p)

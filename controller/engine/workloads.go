@@ -71,7 +71,7 @@ func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.Ste
 }
 
 // passGate waits, before the first gated step of a run, for the workloads that earlier runs have left. Those of the step's own
-// guest do not count, because its turn may be their cure.
+// guest do not count, because the update of that guest may fix them.
 func (g *workloadGuard) passGate(s *homelabv1.Step) error {
 	if !s.GetGated() {
 		return nil
@@ -206,7 +206,7 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 	return "", errors.Join(notBack, ws.Conclude(g.life, asked, states, records.After(0, 0)))
 }
 
-// checkWorkloads asks until it has an answer. A workload that is starting extends the deadline. So does a silence, during which
+// checkWorkloads asks until it has an answer. A workload that is starting extends the deadline. So does an unreachable cluster, in which
 // no pod could become Ready.
 func (g *workloadGuard) checkWorkloads(s *homelabv1.Step, asked records.Workloads, deadline *workload.Deadline) (states []*homelabv1.WorkloadState, err error) {
 	attempts := 0
