@@ -12,11 +12,11 @@ import (
 const (
 	// webPort is the port of Proxmox's web interface.
 	webPort = 8006
-	// rebootTime is how long a booting host may be silent. Its web interface answers before its agent does.
+	// rebootTime is how long a booting host may be unreachable. Its web interface answers before its agent does.
 	rebootTime = 2 * time.Minute
 )
 
-// webAddress returns where to probe a host that has been silent for long, or "" for any other host. A host whose
+// webAddress returns where to probe a host that has been unreachable for a long time, or "" for any other host. A host whose
 // firewall drops packets to the agent looks like a host without power, except that its other ports answer.
 func webAddress(s HostState, now time.Time) string {
 	at, err := netip.ParseAddrPort(s.Address)

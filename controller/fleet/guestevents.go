@@ -39,7 +39,7 @@ func stateOf(c assess.Condition) (state, text string) {
 	return human.Join("/", string(c.Health), string(c.Signal)), seen.Stored()
 }
 
-// reportState adds an entry to a guest's event log when its health changes, and when it becomes parked.
+// reportState adds an entry to a guest's event log when its health changes, and when its repair is suspended.
 func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	state, text := stateOf(g.Condition)
 	f.Tracker.mu.Lock()

@@ -30,7 +30,7 @@ type HostState struct {
 	Reason      string
 	Address     string // IP:PORT of the agent
 	Version     string
-	Observation *homelabv1.Observation // the latest, without its looks; nil if there was none
+	Observation *homelabv1.Observation // the latest, without its guest probes; nil if there was none
 	ObservedAt  time.Time              // when Observation was requested
 	Looks       map[string]*homelabv1.GuestLook
 	looksAt     time.Time
@@ -38,7 +38,7 @@ type HostState struct {
 	offsetAt    time.Time
 	VMIDs       []int32   // in use when the host was last seen
 	Removed     bool      // set only by Cached: the agent's certificate is revoked
-	WebAnswers  bool      // the host is silent, but Proxmox's web interface answers
+	WebAnswers  bool      // the host is unreachable, but Proxmox's web interface answers
 	otherRoot   bool      // the agent answers, but does not trust the same root
 	expiredAt   time.Time // the agent answers with a certificate that has ended then; else zero
 }
@@ -125,7 +125,7 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	return enter(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
 }
 
-// looksOfOthers returns a new map with the looks into the guests of other Specs, or nil if there are none.
+// looksOfOthers returns a new map with the probes of the guests of other Specs, or nil if there are none.
 func looksOfOthers(all map[string]*homelabv1.GuestLook, ofOthers func(string) bool) (kept map[string]*homelabv1.GuestLook) {
 	for guest, look := range all {
 		if ofOthers == nil || !ofOthers(guest) {
@@ -174,7 +174,7 @@ func enter(s HostState, state homelabv1.HostState, reason string, since time.Tim
 	return s
 }
 
-// silentSince returns when a silent host was last known to be up: when it last answered, or when the gossip lost
+// silentSince returns when an unreachable host was last known to be up: when it last answered, or when the gossip lost
 // it.
 func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
 	since := s.LastSeen

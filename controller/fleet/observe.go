@@ -37,7 +37,7 @@ type Target struct {
 	disabled bool
 	// usedElsewhere is true if another Spec enables the host, so that disabled holds only for this request.
 	usedElsewhere bool
-	// inside asks the agent to look into the guests in looks. If looks is empty, the host has no guests any more,
+	// inside asks the agent to probe the guests in looks. If looks is empty, the host has no guests any more,
 	// and the earlier results are dropped.
 	inside bool
 	looks  []*agentv1.LookRequest
@@ -50,8 +50,8 @@ type Target struct {
 type answer struct {
 	at             time.Time
 	obs            *homelabv1.Observation
-	looksRequested bool                    // the request was to look into the guests
-	looked         bool                    // the agent did look into them
+	looksRequested bool                    // the request was to probe the guests
+	looked         bool                    // the agent did probe them
 	ofOthers       func(guest string) bool // see Target
 	offset         time.Duration
 	rtt            time.Duration
@@ -279,7 +279,7 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 
 	start := o.now()
 	resp, err := client.Observe(ctx, &agentv1.ObserveRequest{
-		// A caller that looks into guests decides on the result, so the agent must not answer from its cache.
+		// A caller that probes guests decides on the result, so the agent must not answer from its cache.
 		Looks: looks, Fresh: inside, ImagesRate: lowerRate(t.rate, o.imageRate(t.Name)),
 	})
 	if err != nil {
@@ -319,9 +319,9 @@ func offset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration 
 }
 
 const (
-	// observeTimeout bounds an observation that does not look into guests.
+	// observeTimeout bounds an observation that does not probe guests.
 	observeTimeout = 4 * time.Second
-	// lookTimeout bounds an observation that looks into guests. An agent waits up to 20 s for a guest that is known
+	// lookTimeout bounds an observation that probes guests. An agent waits up to 20 s for a guest that is known
 	// to be slow, and 5 s for a mute guest. If the host dies meanwhile, the connection reports that.
 	lookTimeout = 22 * time.Second
 	// connectTimeout bounds the plain TCP connection to a host that the gossip lost, or that failed a call.
@@ -372,7 +372,7 @@ func (o *Observer) Restore(name string, h store.Host) {
 	o.hosts[name] = s
 }
 
-// MarkLost notes that the gossip lost an agent. The host counts as silent until it answers a connection.
+// MarkLost notes that the gossip lost an agent. The host counts as unreachable until it answers a connection.
 func (o *Observer) MarkLost(name string, p gossip.Peer) {
 	o.update(name, func(s HostState) HostState {
 		if s.LastSeen.IsZero() {

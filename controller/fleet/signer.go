@@ -24,14 +24,14 @@ func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
 	}
 }
 
-// Holder returns the identity of the VM that holds a guest's data disks. The holder outlives the generation in
+// Holder returns the identity of the VM that holds a guest's data disks. This placeholder VM outlives the generation in
 // which it was created, so the identity names that generation.
 func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
 	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
 }
 
-// Renamed returns the identities of a holder or rollback-disk VM before and after its guest gets a new name. Both are nil if
-// the VM does not keep disks of the guest that was called was.
+// Renamed returns the identities of a placeholder VM or a rollback-disk VM before and after its guest gets a new name. Both are nil if
+// the VM does not retain disks of the guest that was called was.
 func (s Signer) Renamed(vm *homelabv1.VirtualMachine, was, name string) (before, after *homelabv1.Identity) {
 	m, err := mark.Parse(vm.GetMark())
 	rec := records.Guest{Name: m.Guest, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: m.Generation}

@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// A run waits for what answered when its command began, and is silent now. It does not wait for a host or a guest that was
-// silent already: the confirmed plan does without that one, or repairs it.
+// A run waits for what answered when its command began, and is unreachable now. It does not wait for a host or a guest that was
+// unreachable already. The confirmed plan does without that one, or repairs it.
 
 // Patience says what a command waits for. The zero value waits for nothing.
 type Patience struct {

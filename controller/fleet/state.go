@@ -129,8 +129,8 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, kee
 	return f.Survey(ctx, sp, mem, nil, keep), nil
 }
 
-// Survey observes all hosts of the Spec, and looks into the guests that have records. It also recovers lost records
-// from the marks on the VMs, and looks into those guests. Recovered records are returned, but not stored. With
+// Survey observes all hosts of the Spec, and probes the guests that have records. It also recovers lost records
+// from the marks on the VMs, and probes those guests. Recovered records are returned, but not stored. With
 // keep, Survey stores the guests' histories.
 func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []Target, keep bool) State {
 	w := State{Stored: mem}
@@ -182,7 +182,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 }
 
 // Look returns the state of all hosts for a stored Spec, which is nil before the first apply. With fresh, it observes
-// the hosts now. With looks, it also checks the guests from inside, and stores their histories.
+// the hosts now. With looks, it also probes the guests from inside, and stores their histories.
 func (f *Fleet) Look(ctx context.Context, sp *spec.Spec, fresh, looks bool) (State, error) {
 	mem, err := f.Stored(ctx, sp)
 	if err != nil {
@@ -213,7 +213,7 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 	return there
 }
 
-// lookRequests returns a request to look into each guest that has a VM and is in the Spec.
+// lookRequests returns a request to probe each guest that has a VM and is in the Spec.
 func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, op *assess.Operation, guests []records.Guest) []*agentv1.LookRequest {
 	var looks []*agentv1.LookRequest
 	for _, rec := range guests {

@@ -62,7 +62,7 @@ func (f *Fleet) AnyUnhealthy() bool {
 	return slices.ContainsFunc(all, func(one *specs.Spec) bool { return f.Tracker.unhealthy[one.ID] })
 }
 
-// MarkResumed notes that a guest is no longer parked, so that its event log reports the next parking.
+// MarkResumed notes that a guest's repair is no longer suspended, so that its event log reports the next suspension.
 func (t *Tracker) MarkResumed(guest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
