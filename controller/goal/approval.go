@@ -92,7 +92,7 @@ func confirmedRepair(s *homelabv1.Step, confirmed *Approval) bool {
 }
 
 // WithoutRestoredNodes drops the steps that remove a guest's Node before p joins that guest. A restore brings back the
-// Nodes of its snapshot, and no plan can see them before it. The stop of a working member would be a step of its own.
+// Nodes of its snapshot, and no plan can see them before it. The stop of a working node would be a step of its own.
 func WithoutRestoredNodes(steps []*homelabv1.Step, p *homelabv1.Plan) []*homelabv1.Step {
 	joins := map[string]bool{}
 	for _, s := range p.GetSteps() {

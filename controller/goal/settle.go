@@ -46,7 +46,7 @@ func (g *Goal) isIncludedIn(c *Command, sameSpec bool) bool {
 	return hasHosts && hasGuests
 }
 
-// remainingMachines returns the machines whose turn in an update or a reboot is not over.
+// remainingMachines returns the machines whose update or reboot has not finished.
 func (g *Goal) remainingMachines() (hosts, guests []string) {
 	for _, stage := range append([]Stage{{Operation: g.Operation}}, g.Stages...) {
 		op := stage.Operation
