@@ -30,7 +30,7 @@ var beatClient = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// Heartbeat requests a URL while the controller works, so that an outside service can report its silence. It has no
+// Heartbeat requests a URL while the controller works, so that an outside service can report when the requests stop. It has no
 // timer, which would go on beating in a controller that hangs. A nil Heartbeat requests nothing.
 type Heartbeat struct {
 	to         service

@@ -101,7 +101,7 @@ func newRig(t *testing.T, st *memory, cfg Config) *rig {
 	return r
 }
 
-// look is a look of the controller after some time, with what is sent then.
+// look simulates an observation by the controller after some time, and sends the resulting notifications.
 func (r *rig) look(t *testing.T, after time.Duration, crashed ...int) {
 	t.Helper()
 	r.now = r.now.Add(after)
