@@ -13,7 +13,7 @@ import (
 )
 
 // LastApplied returns the hardware that was last applied from the Spec, plus every data disk that the VM got,
-// including disks from its holder. An old record without Applied yields only the data disks, so no other
+// including disks from its placeholder VM. An old record without Applied yields only the data disks, so no other
 // setting is removed from that VM.
 func (r Guest) LastApplied() *homelabv1.Hardware {
 	var more []*homelabv1.Disk
@@ -50,7 +50,7 @@ func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change)
 	}
 }
 
-// Attach records that the disks at the slots have come from the holder. wanted are the Spec's data disks.
+// Attach records that the disks at the slots have come from the placeholder VM. wanted are the Spec's data disks.
 func (r *Guest) Attach(slots []string, wanted []Disk) {
 	r.DataDisks = slices.Clone(r.DataDisks)
 	for _, d := range wanted {
@@ -68,7 +68,7 @@ func (r *Guest) setDataDisk(d Disk) {
 	r.DataDisks = append(r.DataDisks, d)
 }
 
-// Release records that the data disks at the slots were removed from the Spec and moved to the holder.
+// Release records that the data disks at the slots were removed from the Spec and moved to the placeholder VM.
 func (r *Guest) Release(slots []string) {
 	r.DataDisks = slices.DeleteFunc(slices.Clone(r.DataDisks), func(d Disk) bool { return slices.Contains(slots, d.Slot) })
 	if r.Applied != nil {

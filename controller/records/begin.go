@@ -18,7 +18,7 @@ import (
 // StepInput holds what only the caller knows, or can draw at random, when a step begins.
 type StepInput struct {
 	Now time.Time
-	// UUID is for a VM that the step creates: the guest's, a holder or a rollback-disk VM. All attempts of a create pass the same one.
+	// UUID is for a VM that the step creates: the guest's, a placeholder or a rollback-disk VM. All attempts of a create pass the same one.
 	UUID string
 	// NewMAC returns an address that nothing has.
 	NewMAC func() string
@@ -26,7 +26,7 @@ type StepInput struct {
 	VM NewVM
 }
 
-// Begin returns what must be stored before a step is sent. Every further attempt then makes the same VM, holder or
+// Begin returns what must be stored before a step is sent. Every further attempt then makes the same VM, placeholder VM or
 // interface, and the next run finishes what was interrupted.
 func (r *Run) Begin(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	writes, err := r.prepare(s, known, b)

@@ -61,7 +61,7 @@ func Restored(guest string) Write {
 	})
 }
 
-// MarkClusterAbandoned notes that a member's cluster was given up, and that it may still have that cluster's k3s.
+// MarkClusterAbandoned notes that a node's cluster was given up, and that it may still have that cluster's k3s.
 func MarkClusterAbandoned(rec *Guest) error {
 	rec.Joined = false
 	rec.GivenUp = true

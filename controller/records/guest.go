@@ -53,15 +53,15 @@ type Guest struct {
 	MemoryBytes int64 `json:"memoryBytes,omitempty"`
 	// OwnNetworkData is true if the VM was created with our network data, and not with that of Proxmox.
 	OwnNetworkData bool `json:"ownNetworkData,omitempty"`
-	// Joined is true once the guest was seen as a member of the cluster.
+	// Joined is true once the guest was seen as a node of the cluster.
 	Joined bool `json:"joined,omitempty"`
 	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// SQLite is true if the server kept the cluster's data in SQLite when it was last seen.
 	SQLite bool `json:"sqlite,omitempty"`
-	// GivenUp is true if the guest was a member when its cluster was given up, and may still have that cluster's k3s.
+	// GivenUp is true if the guest was a node when its cluster was given up, and may still have that cluster's k3s.
 	GivenUp bool `json:"givenUp,omitempty"`
-	// OlderCopy is true from the adoption of a member's older copy until that is in the cluster, or its k3s is removed.
+	// OlderCopy is true from the adoption of a node's older copy until that is in the cluster, or its k3s is removed.
 	OlderCopy bool `json:"olderCopy,omitempty"`
 	// Made is true if the record was written before the VM was created and kept current since. Only then does an
 	// empty MachineID prove that the guest never booted, and a false Joined that no join finished. A record that
@@ -100,12 +100,12 @@ type Guest struct {
 	// Mounts are the folders at which its system disk was set up to mount data disks, by slot. They count only while the
 	// guest cannot be asked.
 	Mounts map[string]string `json:"mounts,omitempty"`
-	// Holder is the VM that receives the data disks. It is recorded before the move, and cleared when the disks
+	// Holder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
 	// are seen back on the guest's VM.
 	Holder Holder `json:"holder,omitzero"`
 	// RollbackDiskVM is the VM that was last chosen to keep the system disk. It is recorded before the move.
 	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
-	// KeptHostKeys are the public SSH host keys of the system disks that are kept, by the disk's generation.
+	// KeptHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
 	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
 	// KeptSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
 	KeptSystems map[int32]System `json:"keptSystems,omitempty"`
@@ -184,7 +184,7 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		c.NICs[i].Address = change.AddressBefore(r.Inside, r.Addresses, i, g.NICs[i].Address)
 	}
 
-	stillMember := r.Lifecycle().Membership == Member && r.Role != "" // removing the key k3s does not end a membership
+	stillMember := r.Lifecycle().Membership == Member && r.Role != "" // removing the key k3s does not remove the node from the cluster
 	if r.Generation > 0 && (g.K3s != nil || stillMember) {
 		m := spec.Member{}
 		if g.K3s != nil {
@@ -316,7 +316,7 @@ func (r *Guest) forgetSystem(generation int32) {
 	delete(r.KeptSystems, generation)
 }
 
-// restoreSystem gives the guest the keys, names and mounts of the kept system disk that it gets back.
+// restoreSystem gives the guest the keys, names and mounts of the retained system disk that it gets back.
 func (r *Guest) restoreSystem(from RollbackDiskVM) {
 	r.HostKeys = r.KeptHostKeys[from.Generation]
 	kept := r.KeptSystems[from.Generation]
@@ -353,7 +353,7 @@ type Holder struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
-	// Generation is the guest's generation when the holder was created. The holder's mark contains it.
+	// Generation is the guest's generation when the placeholder VM was created. That VM's mark contains it.
 	Generation int32 `json:"generation"`
 }
 

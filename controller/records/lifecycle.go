@@ -1,7 +1,7 @@
 package records
 
 // Lifecycle is what the flags of a record say about its guest. Its parts are independent: a deleted guest is usually still
-// stopped by homelab, and is a member until its Node is removed.
+// stopped by homelab, and is a node until its Node is removed.
 //
 // Recreating and GivenUp are not states. They mark unfinished work and leftover data, and can accompany any state.
 type Lifecycle struct {

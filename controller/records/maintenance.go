@@ -72,12 +72,12 @@ type Maintenance struct {
 	// DueBy is when the machine must be back. BootID is the boot of a host that must have ended by then.
 	DueBy  time.Time `json:"dueBy,omitzero"`
 	BootID string    `json:"bootId,omitempty"`
-	// Turn names the last turn of a host that got as far as its reboot, by the boot in which it was planned.
+	// Turn names the last update of a host that got as far as its reboot, by the boot in which it was planned.
 	Turn string `json:"turn,omitempty"`
 	// Awaited must run again before another host reboots.
 	Awaited []Awaited `json:"awaited,omitempty"`
 
-	// LeftOut says why the last update has left the guest out. MissedWindows counts the windows that did since it was up to date.
+	// LeftOut says why the last update skipped the guest. MissedWindows counts the windows that skipped it since it was up to date.
 	LeftOut       string `json:"leftOut,omitempty"`
 	MissedWindows int32  `json:"missedWindows,omitempty"`
 	// Deferrals counts the windows in a row that have deferred the guest's restart for the sake of a workload.

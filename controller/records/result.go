@@ -83,7 +83,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		})
 	case homelabv1.Action_ACTION_DESTROY:
 		switch purged := r.Purges(guest); {
-		case purged && old.RollbackDiskVM.UUID == "": // a kept system disk needs the recorded MACs for its network
+		case purged && old.RollbackDiskVM.UUID == "": // a retained system disk needs the recorded MACs for its network
 			return []Write{Delete(guest)}
 		case purged:
 			return []Write{Update(guest, func(rec *Guest) {
@@ -99,7 +99,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 			return nil // the Node or etcd member belonged to a guest without a record
 		}
 	case homelabv1.Action_ACTION_ATTACH:
-		// The beginning of an undo has noted all. Of a guest that is gone, the step only removed the empty holder.
+		// An undo updates the record when the step begins. If the guest is gone, the step only removed the empty placeholder VM.
 		if gone := old.UUID == "" && r.sp.Guests[guest] == nil; action.VariantOf(s).OnRetainedDisk() || !recorded || gone {
 			return nil
 		}
@@ -125,7 +125,8 @@ func carried(s *homelabv1.Step, known Lookup) []Write {
 	return []Write{Delete(s.GetWas())}
 }
 
-// freed notes that a guest's kept disk or holder is gone. With the holder of a deleted guest go all its data disks.
+// freed notes that a guest's retained disk or placeholder VM is gone. The placeholder VM of a deleted guest is
+// destroyed together with all data disks of that guest.
 func (r *Run) freed(s *homelabv1.Step, old Guest) []Write {
 	if old.UUID == "" {
 		return nil
@@ -200,7 +201,7 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 	case homelabv1.Action_ACTION_LEAVE:
 		rec.Removed = r.purpose.Removes
 	case homelabv1.Action_ACTION_CLEAN:
-		rec.Joined = rec.Joined && r.StepOf(guest, homelabv1.Action_ACTION_JOIN) == nil // it joins as a new member
+		rec.Joined = rec.Joined && r.StepOf(guest, homelabv1.Action_ACTION_JOIN) == nil // it joins as a new node
 	default:
 	}
 }
@@ -227,7 +228,7 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	}
 }
 
-// gotK3s notes that the member has the k3s settings and files of the Spec.
+// gotK3s notes that the node has the k3s settings and files of the Spec.
 func (r *Guest) gotK3s(sp *spec.Spec, g *spec.Guest) {
 	r.K3s = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	r.Updating = false

@@ -41,7 +41,7 @@ type Purpose struct {
 	Operation bool     // the run is no apply
 	Deleted   []string // the guests that a person deletes
 	Destroys  bool     // it destroys all guests
-	Removes   bool     // it takes a member out of the cluster
+	Removes   bool     // it takes a node out of the cluster
 	Reboots   bool     // it stops guests for their host's reboot
 }
 
@@ -92,10 +92,10 @@ func (r *Run) VM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// HolderVM is VM for the holder or rollback-disk VM that a step names.
+// HolderVM is VM for the placeholder VM or rollback-disk VM that a step names.
 func (r *Run) HolderVM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// RenamesHolder reports whether a step renames a holder or rollback-disk VM.
+// RenamesHolder reports whether a step renames a placeholder VM or a rollback-disk VM.
 func RenamesHolder(s *homelabv1.Step) bool { return action.VariantOf(s) == action.RenamePlaceholder }
