@@ -2,7 +2,7 @@
 // backup, or lag because the result of a step was lost. The package is pure. It stands beside package records because it
 // needs the planner's assessment, which reads the records.
 //
-// Marks comes first. The caller then looks into the guests that it has found, and calls Looks.
+// Marks comes first. The caller then probes the guests that it has found, and calls Looks.
 package correct
 
 import (
@@ -44,7 +44,7 @@ func Writes(guests map[string]records.Guest, corrected, formerNames []string) (a
 	for _, name := range corrected {
 		if rec := guests[name]; rec.UUID != "" {
 			all = append(all, records.Put(rec))
-		} else { // only the guest's holder VM was found
+		} else { // only the guest's placeholder VM was found
 			all = append(all, records.Update(name, func(stored *records.Guest) {
 				rec.Generation = stored.Generation
 				*stored = rec
@@ -151,7 +151,7 @@ func (c *byMarks) guests(st *assess.State) {
 		generation := g.Owner.Generation
 		switch {
 		case rec.UUID != "" && rec.Generation > generation:
-			continue // the VM is an older copy, or its successor is about to be created
+			continue // the VM is an older copy, or its replacement is about to be created
 		case rec.UUID != g.VM.GetUuid() || rec.Generation < generation:
 			rec = c.recovered(records.Found{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
 		case rec.Host != g.Want.Host:
@@ -171,7 +171,7 @@ func (c *byMarks) guests(st *assess.State) {
 }
 
 // placeholders adds the placeholder VMs to the records of their guests. If the guest has no record and is not in the Spec, its
-// holder is not stored.
+// placeholder VM is not stored.
 func (c *byMarks) placeholders(all []assess.HolderState) {
 	for _, h := range all {
 		rec, known := c.want.Guests[h.Guest]

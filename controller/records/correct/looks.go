@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Looks corrects and completes want.Guests, in place, by the settings of the VMs and the looks into the guests. It returns
+// Looks corrects and completes want.Guests, in place, by the settings of the VMs and the probes of the guests. It returns
 // the names of those that have changed.
 func Looks(want assess.Desired, seen assess.Observed) (corrected []string) {
 	sp := want.Spec
@@ -206,7 +206,7 @@ func (g *guest) installation(k *homelabv1.K3SLook) {
 	}
 }
 
-// membership records that a guest is a member, and under which name in etcd. A Ready Node alone proves nothing for a guest
+// membership records that a guest is a k3s node, and under which name in etcd. A Ready Node alone proves nothing for a guest
 // with old data, because a snapshot brings back the Nodes of its time.
 func (g *guest) membership(look *homelabv1.GuestLook) {
 	rec := &g.rec
@@ -241,7 +241,7 @@ func (g *guest) membership(look *homelabv1.GuestLook) {
 	g.changed = rec.SetEtcdMember(name) || g.changed
 }
 
-// hasDisksBack reports whether a guest's VM has all its data disks again, and its holder is gone.
+// hasDisksBack reports whether a guest's VM has all its data disks again, and its placeholder VM is gone.
 func hasDisksBack(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, rec records.Guest) bool {
 	if vm == nil || !fact.IsYes(o.GetVmsKnown()) || len(records.AttachedDisks(slices.Clone(rec.DataDisks), vm)) < len(rec.DataDisks) {
 		return false
