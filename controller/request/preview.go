@@ -155,7 +155,7 @@ func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 	}
 }
 
-// assumeClusterForgotten returns the state as if p had removed k3s from the running members, and the cluster were forgotten.
+// assumeClusterForgotten returns the state as if p had removed k3s from the running nodes, and the cluster were forgotten.
 func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
 	w.Cluster = req.NextCluster()
 	w.Guests = maps.Clone(w.Guests)
