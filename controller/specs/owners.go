@@ -17,7 +17,7 @@ type Usage struct {
 	Kept func() map[string]Kept
 }
 
-// Kept describes the disks that are kept for a guest.
+// Kept describes the disks that are retained for a guest.
 type Kept struct {
 	DataDisks bool
 	// Until is when the last of its old system disks may be freed.
