@@ -45,7 +45,7 @@ func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
 	}
 }
 
-// messages converts ways out. Among several Specs, they name theirs.
+// messages converts fixes to their proto form. If there are several Specs, each fix names its Spec.
 func (f Facts) messages(ways []remediation.Way, spec string) []*homelabv1.WayOut {
 	if len(f.Specs) > 1 {
 		for i, w := range ways {
@@ -55,7 +55,7 @@ func (f Facts) messages(ways []remediation.Way, spec string) []*homelabv1.WayOut
 	return remediation.Messages(ways)
 }
 
-// advice returns the ways out of each problem of a status.
+// advice returns the fixes for each problem of a status.
 func (f Facts) advice(resp *controllerv1.StatusResponse, advisers []*plan.Adviser) map[string]*controllerv1.Advice {
 	all := map[string]*controllerv1.Advice{}
 	for _, p := range problem.Of(resp, f.Now) {

@@ -21,7 +21,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	if sp.K3s == nil {
 		return nil
 	}
-	if cluster.Split != "" { // no count, Node or member is true of all the clusters
+	if cluster.Split != "" { // no count, Node or etcd member is true of all the clusters
 		return &controllerv1.ClusterStatus{
 			Api: cluster.API, Etcd: cluster.Etcd, Version: sp.K3s.Version, Split: cluster.Split, SplitServers: cluster.SplitServers, Findings: findings(st),
 		}

@@ -90,7 +90,7 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 }
 
 // unmanaged returns the status of recorded guests that are not in the Spec, sorted. reasons has the text for each. No agent
-// looks into them, so their health is unknown.
+// probes them, so their health is unknown.
 func unmanaged(st *assess.State, reasons map[string]string) (list []*controllerv1.GuestStatus) {
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		s := guestStatus(st.Guest(name), st.Desired.Guests[name])
@@ -143,7 +143,7 @@ var healths = map[assess.Health]controllerv1.Health{
 	assess.Unknown:   controllerv1.Health_HEALTH_UNKNOWN,
 }
 
-// withoutSecrets returns a look that viewers may see. An agent removes only the usual secrets from k3s's settings,
+// withoutSecrets returns a probe result that viewers may see. An agent removes only the usual secrets from k3s's settings,
 // because the planner compares the others.
 func withoutSecrets(look *homelabv1.GuestLook) *homelabv1.GuestLook {
 	config := look.GetK3S().GetConfigYaml()
