@@ -8,7 +8,7 @@ import (
 
 // Certificate is the record of an issued certificate.
 type Certificate struct {
-	// Serial is in hex. Name and Role identify the holder.
+	// Serial is in hex. Name and Role identify the certificate's user.
 	Serial string `json:"serial"`
 	Name   string `json:"name"`
 	Role   string `json:"role"`

@@ -29,7 +29,7 @@ func (t ClusterTable) Put(ctx context.Context, lock *Lock, id SpecID, record *ho
 }
 
 // Delete replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
-// members, and that their k3s belongs to a cluster that was given up.
+// nodes, and that their k3s belongs to a cluster that was given up.
 func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests []string, next *homelabv1.ClusterRecord) error {
 	known, err := GuestTable(t).All(ctx)
 	if err != nil {

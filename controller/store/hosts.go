@@ -18,7 +18,7 @@ type Host struct {
 	Address string `json:"address,omitempty"`
 	Version string `json:"version,omitempty"`
 	// VMIDs were in use on the host when it was last seen, also by containers and leftover volumes. They stay
-	// reserved while the host is silent.
+	// reserved while the host is unreachable.
 	VMIDs []int32 `json:"vmids,omitempty"`
 }
 

@@ -36,7 +36,7 @@ type Spec struct {
 	Destroyed bool `json:"destroyed,omitempty"`
 	// Recovered is true from the import of a backup until the next apply. The user's file may be newer than Text.
 	Recovered bool `json:"recovered,omitempty"`
-	// GivenUpFor is the snapshot for whose restore k3s is being removed from the members of the Spec's cluster.
+	// GivenUpFor is the snapshot for whose restore k3s is being removed from the nodes of the Spec's cluster.
 	GivenUpFor string `json:"givenUpFor,omitempty"`
 }
 
