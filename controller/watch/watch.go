@@ -29,7 +29,7 @@ type Hooks struct {
 	NewerPatch func(*spec.Spec, []*homelabv1.Node) string
 	// InBackups returns the etcd snapshots in the controller's backups, except the given ones.
 	InBackups func(context.Context, []*homelabv1.Snapshot) []*homelabv1.Snapshot
-	// Observed is called after each observation in the background, and Checked after one that looked into the guests.
+	// Observed is called after each observation in the background, and Checked after one that probed the guests.
 	Observed func()
 	Checked  func(context.Context, *controllerv1.StatusResponse)
 	// Published is called when Latest has a new result.
@@ -135,7 +135,7 @@ func countRunning(vms []*homelabv1.VirtualMachine) (running int) {
 	return running
 }
 
-// Check observes all hosts, looks into the guests, and notifies people of problems.
+// Check observes all hosts, probes the guests, and notifies people of problems.
 func (w *Watcher) Check(ctx context.Context) error {
 	_, err := w.check(ctx)
 	return err
@@ -174,7 +174,7 @@ func (w *Watcher) watchGossip(ctx context.Context) error {
 }
 
 // gossipChanges returns the hosts whose agents have joined or left since the last call. It marks a host whose agent
-// has left as silent, until the next observation shows whether the host is still up.
+// has left as unreachable, until the next observation shows whether the host is still up.
 func (w *Watcher) gossipChanges(alive map[string]bool) []string {
 	var names []string
 	for name, p := range w.fleet.Observer.AgentPeers() {
