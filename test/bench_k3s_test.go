@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/wan"
 )
 
-// The bytes from the WAN for six members, with the images that they get by default: for a new cluster, and for an upgrade.
+// The bytes from the WAN for six nodes, with the images that they get by default: for a new cluster, and for an upgrade.
 func TestBenchK3sFromTheWAN(t *testing.T) {
 	const (
 		first, next = "v1.35.0+k3s1", "v1.35.1+k3s1"

@@ -219,7 +219,7 @@ func (b *bench) observation() {
 }
 
 // detection switches a host off again and again until the controller shows it
-// silent.
+// as unreachable.
 func (b *bench) detection() {
 	const rounds = 20
 	conn, err := rpc.Dial(b.dial("admin", pki.RoleController, b.net+".201:8401"))

@@ -18,7 +18,7 @@ var (
 	manuals = []string{"internal/present/problem/kinds.go", "internal/spec/keys.go", "controller/hl-controller/main.go", "agent/hl-agent/main.go"}
 )
 
-// commandFaults finds advice that is no value: a command in a string, a way out in an error that drops it, and a search for a command.
+// commandFaults finds advice that is no value: a command in a string, a fix in an error that drops it, and a search for a command.
 func commandFaults(f file) (all []string) {
 	if f.test || slices.Contains(manuals, f.name) {
 		return nil

@@ -43,7 +43,7 @@ func TestTheListsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-// What CI leaves out, by a list or by a build tag, must run by the clock.
+// What CI skips, by a list or by a build tag, must run by the clock.
 func TestEveryTestHasASchedule(t *testing.T) {
 	targetOfTag := map[string]string{
 		"e2e": "release-check", "dist": "release-check", "e2e && dist": "release-check", "kubernetes": "release-check",
