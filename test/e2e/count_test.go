@@ -121,7 +121,7 @@ func (l *lab) enrolAgain(host string, created result) {
 	l.fault("agent-start", host)
 }
 
-// etcdIDs returns the id of each member of the cluster. An agent has none.
+// etcdIDs returns the id of each etcd member of the cluster. An agent has none.
 func (l *lab) etcdIDs() map[string]string {
 	ids := map[string]string{}
 	for _, m := range l.settledMembers() {

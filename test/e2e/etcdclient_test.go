@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// etcd is the tests' own look at the cluster's etcd, past all that is tested.
+// etcd is the tests' own probe of the cluster's etcd, past all that is tested.
 type etcd struct {
 	l   *lab
 	tls *tls.Config
@@ -138,7 +138,7 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 	wg.Go(func() {
 		for misses := 0; ctx.Err() == nil; {
 			answered, voters := countVoters(ctx, members)
-			// One look may be late on a busy machine; three in a row are not.
+			// One probe may be late on a busy machine; three in a row are not.
 			misses++
 			if answered > voters/2 {
 				misses = 0

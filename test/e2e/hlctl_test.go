@@ -344,7 +344,7 @@ func (l *lab) mustChangeNothing(spec string) applied {
 // mustBeHealthy wants exactly the guests named to be healthy and running.
 func (l *lab) mustBeHealthy(names ...string) {
 	l.t.Helper()
-	// A Node may have been silent for a moment on a busy machine, or has just come back.
+	// A Node may have been unreachable for a moment on a busy machine, or has just come back.
 	var guests map[string]guestDoc
 	wait.Until(l.t.Context(), 500*time.Millisecond, hangLimit, func() bool {
 		guests = l.guests()

@@ -84,7 +84,7 @@ func firewallRulesSurvive(l *lab) {
 }
 
 // k3s is ready for systemd, with a Ready Node, and ends a second later. The only server gets back all that
-// it had. Where the typo stays in a member all the same, the corrected Spec repairs it.
+// it had. Where the typo stays on a node all the same, the corrected Spec repairs it.
 func typoIsRolledBack(l *lab) {
 	with := func(arg, proxy string) string {
 		return l.edited(l.spec, func(d doc) {

@@ -183,7 +183,7 @@ func (l *lab) hostNames() []string {
 
 var generationInMark = regexp.MustCompile(`(?::|%3A)([0-9]+)(?::|%3A)[0-9a-f]{32}`)
 
-// unique is what no two VMs may share: the name, and of a kept disk its generation too. Each host has its own templates.
+// unique is what no two VMs may share: the name, and of a retained disk its generation too. Each host has its own templates.
 func (c conf) unique() string {
 	if strings.HasPrefix(c.name, "hl-template-") {
 		return c.name + " " + c.host

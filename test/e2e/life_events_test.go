@@ -427,7 +427,7 @@ func (l *life) recreate(guest string) applied {
 }
 
 // recreateOutdated is a goal. If the controller is killed, it replaces the disks later, without hlctl: the guest's, and those of
-// members that were outdated before, as after a rename.
+// nodes that were outdated before, as after a rename.
 func (l *life) recreateOutdated(guest string) applied {
 	a := l.do("guests recreate --outdated --destroy %s", guest)
 	if a.exit != 0 && l.faulty {

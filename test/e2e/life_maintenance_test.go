@@ -317,8 +317,8 @@ func (l *life) rebootSlowly() {
 	}
 }
 
-// failVerify wants the first of two guests to shut the gate, also for the next command. Then the cause ends, and the
-// product's advice must open it.
+// failVerify wants the first of two guests to fail the health checks between nodes, also for the next command. Then the
+// cause is removed, and the product's advice must make the checks pass.
 func (l *life) failVerify() {
 	guests := l.some(l.names[:4], 2)
 	l.change(func(d doc) {

@@ -13,7 +13,7 @@ import (
 // pool is a count of agents with a mounted data disk. The Spec gives them no host, address or VMID.
 type pool struct {
 	count int
-	// places has the host, VMID and addresses of each member, until something gives it cause to change them.
+	// places has the host, VMID and addresses of each node, until something gives it cause to change them.
 	places map[string]string
 	// written has the guests whose data disks have a marker, including deleted ones.
 	written map[string]bool
@@ -26,7 +26,7 @@ func (p pool) names() (names []string) {
 	return names
 }
 
-// checkPool wants each member where it was and with its data, and no VM beyond the count.
+// checkPool wants each node where it was and with its data, and no VM beyond the count.
 func (l *life) checkPool() {
 	guests := l.guests()
 	members := l.pool.names()

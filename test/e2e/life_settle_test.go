@@ -19,7 +19,7 @@ type statusDoc struct {
 	Problems []problemDoc
 }
 
-// settle takes the ways out of status and plan, until there is nothing to do for either Spec. It returns the number of commands.
+// settle applies the fixes from status and plan, until there is nothing to do for either Spec. It returns the number of commands.
 func (l *life) settle() (typed int) {
 	var last applied
 	typedFor := map[string]int{}
@@ -92,7 +92,7 @@ func notesOf(plan result) []noteDoc {
 }
 
 // choose returns the arguments of the next command, or "" while there is something to wait for. An edit of the Spec comes
-// first, because status does not know it. Then comes the first way out of status, and last the plan of the Spec with the name.
+// first, because status does not know it. Then comes the first fix from status, and last the plan of the Spec with the name.
 func (l *life) choose(status statusDoc, plan result, name string, unapplied bool) (command string, ofStatus bool) {
 	apply := "--spec " + name + " apply"
 	switch {

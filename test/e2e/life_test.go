@@ -27,7 +27,7 @@ const (
 	// mostCommands may be typed for each Spec after an event. settleLimit also covers the time that the fleet needs by itself.
 	mostCommands = 5
 	settleLimit  = 3 * time.Minute
-	// readingTime passes between a command and the next look.
+	// readingTime passes between a command and the next probe.
 	readingTime = 2 * time.Second
 )
 
@@ -39,7 +39,7 @@ type life struct {
 	*lab
 	random  *rand.Rand
 	counted int
-	// names are the present names of three servers, an agent, and a guest that is no member. The last two have a data disk.
+	// names are the present names of three servers, an agent, and a guest that is not a node. The last two have a data disk.
 	names [5]string
 	// replaced holds the indexes of the names whose system disk a confirmed plan or an administrator has replaced.
 	replaced map[int]bool

@@ -85,7 +85,7 @@ func outageOfAllHosts(l *lab) {
 	l.settles(l.spec, names(3)...)
 }
 
-// mustTimeOut dials and wants silence: no connection, and no refusal either.
+// mustTimeOut dials and wants no response: neither a connection nor a refusal.
 func (l *lab) mustTimeOut(address string) {
 	l.t.Helper()
 	conn, err := net.DialTimeout("tcp", address, 700*time.Millisecond)

@@ -31,7 +31,7 @@ var (
 	coreDNSManifest string
 )
 
-// mustJudge runs the row "pod network". Its text or its way out must contain each of says, and no pod may be left.
+// mustJudge runs the row "pod network". Its text or its fix must contain each of says, and no pod may be left.
 func mustJudge(t *testing.T, kubectl podnet.Kubectl, nodes []string, want podnet.Verdict, says ...string) {
 	t.Helper()
 	began := time.Now()
@@ -148,7 +148,7 @@ func (c *container) kubectl(ctx context.Context, stdin []byte, args ...string) (
 	return out, nil
 }
 
-// The lab's pods get the same verdicts, and the way out of a small MTU helps.
+// The lab's pods get the same verdicts, and the fix for a small MTU helps.
 func podNetworkNeedsAFittingMTU(l *lab) {
 	t := l.t
 	kubectl := func(_ context.Context, stdin []byte, args ...string) ([]byte, error) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// All nodes but k3s-1 miss a restore, and form the old cluster again. Each way out leaves one cluster.
+// All nodes but k3s-1 miss a restore, and form the old cluster again. Each fix leaves one cluster.
 func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 	begin(t)
 	type wayOut struct {

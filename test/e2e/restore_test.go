@@ -37,7 +37,7 @@ func (l *lab) mustBeRestored(guests int) {
 }
 
 // k3s token rotate changes etcd and one server. The snapshot through another server gets the new token,
-// and so do all members with the next apply.
+// and so do all nodes with the next apply.
 func snapshotAfterARotation(l *lab) {
 	const token = "the-new-token"
 	l.inGuest("k3s-3", "k3s token rotate --new-token="+token)

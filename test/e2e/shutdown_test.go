@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// A member's kubelet ends the pods when homelab or Proxmox shuts it down. A member from before the hook gets it with
+// A node's kubelet ends the pods when homelab or Proxmox shuts it down. A node from before the hook gets it with
 // its next restart. The hook yields to a setting of the user's, and goes with k3s.
 func TestShutdownStopsPodsInOrder(t *testing.T) {
 	begin(t)

@@ -73,7 +73,7 @@ func (l *lab) awaitRoot(id string) {
 	})
 }
 
-// followStatus takes the first way out of status, and confirms it, until status has no problem.
+// followStatus applies the first fix from status, and confirms it, until status has no problem.
 func (l *lab) followStatus() {
 	l.t.Helper()
 	var typed []string

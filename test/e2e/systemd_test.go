@@ -296,7 +296,7 @@ func (m *machine) kvm(vmid int) int {
 }
 
 // attributes is a script that shows what its shell hands down to its children. Ignored
-// signals are left out: Proxmox's qm ignores some.
+// signals are skipped: Proxmox's qm ignores some.
 const attributes = `cd /proc/$$
 readlink ns/mnt ns/net ns/ipc ns/uts ns/user ns/pid ns/time
 echo "oom_score_adj $(cat oom_score_adj)"

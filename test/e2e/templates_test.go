@@ -105,7 +105,7 @@ func guestsAreLinkedClones(l *lab) {
 		guests[fmt.Sprintf("last-%d", i)] = doc{"host": "pve3", "image": "two", "state": "stopped"}
 	}
 	images := doc{"two": doc{"url": net.url("/two.img"), "sha256": sha256Of(content)}}
-	noDisks := func(d doc) { at(d, "defaults")["keep"] = 0 } // a kept disk needs its template
+	noDisks := func(d doc) { at(d, "defaults")["keep"] = 0 } // a retained disk needs its template
 	spec := l.imaged(images, guests, disksOnLocal, noDisks)
 
 	l.mustApply(spec, 0)

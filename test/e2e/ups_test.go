@@ -30,8 +30,8 @@ var (
 // sharedAddress is the address of all containers of a site.
 const sharedAddress = siteNet + ".254"
 
-// A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its member. There a
-// real kubelet ends the application, then the storage, and systemd then stops k3s. The member got the product's
+// A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its node. There a
+// real kubelet ends the application, then the storage, and systemd then stops k3s. The node got the product's
 // hook while it ran.
 func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	begin(t)
@@ -87,7 +87,7 @@ func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	}
 }
 
-// getsTheHook gives a running member the shutdown hook, which must yield to each setting that the kubelet refuses beside it.
+// getsTheHook gives a running node the shutdown hook, which must yield to each setting that the kubelet refuses beside it.
 func (c *container) getsTheHook() {
 	t := c.s.t
 	const process = "systemctl show -p MainPID k3s"

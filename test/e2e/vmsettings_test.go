@@ -22,7 +22,7 @@ var classes = []struct {
 	// step is the one at whose beginning agent and controller are killed.
 	step string
 	has  []string // lines of the VM's configuration at the end
-	// refused is what the plan says of a change that is not possible; way is the way out.
+	// refused is what the plan says of a change that is not possible; way is the fix.
 	refused string
 	way     doc
 }{
@@ -113,8 +113,8 @@ func changeEachClass(l *lab) {
 	}
 }
 
-// A guest gets a second interface, loses its balloon and has a disk left out of backups, although Proxmox rejects
-// another of its changes. Templates and kept disks are in no backup; clones and a disk that comes back are.
+// A guest gets a second interface, loses its balloon and has a disk excluded from backups, although Proxmox rejects
+// another of its changes. Templates and retained disks are in no backup; clones and a disk that comes back are.
 func TestVMSettingsChangeDespiteARejectedOption(t *testing.T) {
 	begin(t)
 	l := newSteadyLab(t, options{hosts: 1})
