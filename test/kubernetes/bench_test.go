@@ -17,7 +17,7 @@ import (
 func measureUpdate(t *testing.T, name string, update func(*cluster)) (seen traffic) {
 	t.Run(name, func(t *testing.T) {
 		c := useCluster(t)
-		// With three Nodes, each successor has one free Node. So the scheduler's luck adds no move to any of the ways.
+		// With three Nodes, each replacement pod has one free Node. So the scheduler's luck adds no move to any of the ways.
 		c.deploy(application{Nodes: apart, Allowed: guests[:3], Start: slowStart})
 		c.script("publish.sh")
 		boots := c.nodeInfo("bootID")

@@ -35,7 +35,7 @@ var (
 	withClaim  = single{Name: "with-claim", Claim: true}
 	recreated  = single{Name: "recreated", Setting: "strategy: {type: Recreate}"}
 	slowDaemon = single{Name: "daemon", Kind: "DaemonSet", Start: slowStart, OnePerWorker: true}
-	// The third member finds no Node.
+	// The third replica finds no Node.
 	degraded = single{Name: "db", Kind: "StatefulSet", Setting: "replicas: 3", OnePerWorker: true}
 )
 
