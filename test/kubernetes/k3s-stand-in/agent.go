@@ -37,7 +37,7 @@ func (m *member) startProxyOnly(ctx context.Context) error {
 	return m.startProxy(ctx, balancedAPI)
 }
 
-// startBalancer waits until a server accepts this member. From then on, balancedAPI leads to a server that answers.
+// startBalancer waits until a server accepts this node. From then on, balancedAPI leads to a server that answers.
 func (m *member) startBalancer(ctx context.Context, node nodeIdentity) error {
 	host, cluster, err := m.findServer(ctx, node)
 	if err != nil {
@@ -67,7 +67,7 @@ func (m *member) findServer(ctx context.Context, node nodeIdentity) (string, clu
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	known, _ := os.ReadFile(serversFile) // a new member has none
+	known, _ := os.ReadFile(serversFile) // a new node has none
 	hosts := append(strings.Fields(string(known)), m.joinHost())
 	answers := make(chan answer, len(hosts))
 	for _, host := range hosts {

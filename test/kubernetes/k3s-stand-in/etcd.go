@@ -29,7 +29,7 @@ func (c config) peerURL() *url.URL {
 	return &url.URL{Scheme: "https", Host: c.Address.String() + ":2380"}
 }
 
-// openEtcd starts this server's member, and waits for a quorum. A server without data joins first, or begins a cluster.
+// openEtcd starts this server's etcd member, and waits for a quorum. A server without data joins first, or begins a cluster.
 func openEtcd(ctx context.Context, c config, ca authority) (*embed.Etcd, error) {
 	name, err := readOrCreate(etcdDir+"/name", c.newMemberName())
 	err = errors.Join(err, write(etcdTLS.TrustedCAFile, ca.Cert), ca.issue(tlsDir+"/etcd/client", user("etcd"), "127.0.0.1", c.Address.String()))
@@ -133,7 +133,7 @@ func promoteLearners(ctx context.Context, etcd *etcdserver.EtcdServer) {
 	}
 }
 
-// restore makes this server the only member of the cluster in a snapshot, and takes the CA from there.
+// restore makes this server the only etcd member of the cluster in a snapshot, and takes the CA from there.
 func restore(ctx context.Context, c config, file string) error {
 	if c.Server != "" {
 		return errors.New("cannot perform cluster-reset while server URL is set")

@@ -3,7 +3,7 @@
 // Command k3s-stand-in is a stand-in for k3s. It runs the upstream programs of Kubernetes, containerd and an embedded
 // etcd, with the paths, tokens and joins of k3s. It shares no code with the product, since common errors would cancel.
 //
-// It is only for a test's own network: one CA signs everything, and each member gets its key over plain HTTP.
+// It is only for a test's own network: one CA signs everything, and each node gets its key over plain HTTP.
 //
 // testdata/k3s.sh starts it, with STAND_IN_VERSION set, and with that version of Kubernetes on PATH.
 package main

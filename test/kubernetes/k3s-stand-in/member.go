@@ -22,7 +22,7 @@ type member struct {
 	parts *errgroup.Group
 }
 
-// runMember starts a member's parts, tells systemd that it is ready, and waits for their end.
+// runMember starts a node's parts, tells systemd that it is ready, and waits for their end.
 func runMember(ctx context.Context, c config, start func(*member, context.Context) error) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error {
@@ -38,14 +38,14 @@ func runMember(ctx context.Context, c config, start func(*member, context.Contex
 // command returns a program that dies with the stand-in. It cannot notify systemd in the stand-in's place.
 func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, args...)
-	// Fewer garbage collections make five members fit on two cores.
+	// Fewer garbage collections make five nodes fit on two cores.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GOGC=300"}
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }
 
-// spawn runs a program as a part of the member.
+// spawn runs a program as a part of the node.
 func (m *member) spawn(ctx context.Context, program string, args ...string) {
 	m.parts.Go(func() error {
 		if err := command(ctx, program, args...).Run(); err != nil {

@@ -15,13 +15,13 @@ import (
 // k3s's supervisor shares the port of the API server. The upstream API server needs that port for itself.
 const supervisorPort = ":9345"
 
-// clusterInfo is what a supervisor tells a member.
+// clusterInfo is what a supervisor tells a node.
 type clusterInfo struct {
 	CA      authority
 	Servers []string // their addresses
 }
 
-// supervisor lets members join. It starts once its API server is ready.
+// supervisor lets nodes join. It starts once its API server is ready.
 type supervisor struct {
 	password, agentPassword string
 
@@ -59,7 +59,7 @@ func (s *supervisor) answer(ctx context.Context, w http.ResponseWriter, r *http.
 	for _, m := range s.etcd.Cluster().Members() {
 		info.Servers = append(info.Servers, strings.TrimSuffix(strings.TrimPrefix(m.PeerURLs[0], "https://"), ":2380"))
 	}
-	_ = json.NewEncoder(w).Encode(info) // the member asks again
+	_ = json.NewEncoder(w).Encode(info) // the node asks again
 }
 
 // askSupervisor asks the server at host. That checks the Node's password, unless node is empty.
