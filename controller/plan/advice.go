@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Adviser finds ways out that the planner accepts. It plans each command before it advises it. In place of one that is
-// refused, it tries the ways out of that refusal.
+// Adviser finds fixes that the planner accepts. It plans each command before it advises it. In place of a command that is refused, it tries
+// the fixes for that refusal.
 type Adviser struct {
 	st     *assess.State
 	seen   assess.Observed
@@ -27,7 +27,7 @@ func NewAdviser(st *assess.State, seen assess.Observed) *Adviser {
 	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, limit: trialGuests}
 }
 
-// search returns the two best ways out that the candidates lead to. g is the guest that they shall help, or nil.
+// search returns the two best fixes that the candidates lead to. g is the guest that the fixes should help, or nil.
 func (a *Adviser) search(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
 	var found []remediation.Way
 	var lastObstacle, beforeApply string // the latter is one that an apply removes, although that is refused for g
@@ -79,10 +79,10 @@ func (a *Adviser) search(g *assess.Guest, candidates ...remediation.Way) []remed
 	return found[:min(len(found), 2)]
 }
 
-// key is the same for ways whose first steps do the same.
+// key is the same for fixes whose first steps do the same.
 func key(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
 
-// try plans the first step of a way, and reports whether that helps. If not, it returns the notes that say why.
+// try plans the first step of a fix, and reports whether that helps. If not, it returns the notes that say why.
 func (a *Adviser) try(w remediation.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
 	p, planned := a.plan(w)
 	if !planned || p == nil {
@@ -156,7 +156,7 @@ func subjects(w remediation.Way, g *assess.Guest) []string {
 	return nil
 }
 
-// plan returns the plan of a way's first step. planned is false if that step runs none. The plan is nil if too many were made.
+// plan returns the plan of a fix's first step. planned is false if that step runs none. The plan is nil if too many were made.
 func (a *Adviser) plan(w remediation.Way) (p *homelabv1.Plan, planned bool) {
 	want, planned := DesiredFor(a.st.Desired, w)
 	p = a.trials[w.Line()]
@@ -172,7 +172,7 @@ func (a *Adviser) plan(w remediation.Way) (p *homelabv1.Plan, planned bool) {
 
 func (a *Adviser) exhausted() bool { return len(a.trials)*len(a.st.Guests) > a.limit }
 
-// waysPast returns the ways out of a note in the plan of w, worded for somebody who has not seen that plan.
+// waysPast returns the fixes for a note in the plan of w, worded for somebody who has not seen that plan.
 func (a *Adviser) waysPast(n *homelabv1.Note, w remediation.Way) []remediation.Way {
 	ways := remediation.Of(n.GetWaysOut())
 	if passes := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING; passes && len(ways) == 0 {
@@ -211,7 +211,7 @@ func (a *Adviser) unsaid(n *homelabv1.Note, line string) string {
 
 func lastLine(text string) string { return text[strings.LastIndex(text, "\n")+1:] }
 
-// rank orders ways out. The first never destroys a disk that a start can save.
+// rank orders fixes. The first never destroys a disk that a start can save.
 type rank int
 
 const (
@@ -228,7 +228,7 @@ func rankOf(w remediation.Way, g *assess.Guest) rank {
 		return triedBefore
 	case destroys(w):
 		return losesData
-	case w.Command == remediation.Orphans: // it finds a disk that the other ways would go on without
+	case w.Command == remediation.Orphans: // it finds a disk that the other fixes would go on without
 		return byHand
 	case w.Command.OnlyShows():
 		return onlyShows
@@ -238,7 +238,7 @@ func rankOf(w remediation.Way, g *assess.Guest) rank {
 	return byHand
 }
 
-// destroys reports whether the commands with which a way begins give up a disk, a member's data or a cluster.
+// destroys reports whether the commands with which a fix begins give up a disk, a node's data or a cluster.
 func destroys(w remediation.Way) bool {
 	destructive := []remediation.Command{remediation.Recreate, remediation.Renew, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
 	if slices.Contains(destructive, w.Command) || len(w.Flag("--destroy")) > 0 {
@@ -247,7 +247,7 @@ func destroys(w remediation.Way) bool {
 	return w.Kind == remediation.KindCommand && w.Next != nil && destroys(*w.Next)
 }
 
-// tried reports whether a way starts a guest that was started in vain since it was last healthy. One start proves nothing:
+// tried reports whether a fix starts a guest that was started in vain since it was last healthy. One start proves nothing:
 // the fault may have come after it.
 func tried(w remediation.Way, g *assess.Guest) bool {
 	starts := g.Attempts(homelabv1.Action_ACTION_START)

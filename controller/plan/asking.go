@@ -21,7 +21,7 @@ var otherOperations = map[remediation.Command]assess.OperationKind{
 	remediation.Undrain: assess.OpUndrain, remediation.PruneImages: assess.OpPruneImages, remediation.ClearOrphans: assess.OpClearOrphans,
 }
 
-// DesiredFor returns what the planner is asked when a person types the first step of a way. It reports false for a step that
+// DesiredFor returns what the planner is asked when a person types the first step of a fix. It reports false for a step that
 // runs no plan, or that needs more than want has: a snapshot, another release, a name that the person chooses.
 func DesiredFor(want assess.Desired, w remediation.Way) (assess.Desired, bool) {
 	want.Escalate = true

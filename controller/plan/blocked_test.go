@@ -52,7 +52,7 @@ func stop(w *plantest.World, host string, vmid int32) *plantest.VM {
 	return vm
 }
 
-// What was right when it was planned may be wrong when its turn comes: it is
+// What was right when it was planned may be wrong when it is about to run: it is
 // asked again before each step that takes something away.
 func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 	for _, c := range []struct {
@@ -273,7 +273,7 @@ func TestMemberRefNamesTheNodeAndEtcdMember(t *testing.T) {
 	expect.Equal(t, "etcd id of an unknown guest", ref.GetEtcdId(), "")
 }
 
-// A symptom goes on while somebody looks, begins again after a gap and with
+// A symptom goes on while it is observed, begins again after a gap and with
 // another VM, and what cannot be seen is neither there nor gone.
 func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 	w := threeServers(t)

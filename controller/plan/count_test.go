@@ -14,7 +14,7 @@ type count struct {
 	Join      int // guests that start or join the cluster and exist already
 	Guests    int // guests with at least one step
 	Unchanged int // guests that need nothing
-	Skipped   int // notes of something silent, unknown or busy
+	Skipped   int // notes of something unreachable, unknown or busy
 	Refused   int // notes of something that a person must change
 	Warnings  int
 }
@@ -76,6 +76,6 @@ func summarise(p *homelabv1.Plan) count {
 	return c
 }
 
-// partial says whether something was left out that should be done: a reason
+// partial says whether something was skipped that should be done: a reason
 // for exit code 3.
 func (c count) partial() bool { return c.Skipped+c.Refused > 0 }

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// checkWaysOut wants each note to name exactly the ways out that it carries, each on lines of its own.
+// checkWaysOut wants each note to name exactly the fixes that it carries, each on lines of its own.
 func checkWaysOut(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	for _, n := range p.GetNotes() {

@@ -27,7 +27,7 @@ var update = flag.Bool("update", false, "rewrite the plans in testdata")
 // order, and "prose" has all wording, so that a new text cannot hide a new order.
 //
 // seen/HOST.yaml overrides fields of a healthy host. In it, a VM with `guest` overrides the VM that the Spec would
-// create, and a look overrides a guest that has booted. The section "like" names another story, over whose sections those of
+// create, and a probe result overrides a guest that has booted. The section "like" names another story, over whose sections those of
 // this one are laid. If asked.yaml has "upkeep", the story has a plan for each stage.
 func TestGoldenPlans(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")

@@ -478,7 +478,7 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	return vm
 }
 
-// look is a look into a guest that booted well and holds no k3s; with `member`
+// look is the probe result of a guest that booted well and holds no k3s; with `member`
 // it is one of the cluster of cluster.yaml.
 func (s *story) look(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
 	t.Helper()

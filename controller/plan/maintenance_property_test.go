@@ -75,7 +75,7 @@ type operator struct {
 	op    *assess.Operation
 	p     *homelabv1.Plan
 	state *assess.State
-	// shuts has the guests whose failure shuts the gate: all but those that the run only starts or repairs.
+	// shuts has the guests whose failure stops the run at the health checks between nodes: all but those that it only starts or repairs.
 	shuts map[string]bool
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Offers advises on what is no problem: kept disks, pending updates, and guests that rest or are outdated.
+// Offers advises on what is no problem: retained disks, pending updates, and guests that rest or are outdated.
 type Offers struct{ a *Adviser }
 
 // offerGuests is trialGuests for Offers. It is low, because a healthy fleet pays it at each check.
@@ -21,7 +21,7 @@ func (a *Adviser) Offers() Offers {
 	return Offers{&limited}
 }
 
-// ForKept returns the ways to get a kept disk or its files back.
+// ForKept returns the fixes that get a retained disk or its files back.
 func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
 	for _, k := range o.a.st.KeptOf(d.GetGuest()) {
 		if k.Host == d.GetHost() && k.VM.GetVmid() == d.GetVmid() {
@@ -31,12 +31,12 @@ func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
 	return nil
 }
 
-// ToStart returns the way to start a guest, if there is one.
+// ToStart returns the fix that starts a guest, if there is one.
 func (o Offers) ToStart(guest string) []remediation.Way {
 	return o.best(guest, remediation.Start.To("to start it", guest))
 }
 
-// ToRenew returns the way to recreate an outdated guest, if there is one.
+// ToRenew returns the fix that recreates an outdated guest, if there is one.
 func (o Offers) ToRenew(guest string) []remediation.Way {
 	return o.best(guest, remediation.Renew.To("to recreate it", guest))
 }

@@ -184,7 +184,7 @@ func changesSettings(w *plantest.World, p *homelabv1.Plan, s *homelabv1.Step) bo
 	return len(s.GetChanges()) > 0 && !setup && (s.GetAction() != homelabv1.Action_ACTION_MOUNT || mayHaveWorked(w, w.Hosts[s.GetHost()].VMs[s.GetVmid()]))
 }
 
-// mayHaveWorked is false for a member's VM without k3s, and for any other that is on record since its creation and was never ready.
+// mayHaveWorked is false for a node's VM without k3s, and for any other that is on record since its creation and was never ready.
 func mayHaveWorked(w *plantest.World, vm *plantest.VM) bool {
 	if g := w.Spec.Guests[vm.Guest]; g.IsMember() {
 		return vm.Data

@@ -8,7 +8,7 @@
 //	rollout  which guest waits for which
 //	steps    the steps of each decision
 //
-// The plan carries each guest's decision, and each note its ways out. An Adviser chooses those for the problems of a status.
+// The plan carries each guest's decision, and each note its fixes. An Adviser chooses those for the problems of a status.
 //
 // All of it is pure: it asks no host, reads no file, and takes the time as an argument. The same input gives the
 // same plan, in whatever order it was observed. docs/reference/guarantees.md lists the rules for users.

@@ -215,7 +215,7 @@ func accident(t *rapid.T, w *plantest.World) {
 		vm.Snapshots = append(vm.Snapshots, "before")
 	case kind == 20:
 		vm.Active = false
-	case kind == 21 && !vm.Half && !vm.Ours: // also in a holder, and in a VM that keeps an old system disk
+	case kind == 21 && !vm.Half && !vm.Ours: // also in a placeholder VM, and in a VM that keeps an old system disk
 		w.Park(vm)
 	case kind == 22:
 		vm.Plugged = []string{"scsi9"}
@@ -233,7 +233,7 @@ func accident(t *rapid.T, w *plantest.World) {
 // Rules 2, 3 and 10 and the joining half of 4, held against what truly is: no
 // step ever touches what is not ours, makes a second guest or VMID, starts a
 // second cluster, joins without quorum or beside a learner, or runs where it
-// must not; whatever fails in between, whoever is silent, whatever is forgotten.
+// must not; whatever fails in between, whoever is unreachable, whatever is forgotten.
 func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 	t.Parallel()
 	check(t, worlds, func(t *rapid.T) {
@@ -330,7 +330,7 @@ func TestUnknownNeverAddsAStep(t *testing.T) {
 // saving and the Spec's own checks do not; whether a server starts or joins the
 // cluster is one deed, and through whom another one leaves it makes none. That a VM is
 // resumed is no more than that it is started, which a recreation ends with. A server
-// without which its cluster cannot answer is started all the same: silence is why.
+// without which its cluster cannot answer is started all the same: the reason is that the cluster does not respond.
 func deeds(p *homelabv1.Plan) map[string]bool {
 	ids := map[string]bool{}
 	for _, s := range p.GetSteps() {
@@ -342,7 +342,7 @@ func deeds(p *homelabv1.Plan) map[string]bool {
 		case homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK,
 			homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_MOUNT:
 		case homelabv1.Action_ACTION_JOIN:
-			if !strings.HasPrefix(s.GetReason(), "wait for the node") { // a member that comes back is waited for
+			if !strings.HasPrefix(s.GetReason(), "wait for the node") { // a node that comes back is waited for
 				ids[s.GetId()] = true
 			}
 		case homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_DRAIN:
@@ -365,7 +365,7 @@ func allowedDeeds(p *homelabv1.Plan) map[string]bool {
 	return ids
 }
 
-// forget makes one thing unknown: a host, a VM's power, a look or any Fact.
+// forget makes one thing unknown: a host, a VM's power, a probe result or any Fact.
 func forget(t *rapid.T, w *plantest.World, seen assess.Observed) string {
 	name := rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "forget")
 	h := seen.Hosts[name]

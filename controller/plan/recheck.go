@@ -39,7 +39,7 @@ func recheck(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now t
 }
 
 // answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no. A fact has
-// no ways out; the next plan shows them.
+// no fixes; the next plan shows them.
 func answer(reason blocker.Reason) *homelabv1.Fact {
 	why := reason.Worded().Fact()
 	switch {
@@ -63,7 +63,7 @@ func InitBlocked(want assess.Desired, seen assess.Observed, created map[string]b
 }
 
 // LosesAsPlanned says whether a guest's VM holds no more than the list in its destroy step. The controller asks
-// before each step that interrupts the guest. moved are the slots of the disks that go to the holder.
+// before each step that interrupts the guest. moved are the slots of the disks that go to the placeholder VM.
 func LosesAsPlanned(want assess.Desired, seen assess.Observed, destroy *homelabv1.Step, moved []string, now time.Time) *homelabv1.Fact {
 	return answer(decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved))
 }

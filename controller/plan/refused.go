@@ -42,7 +42,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 	})
 }
 
-// RefusedVersion returns why a member cannot go to the Spec's version of k3s.
+// RefusedVersion returns why a node cannot go to the Spec's version of k3s.
 func RefusedVersion(st *assess.State) blocker.Reason { return decide.RefusedVersion(st) }
 
 // refusals returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.

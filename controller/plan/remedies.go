@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// For returns the ways out of a problem, the best first. It returns none if no command that runs a plan would help.
+// For returns the fixes for a problem, the best first. It returns none if no command that runs a plan would help.
 func (a *Adviser) For(p problem.Problem) []remediation.Way {
 	if p.Kind == problem.VolumeMissing {
 		return a.forVolume(p)
@@ -34,8 +34,8 @@ func (a *Adviser) For(p problem.Problem) []remediation.Way {
 	}
 }
 
-// orOthersFirst returns the ways out for a guest. If none helps now, or only a restore, it puts the repair of another member before
-// them: the quorum and the safety limit depend on the others.
+// orOthersFirst returns the fixes for a guest. If none helps now, or only a restore, it puts the repair of another node before those fixes:
+// the quorum and the safety limit depend on the others.
 func (a *Adviser) orOthersFirst(g *assess.Guest, ways []remediation.Way) []remediation.Way {
 	if len(ways) == 0 || g.Condition.Health != assess.Unhealthy {
 		return ways
@@ -213,7 +213,7 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 			ways = append(ways, remediation.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(remediation.Apply))
 		}
 		return a.search(nil, ways...)
-	case problem.VIPSilent: // a restart of its holder makes kube-vip elect another one
+	case problem.VIPSilent: // a restart of the node that has the virtual IP makes kube-vip elect another node
 		if records.IsVIPPending(st.Spec, st.Desired.Guests) {
 			return []remediation.Way{remediation.Plan.To("to see why kube-vip is not deployed for the virtual IP yet")}
 		}
@@ -233,7 +233,7 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 	return nil
 }
 
-// toEndRecreation returns the ways on and back for the only server, while the cluster's data are only in a snapshot.
+// toEndRecreation returns the fixes that finish or undo the recreation of the only server, while the cluster's data are only in a snapshot.
 func (a *Adviser) toEndRecreation(g *assess.Guest) []remediation.Way {
 	ways := []remediation.Way{remediation.Apply.To("to finish the recreation of " + g.Name)}
 	if g.Condition.Signal == assess.SignalCloudInit {
@@ -245,7 +245,7 @@ func (a *Adviser) toEndRecreation(g *assess.Guest) []remediation.Way {
 	return ways
 }
 
-// forOutage returns the way to bring back the voters: those that are off together, and others one by one. It returns none if
+// forOutage returns the fix that brings back the voters: those that are off together, and others one by one. It returns none if
 // the cause is outside the guests.
 func (a *Adviser) forOutage() []remediation.Way {
 	if apart := a.st.Quorum.Apart; apart.Blocks() {
@@ -299,7 +299,7 @@ func allResting(st *assess.State) bool {
 	})
 }
 
-// possibleVoters returns the voters, and the members that may be servers although neither the Spec nor a record says so.
+// possibleVoters returns the voters, and the nodes that may be servers although neither the Spec nor a record says so.
 func possibleVoters(st *assess.State) []*assess.Guest {
 	all := slices.Clone(st.Quorum.Voters)
 	for _, g := range st.Guests {

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// forKept returns the undo that brings a disk back. If that is refused, it returns the way past the refusal, and the way to read
+// forKept returns the undo that brings a disk back. If that is refused, it returns the fix for the refusal, and the fix that reads
 // the disk. It returns none if too many plans were made.
 func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way {
 	read := decide.ToRead(k)
@@ -56,7 +56,7 @@ func (a *Adviser) diskForUndo(guest string) *assess.KeptDisk {
 	return &kept[len(kept)-1]
 }
 
-// forVolume returns the ways to the files of a claim whose Node or folder is gone.
+// forVolume returns the fixes that recover the files of a claim whose Node or folder is gone.
 func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
 	missing := a.st.MissingVolumes()
 	i := slices.IndexFunc(missing, func(v assess.MissingVolume) bool { return problem.Labelled(p.Label, v.Claim) == p.Subject.Name })
@@ -83,7 +83,7 @@ func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
 	return ways
 }
 
-// toBringNodeBack returns the way for a volume whose files need no undo.
+// toBringNodeBack returns the fix for a volume whose files need no undo.
 func (a *Adviser) toBringNodeBack(g *assess.Guest, node string) []remediation.Way {
 	key := "guests." + g.Name
 	switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// shrink takes some guests out of the Spec, never the first server, and adds up to two new members.
+// shrink takes some guests out of the Spec, never the first server, and adds up to two new nodes.
 func shrink(t *rapid.T, w *plantest.World) {
 	for _, name := range w.Spec.GuestNames()[1:] {
 		if rapid.Bool().Draw(t, "leaves") {

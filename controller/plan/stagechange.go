@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// WithoutReboot returns the parts for a host whose updates are installed, and have turned out to need no reboot. Its guests then take
-// ordinary turns. The first of parts is the host's turn.
+// WithoutReboot returns the parts for a host whose updates are installed, and have turned out to need no reboot. Its guests then get ordinary
+// updates. The first of parts is the host's update.
 func WithoutReboot(parts []Stage) (rest []Stage) {
 	host := parts[0].Op.Host
 	for _, part := range parts {

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// A person reads only status, and always takes its first way out. The planner refuses none of its commands, and they end in
+// A person reads only status, and always takes its first fix. The planner refuses none of its commands, and they end in
 // a healthy fleet, or at something that homelab cannot do for them.
 func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 	t.Parallel()
@@ -90,7 +90,7 @@ func firstProblem(list problem.List) (problem.Problem, bool) {
 	return problem.Problem{}, false
 }
 
-// refusedAdvice plans the command with which a problem's first way out begins. It says so if that does nothing and waits for
+// refusedAdvice plans the command with which a problem's first fix begins. It says so if that does nothing and waits for
 // nothing, or if a note refuses a guest that it is about.
 func refusedAdvice(of problem.Problem, want assess.Desired, seen assess.Observed, now time.Time) (string, *homelabv1.Plan) {
 	w := of.Fix
@@ -116,7 +116,7 @@ func refusedAdvice(of problem.Problem, want assess.Desired, seen assess.Observed
 	return "", p
 }
 
-// followPlan does what a person does who has read the plan: apply it, or else take a way out of its notes.
+// followPlan does what a person does who has read the plan: apply it, or else take a fix from its notes.
 func (u *user) followPlan() bool {
 	p := u.Plan()
 	if len(p.GetSteps()) > 0 && u.typed[p.GetDigest()] < often {

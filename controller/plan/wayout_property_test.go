@@ -73,7 +73,7 @@ func (u *user) mendOutside() {
 	}
 }
 
-// beyondRepair reports whether one of the ways rightly asks for what the model lacks: a snapshot for a cluster with too many
+// beyondRepair reports whether one of the fixes rightly asks for what the model lacks: a snapshot for a cluster with too many
 // ruined servers, or a third server.
 func (u *user) beyondRepair(ways ...remediation.Way) bool {
 	voters, _, _ := u.Quorum()
@@ -107,7 +107,7 @@ func openNotes(p *homelabv1.Plan) []*homelabv1.Note {
 type user struct {
 	*plantest.World
 	t     *rapid.T
-	typed map[string]int // how often each way out was taken
+	typed map[string]int // how often each fix was taken
 	story []string
 	// refusal is the plan of the last command of a note that did nothing.
 	refusal *homelabv1.Plan
@@ -193,10 +193,10 @@ func (u *user) applyUntilStuck() *homelabv1.Plan {
 	}
 }
 
-// often is how many times a person takes the same way out.
+// often is how many times a person takes the same fix.
 const often = 3
 
-// followNotes takes one way out of a plan's notes, the least used first. It reports whether there was one.
+// followNotes takes one fix from a plan's notes, the least used first. It reports whether there was one.
 func (u *user) followNotes(p *homelabv1.Plan) bool {
 	var best remediation.Way
 	for _, w := range waysOf(p) {
@@ -219,14 +219,14 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 	return true
 }
 
-// canTake reports whether the model knows the first step of a way.
+// canTake reports whether the model knows the first step of a fix.
 func (u *user) canTake(w remediation.Way) bool {
 	_, planned := plan.DesiredFor(u.Desired(), w)
 	known := w.Command == remediation.Resume || slices.Contains(w.Args, "uncordon") || (w.Key == "k3s.version" && w.Value != "")
 	return (planned && w.Command != remediation.NewCluster) || known
 }
 
-// take takes all steps of a way, and reports whether the model knows them. A wait counts while time may still end a problem.
+// take takes all steps of a fix, and reports whether the model knows them. A wait counts while time may still end a problem.
 func (u *user) take(w remediation.Way) bool {
 	if w.Kind == remediation.KindWait {
 		u.Pass(max(w.Until.Sub(u.Now), 0))
@@ -242,7 +242,7 @@ func (u *user) take(w remediation.Way) bool {
 	return true
 }
 
-// step takes the first step of a way. It returns its plan, if it has one.
+// step takes the first step of a fix. It returns its plan, if it has one.
 func (u *user) step(w remediation.Way) *homelabv1.Plan {
 	want, planned := plan.DesiredFor(u.Desired(), w)
 	switch destroyed := w.Flag("--destroy"); {
