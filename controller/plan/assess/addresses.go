@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// UsedAddresses are the addresses that a member's k3s is configured with.
+// UsedAddresses are the addresses that a node's k3s is configured with.
 type UsedAddresses struct {
 	Server string // the address through which it joined
 	Old    string // the guest's earlier address, if k3s or etcd still uses it

@@ -23,7 +23,7 @@ func (dr Drift) carriesOut(c *homelabv1.Change) bool {
 	return dr.g.Want.States(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
 }
 
-// LeftOut describes what apply does not change in an adopted VM, each with the way to change it.
+// LeftOut describes what apply does not change in an adopted VM, each with the fix that changes it.
 func (dr Drift) LeftOut() []blocker.Reason {
 	want := dr.g.Stated
 	if !dr.g.Adopted() || want == nil || dr.g.VM.GetHardware() == nil {
@@ -63,7 +63,7 @@ func (dr Drift) LeftOut() []blocker.Reason {
 	return all
 }
 
-// adoptAgain returns the way of changing an adopted VM by hand, and of recording that.
+// adoptAgain returns the fix that changes an adopted VM by hand and records the change.
 func (dr Drift) adoptAgain(byHand string) remediation.Way {
 	return remediation.Manual(byHand).Then(remediation.Adopt, dr.g.Name, "-f", dr.st.File())
 }

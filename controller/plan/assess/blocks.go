@@ -33,7 +33,7 @@ func findBlocks(st *State) (all []Block) {
 	return all
 }
 
-// isCheckedFirst reports whether a guest lacks only its verify commands, which this plan's gate runs before any other turn.
+// isCheckedFirst reports whether a guest lacks only its verify commands, which this plan's health checks run before any other guest is updated.
 func isCheckedFirst(st *State, machine records.Machine) bool {
 	if machine.IsHost() || st.Spec.Guests[machine.Name()] == nil {
 		return false

@@ -109,7 +109,7 @@ func hostsVLAN(b *homelabv1.Bridge, n *spec.Network) int32 {
 	return 0
 }
 
-// spansHosts reports whether the cluster may have a member on another host than the guest's.
+// spansHosts reports whether the cluster may have a node on another host than the guest's.
 func spansHosts(st *State, g *Guest) bool {
 	return st.JoinsExisting() || slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Want.IsMember() && other.Want.Host != g.Host.Name })
 }

@@ -38,7 +38,7 @@ func (st *State) Deletions() []*Guest {
 	var others, servers []*Guest
 	for _, name := range slices.Compact(names) {
 		switch g := st.Guest(name); {
-		case st.vanished(g) && !g.Record.Joined && len(st.Work.Intents[name]) == 0: // only its holder or its kept disk is left
+		case st.vanished(g) && !g.Record.Joined && len(st.Work.Intents[name]) == 0: // only its placeholder VM or its retained disk remains
 		case g.Want.IsServer():
 			servers = append(servers, g)
 		default:
@@ -60,7 +60,7 @@ func compareNumbered(a, b string) int {
 }
 
 // ObsoleteRecords returns the deleted guests whose records are no longer needed: neither a host nor the cluster has
-// anything of them. A kept system disk needs the recorded MACs for its network.
+// anything of them. A retained system disk needs the recorded MACs for its network.
 func (st *State) ObsoleteRecords() (guests []*Guest) {
 	for _, name := range st.left {
 		r := st.Desired.Guests[name]

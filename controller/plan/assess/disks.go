@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// Disks answers questions about a guest's disks, in its VM and in its holder.
+// Disks answers questions about a guest's disks, in its VM and in its placeholder VM.
 type Disks struct{ g *Guest }
 
 // Disks returns the guest's disks.
@@ -30,7 +30,7 @@ func (ds Disks) System() *homelabv1.Disk {
 	return DiskAt(ds.g.VM.GetDisks(), diskslot.System)
 }
 
-// InHolder returns the disks that were seen in the guest's holder.
+// InHolder returns the disks that were seen in the guest's placeholder VM.
 func (ds Disks) InHolder() []*homelabv1.Disk {
 	if len(ds.g.Holders) != 1 {
 		return nil
@@ -82,7 +82,7 @@ func (ds Disks) Has(slot string) bool {
 	return DiskIn(ds.g.VM.GetDisks(), slot) && ds.ForeignAt(slot) == nil
 }
 
-// Outgoing returns the slots of the disks that go to the holder before the VM is destroyed: data disks, and
+// Outgoing returns the slots of the disks that go to the placeholder VM before the VM is destroyed: data disks, and
 // detached disks that Proxmox can reassign.
 func (ds Disks) Outgoing() []string {
 	if ds.GoWithVM() {
@@ -100,7 +100,7 @@ func (ds Disks) Outgoing() []string {
 	return slots
 }
 
-// GoWithVM reports whether the data disks are destroyed with the VM, without a holder. Proxmox gives no disk that a
+// GoWithVM reports whether the data disks are destroyed with the VM, without a placeholder VM. Proxmox gives no disk that a
 // snapshot uses to another VM.
 func (ds Disks) GoWithVM() bool { return ds.g.dropsData && len(ds.g.VM.GetSnapshots()) > 0 }
 
@@ -109,24 +109,24 @@ func (ds Disks) CanReassign(storage string) bool {
 	return parse.StorageConfig{Type: ds.g.Host.Storages[storage].GetType()}.Renames()
 }
 
-// HeldAfterwards returns the slots that the holder uses once the Outgoing disks have arrived.
+// HeldAfterwards returns the slots that the placeholder VM uses once the Outgoing disks have arrived.
 func (ds Disks) HeldAfterwards() []string {
 	slots := append(ds.Outgoing(), SlotsOf(ds.InHolder())...)
 	slices.Sort(slots)
 	return slices.Compact(slots)
 }
 
-// Returning returns the slots of the disks that a recreated VM gets from the holder.
+// Returning returns the slots of the disks that a recreated VM gets from the placeholder VM.
 func (ds Disks) Returning() []string {
 	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !ds.Has(slot) && !DiskIn(ds.InHolder(), slot) })
 }
 
-// Waiting returns the slots of the Spec's data disks that are in the holder now.
+// Waiting returns the slots of the Spec's data disks that are in the placeholder VM now.
 func (ds Disks) Waiting() []string {
 	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !DiskIn(ds.InHolder(), slot) })
 }
 
-// Missed reports whether the VM is on while data disks wait in the holder.
+// Missed reports whether the VM is on while data disks wait in the placeholder VM.
 func (ds Disks) Missed() bool {
 	return ds.g.VM != nil && ds.g.NotStopped() && len(ds.Waiting()) > 0
 }
@@ -152,12 +152,12 @@ func (ds Disks) Lacking() []string {
 	})
 }
 
-// HadNoData reports whether the guest has never booted and has no holder, so that its data disks were empty.
+// HadNoData reports whether the guest has never booted and has no placeholder VM, so that its data disks were empty.
 func (g *Guest) HadNoData() bool {
 	return g.Record.Made && g.Record.MachineID == "" && g.Record.Holder.UUID == ""
 }
 
-// HolderEmpty reports whether the guest has a holder without disks.
+// HolderEmpty reports whether the guest has a placeholder VM without disks.
 func (ds Disks) HolderEmpty() bool {
 	return len(ds.g.Holders) == 1 && len(ds.InHolder())+len(ds.g.Holders[0].VM.GetVolumes()) == 0
 }
@@ -172,7 +172,7 @@ func (ds Disks) ForeignAt(slot string) *homelabv1.Volume {
 	return nil
 }
 
-// Unknown describes the VM's disks that are not its system disk and do not go to its holder.
+// Unknown describes the VM's disks that are not its system disk and do not go to its placeholder VM.
 func (ds Disks) Unknown() []string {
 	var all []string
 	for _, v := range loss.Of(ds.g.VM, slices.Concat(StandardSlots, ds.Outgoing())...).GetVolumes() {

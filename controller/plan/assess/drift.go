@@ -151,7 +151,7 @@ func (dr Drift) Pending() (ofSpec, others string) {
 }
 
 // Unmanaged describes differences that an apply does not correct: those of an adopted VM, and of a VM whose
-// agent is too old to report its hardware. Values that were not observed are left out.
+// agent is too old to report its hardware. Values that were not observed are skipped.
 func (dr Drift) Unmanaged() []string {
 	vm := dr.g.VM
 	w := dr.g.Want

@@ -61,7 +61,7 @@ func droppedGuest(st *State, name string) *Guest {
 	return g
 }
 
-// observedRole returns the role that the cluster shows for a name, or "" if it has no such member.
+// observedRole returns the role that the cluster shows for a name, or "" if it has no such node.
 func observedRole(st *State, name string) spec.Role {
 	node := st.Cluster.Node(name)
 	switch {
@@ -163,7 +163,7 @@ func addressesOfDropped(st *State) map[string]string {
 	return at
 }
 
-// LeftBehind returns the VMs that still keep disks of a guest under the name in its key "was". It omits a holder whose
+// LeftBehind returns the VMs that still keep disks of a guest under the name in its key "was". It omits a placeholder VM whose
 // disks would compete with those that the guest has by now.
 func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, placeholders []inventory.Place) {
 	was := g.Want.Was

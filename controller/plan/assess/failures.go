@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Failures counts the unhealthy guests and silent hosts, for the safety limit. Guests and hosts that are off
+// Failures counts the unhealthy guests and unreachable hosts, for the safety limit. Guests and hosts that are off
 // on purpose do not count.
 type Failures struct {
 	Unhealthy []string // the unhealthy guests, sorted, of Guests in all
@@ -53,7 +53,7 @@ func unhealthyMembers(st *State) []*Guest {
 }
 
 // failed reports whether a guest shows a fault now, or showed one when it was last observed. A guest that
-// was healthy before its host fell silent does not count, because the host does.
+// was healthy before its host became unreachable does not count, because the host does.
 func failed(g *Guest) bool {
 	switch c := g.Condition; c.Health {
 	case Unhealthy:
@@ -107,7 +107,7 @@ func checkAttempts(g *Guest) blocker.Reason {
 	return blocker.Refused(fmt.Sprintf("the guest was recreated %d times and never became healthy", n)).With(remediation.ForParked(g.Name)...)
 }
 
-// ParkedText says why an unhealthy guest is parked, or returns "".
+// ParkedText says why the repair of an unhealthy guest is suspended, or returns "".
 func (g *Guest) ParkedText() string {
 	if g.Condition.Health != Unhealthy {
 		return ""

@@ -20,7 +20,7 @@ type Finding struct {
 	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned, restore, no-cni or unknown.
 	Kind  string
 	Guest string
-	Name  string // of the Node or member
+	Name  string // of the Node or etcd member
 	Text  string
 	Ways  []remediation.Way // those that Text words
 	Bad   bool              // more than a warning

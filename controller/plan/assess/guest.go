@@ -48,8 +48,8 @@ type Guest struct {
 	reservedToStart bool           // the State has reserved the memory of its stopped VM
 
 	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
-	Holders      []inventory.Place // its holder VMs on its host
-	OtherHolders []inventory.Place // its holder VMs on other hosts, or with its earlier name
+	Holders      []inventory.Place // the guest's placeholder VMs on its host
+	OtherHolders []inventory.Place // the guest's placeholder VMs on other hosts, or with its earlier name
 	dropsData    bool              // a person wants its data disks and detached disks destroyed
 }
 
@@ -155,7 +155,7 @@ func (g *Guest) NotStopped() bool { return g.VM.GetPower() != homelabv1.Power_PO
 // Off reports whether the VM is stopped or paused.
 func (g *Guest) Off() bool { return g.Situation == Stopped || g.Situation == Paused }
 
-// Hangs reports whether the VM runs, and has been silent for long enough to be repaired.
+// Hangs reports whether the VM runs, and has been unreachable for long enough to be repaired.
 func (g *Guest) Hangs() bool { return g.Condition.Signal == SignalSilent && g.Condition.Due }
 
 // FullyRecorded reports whether the record covers this VM from its creation on.

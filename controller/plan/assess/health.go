@@ -20,7 +20,7 @@ type Health string
 
 // The values of Health.
 const (
-	Healthy   Health = "healthy" // booted and, for a member, Ready
+	Healthy   Health = "healthy" // booted and, for a node, Ready
 	Booting   Health = "booting"
 	Unhealthy Health = "unwell"
 	Standby   Health = "standby"
@@ -139,7 +139,7 @@ func hadFault(st *State, g *Guest, blind []Signal) bool {
 	})
 }
 
-// grace says why a silent guest counts as booting and not as unhealthy, and until when. It returns "" if
+// grace says why an unreachable guest counts as booting and not as unhealthy, and until when. It returns "" if
 // there is no such reason.
 func grace(st *State, g *Guest) (why string, until time.Time) {
 	h := g.Host
@@ -180,7 +180,7 @@ func (g *Guest) lastStart(otherwise time.Time) time.Time {
 }
 
 // bootsUntil returns until when a started or reset guest may still be booting, or zero if that time is
-// over. If the start is unknown, the time counts from when the guest fell silent.
+// over. If the start is unknown, the time counts from when the guest stopped responding.
 func bootsUntil(st *State, g *Guest, silent time.Time) time.Time {
 	started := g.lastStart(silent)
 	if until := started.Add(g.bootLimit()); until.After(st.Now) && !g.healthyAfter(started) {
@@ -189,7 +189,7 @@ func bootsUntil(st *State, g *Guest, silent time.Time) time.Time {
 	return time.Time{}
 }
 
-// ReadyBy returns when the Node of a member that has booted should be Ready again, or zero if that is unknown.
+// ReadyBy returns when the Node of a guest that has booted should be Ready again, or zero if that is unknown.
 func (g *Guest) ReadyBy() time.Time {
 	at := g.Host.Time(g.VM.GetProcessStarted())
 	if at.IsZero() || g.Situation != Booted {
@@ -275,7 +275,7 @@ func heardByCluster(st *State, g *Guest) (who string, lag time.Duration) {
 	return "", 0
 }
 
-// nodeLag is longer than Kubernetes takes to notice a silent kubelet: 40 s, or 50 s in newer releases.
+// nodeLag is longer than Kubernetes takes to notice an unreachable kubelet: 40 s, or 50 s in newer releases.
 const nodeLag = time.Minute
 
 // judgeBooting judges a running guest that has not booted yet and shows no signal. If final is false, the
@@ -341,7 +341,7 @@ func lacksGuestAgent(st *State, g *Guest) bool {
 	return pending && (g.Look.GetGuestAgentFailure() != "" || !justStarted(st, g))
 }
 
-// justStarted reports whether the guest's process is too young for its silence to count.
+// justStarted reports whether the guest's process is too young for a missing response to count.
 func justStarted(st *State, g *Guest) bool {
 	at := g.Host.Time(g.VM.GetProcessStarted())
 	return !at.IsZero() && st.Now.Sub(at) < g.Want.Timeouts.UnwellAfter

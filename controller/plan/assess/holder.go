@@ -9,16 +9,16 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// Data disks survive the recreation of their guest. In between they are attached to a holder: a VM of ours
-// on the same host. A disk that left the Spec, or that somebody detached, stays in the holder.
+// Data disks survive the recreation of their guest. In between they are attached to a placeholder VM, which homelab creates
+// on the same host. A disk that left the Spec, or that somebody detached, stays in the placeholder VM.
 
-// HolderState is a holder VM with its guest.
+// HolderState is a placeholder VM with its guest.
 type HolderState struct {
 	Guest, Host string
 	VM          *homelabv1.VirtualMachine
 }
 
-// Disks returns all disks in the holder, including those that somebody had detached from the guest.
+// Disks returns all disks in the placeholder VM, including those that somebody had detached from the guest.
 func (h HolderState) Disks() []*homelabv1.Disk {
 	disks := slices.Clone(h.VM.GetDisks())
 	for _, v := range h.VM.GetVolumes() {
@@ -29,7 +29,7 @@ func (h HolderState) Disks() []*homelabv1.Disk {
 	return disks
 }
 
-// findPlaceholder sets the guest's holder: the VM seen on its host, or else the recorded one. Holders stay behind
+// findPlaceholder sets the guest's placeholder VM: the VM seen on its host, or else the recorded one. Placeholder VMs stay behind
 // when a guest moves or is renamed; those become OtherHolders.
 func findPlaceholder(st *State, g *Guest) {
 	g.Holder = g.Record.Holder
@@ -53,7 +53,7 @@ func findPlaceholder(st *State, g *Guest) {
 	}
 }
 
-// Holders returns all observed holder VMs, sorted by guest.
+// Holders returns all observed placeholder VMs, sorted by guest.
 func (st *State) Holders() []HolderState {
 	var all []HolderState
 	for _, name := range slices.Sorted(maps.Keys(st.Fleet.Ours)) {
@@ -74,14 +74,14 @@ func (st *State) Stranded(host string, vm *homelabv1.VirtualMachine) bool {
 	return len(vm.GetVolumes())+len(vm.GetDisks()) == 0 && slices.Contains(st.Fleet.Hosts[host].Obs.GetLeftoverVmids(), vm.GetVmid())
 }
 
-// NeedsHolder reports whether a holder has, or may have, a disk that the Spec gives its guest.
+// NeedsHolder reports whether a placeholder VM has, or may have, a disk that the Spec gives its guest.
 func (st *State) NeedsHolder(h HolderState) bool {
 	g := st.Guest(h.Guest)
 	awaited := func(slot string) bool { return DiskIn(h.Disks(), slot) && !g.Disks().Has(slot) }
 	return st.Stranded(h.Host, h.VM) || (g != nil && slices.ContainsFunc(g.Disks().Wanted(), awaited))
 }
 
-// NeedsKept reports whether the VM of a kept disk's guest has no system disk.
+// NeedsKept reports whether the VM of a retained disk's guest has no system disk.
 func (st *State) NeedsKept(k KeptDisk) bool {
 	g := st.Guest(k.Kept.Guest)
 	return g != nil && st.MissingSystemDisk(g) != nil

@@ -48,7 +48,7 @@ type Desired struct {
 	Maintenance map[records.Machine]records.Maintenance
 	// Removed are the hosts that a person removed for good, whether or not the Spec names them.
 	Removed map[string]bool
-	// Replaced are the VMs on such hosts that have successors, by uuid.
+	// Replaced are the VMs on such hosts that have replacement VMs, by uuid.
 	Replaced map[string]records.ReplacedVM
 	// History is the result of the last State.Track.
 	History map[string]History

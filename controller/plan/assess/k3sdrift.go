@@ -15,7 +15,7 @@ import (
 // ConfigPrefix precedes a key of k3s's config.yaml in a Change.
 const ConfigPrefix = "k3s.config."
 
-// K3s returns the settings of a member's k3s that differ.
+// K3s returns the settings of a node's k3s that differ.
 func (dr Drift) K3s() []*homelabv1.Change {
 	want := dr.g.Stated
 	node := dr.st.Cluster.Node(dr.g.Want.NodeName())
@@ -88,7 +88,7 @@ func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
 	return all
 }
 
-// filesChanged compares the settings of k3s that have files of their own with the digests that a member got.
+// filesChanged compares the settings of k3s that have files of their own with the digests that a node got.
 func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
 	var all []*homelabv1.Change
 	add := func(name, from, to string) {
@@ -122,7 +122,7 @@ func missingNames(st *State, g *Guest, config map[string]any) string {
 	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" || slices.Contains(has, name) }), " ")
 }
 
-// Critical compares the settings that all servers must share with those of a member in the Spec.
+// Critical compares the settings that all servers must share with those of a node in the Spec.
 func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool) {
 	s := dr.g
 	text, complete := dr.st.settingsOf(s)

@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// MemberVersions returns the versions of k3s that the Spec's members have or report, lowest first. unseen are the
-// members that have a VM, but show neither a version nor that they have no k3s.
+// MemberVersions returns the versions of k3s that the Spec's nodes have or report, lowest first. unseen are the
+// nodes that have a VM, but show neither a version nor that they have no k3s.
 func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 	for _, name := range st.Spec.GuestNames() {
 		g := st.Guest(name)
@@ -32,7 +32,7 @@ func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 	return all, unseen
 }
 
-// ForeignVersion returns the lowest version among the servers that are no guests. No member may be newer.
+// ForeignVersion returns the lowest version among the servers that are no guests. No node may be newer.
 func (st *State) ForeignVersion() (lowest k3s.Version, ok bool) {
 	for _, n := range st.Cluster.Servers() {
 		if v, err := k3s.ParseVersion(n.GetVersion()); err == nil && st.GuestOfNode(n.GetName()) == nil && (!ok || v.Compare(lowest) < 0) {

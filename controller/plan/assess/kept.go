@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// The system disk of a recreated or deleted guest is kept for a while in a VM of its own. The name in that
-// VM's mark says whose disk it is and until when it is kept (mark.Kept), so it needs no record.
+// The system disk of a recreated or deleted guest is retained for a while in a VM of its own. The name in that
+// VM's mark says whose disk it is and until when it is retained (mark.Kept), so it needs no record.
 
 // KeptDisk is an earlier system disk of a guest.
 type KeptDisk struct {
@@ -85,7 +85,7 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 	return all
 }
 
-// DiskForUndo returns the system disk that an undo gives back, or nil. That is the newest kept disk, except
+// DiskForUndo returns the system disk that an undo gives back, or nil. That is the newest retained disk, except
 // for the one that an interrupted undo has just put away.
 func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), diskslot.System) })
@@ -99,7 +99,7 @@ func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 	return &all[len(all)-1]
 }
 
-// MissingSystemDisk returns the kept disk of a VM that has no system disk, because a destruction or an undo
+// MissingSystemDisk returns the retained disk of a VM that has no system disk, because a destruction or an undo
 // was interrupted. It returns nil if the VM has its disk.
 func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
 	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || DiskIn(g.VM.GetDisks(), diskslot.System) {
@@ -108,7 +108,7 @@ func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
 	return st.DiskForUndo(g)
 }
 
-// KeptText says where a disk is kept, until when, and how large it is.
+// KeptText says where a disk is retained, until when, and how large it is.
 func KeptText(d *homelabv1.KeptDisk) string {
 	return fmt.Sprintf("VM %d until %s (%s on %s)", d.GetVmid(), d.GetUntil().AsTime().Format(time.DateOnly), human.Size(d.GetSizeBytes()), d.GetStorage())
 }
@@ -129,7 +129,7 @@ func (st *State) ListClaims(g *Guest, d *homelabv1.KeptDisk) {
 	}
 }
 
-// HoldOn returns the existing volumes that may have their only copy on a kept disk, and why the disk must not expire, or "".
+// HoldOn returns the existing volumes that may have their only copy on a retained disk, and why the disk must not expire, or "".
 func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 	volumes, known := st.persistentVolumes()
 	switch {
@@ -154,7 +154,7 @@ func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 	return claims, "the disk may have the only copy of " + blocker.JoinFirst(slices.Sorted(maps.Values(claims)), 3)
 }
 
-// systemOn returns the record of a kept disk. What an earlier release or a lost record lacks is chosen to include more volumes.
+// systemOn returns the record of a retained disk. What an earlier release or a lost record lacks is chosen to include more volumes.
 func (st *State) systemOn(k KeptDisk) records.System {
 	r := st.Desired.Guests[k.Kept.Guest]
 	system := r.KeptSystems[k.Owner.Generation]

@@ -55,7 +55,7 @@ func (st *State) LostClaims(g *Guest) (claims []string, known bool) {
 	return claimsOf(volumes), known
 }
 
-// OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their successor.
+// OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their replacement VM.
 func (st *State) OldVMs(guest string) []inventory.Place {
 	return slices.DeleteFunc(slices.Clone(st.Fleet.Lost[guest]), func(p inventory.Place) bool { return !p.Owner.Replaced || !st.Fleet.Runs(p) })
 }

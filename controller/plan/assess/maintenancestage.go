@@ -21,7 +21,7 @@ type MaintenanceStage struct {
 	Downloaded bool `json:"downloaded,omitempty"`
 	// Despite names what a person has overridden: machines whose updates failed, VMs that are not back, and storages in use.
 	Despite []string `json:"despite,omitempty"`
-	// WindowCloses is set if the controller updates by itself. No turn begins after it.
+	// WindowCloses is set if the controller updates by itself. No update of a node or host begins after that time.
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
 	// Kernels are those that the part may remove. The confirmed plan has named them.
 	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
@@ -96,7 +96,7 @@ type Inspection struct {
 	Unconfirmed map[string]bool
 }
 
-// Packages returns a guest's packages by the inspection, or else by the last look into it. It can be nil.
+// Packages returns a guest's packages by the inspection, or else by the last probe of the guest. The result can be nil.
 func (st *State) Packages(g *Guest) *homelabv1.Packages {
 	if found := st.Desired.Inspection.Guests[g.Name]; found != nil {
 		return found

@@ -93,7 +93,7 @@ func (g *Guest) memberAt(addresses []string) cluster.Guest {
 }
 
 // lastMember returns m, which describes the guest, with the Node name of an earlier VM while the cluster still has that
-// VM's Node or member. The names differ after a rename.
+// VM's Node or etcd member. The names differ after a rename.
 func (st *State) lastMember(g *Guest, m cluster.Guest) cluster.Guest {
 	name := g.Record.LastNode()
 	if m.HoldsK3s || name == "" || name == m.Node {
@@ -126,7 +126,7 @@ func mayHaveK3s(g *Guest) bool {
 	return !fact.IsNo(k.GetAgentData()) || fact.IsYes(k.GetServerData()) // no record may say that it was a server
 }
 
-// InCluster reports whether the guest may be a member of an existing cluster.
+// InCluster reports whether the guest may be a node of an existing cluster.
 func (st *State) InCluster(g *Guest) bool {
 	exists := st.ClusterExists || len(st.Cluster.Found) > 0
 	return g.Want.K3s != nil && st.Spec.K3s != nil && exists && !st.AwaitsRestore(g)
@@ -204,12 +204,12 @@ func (st *State) OwnCordon(g *Guest) bool {
 	return node.GetCordoned() && (node.GetOwnCordon() || g.Record.Cordoned)
 }
 
-// CordonedByOthers reports whether a person or another program has cordoned a member's Node.
+// CordonedByOthers reports whether a person or another program has cordoned the guest's Node.
 func (st *State) CordonedByOthers(g *Guest) bool {
 	return g.Want.IsMember() && st.Node(g).GetCordoned() && !st.OwnCordon(g)
 }
 
-// OldToken reports whether a member's k3s starts with a token from before k3s token rotate.
+// OldToken reports whether a node's k3s starts with a token from before k3s token rotate.
 func (st *State) OldToken(g *Guest) bool {
 	return k3s.TokenOutdated(g.Look.GetK3S().GetTokenId(), st.Cluster.TokenID)
 }

@@ -43,7 +43,7 @@ func (ds Disks) Mounts() Mounts {
 	return all
 }
 
-// MountsIn returns the mounts that a look has found in a guest's /etc/fstab.
+// MountsIn returns the mounts that a probe has found in a guest's /etc/fstab.
 func MountsIn(look *homelabv1.GuestLook) Mounts {
 	all := Mounts{}
 	for _, m := range look.GetMounts() {
@@ -97,7 +97,7 @@ func (ds Disks) MovesFiles(c *homelabv1.Change) bool {
 // Moving returns the folders whose move onto a disk was interrupted.
 func (ds Disks) Moving() Mounts { return ds.g.Look.GetMovingFolders() }
 
-// MountsOn returns what a kept system disk of the guest mounts at its boot, if a record says so.
+// MountsOn returns what a retained system disk of the guest mounts at its boot, if a record says so.
 func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
 	system := g.Record.KeptSystems[k.Owner.Generation]
 	if system.RollbackDiskVM != k.VM.GetUuid() { // the disk has been in use since that record
@@ -106,7 +106,7 @@ func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
 	return system.Mounts, system.Mounts != nil
 }
 
-// LastWorkedWith reports whether no other system has used the guest's data disks since a disk was kept. Its boot is
+// LastWorkedWith reports whether no other system has used the guest's data disks since a disk was retained. Its boot is
 // then like a restart.
 func (st *State) LastWorkedWith(g *Guest, k *KeptDisk) bool {
 	r := g.Record

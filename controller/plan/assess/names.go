@@ -6,13 +6,13 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// HolderName returns the name in the mark of a guest's holder VM.
+// HolderName returns the name in the mark of a guest's placeholder VM.
 func HolderName(guest string) string { return "holder@" + guest }
 
 // HeldGuest is the reverse of HolderName. ok is false for any other name.
 func HeldGuest(name string) (guest string, ok bool) { return strings.CutPrefix(name, "holder@") }
 
-// IsAuxiliaryVM reports whether the name in a mark belongs to a holder, a template or a kept disk.
+// IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template or a retained disk.
 func IsAuxiliaryVM(name string) bool {
 	_, placeholder := HeldGuest(name)
 	_, template := mark.TemplateOf(name)

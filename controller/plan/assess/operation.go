@@ -46,7 +46,7 @@ const (
 	OpFree OperationKind = "free"
 	// OpForgetCluster gives up a cluster in which no server answers.
 	OpForgetCluster OperationKind = "forget-cluster"
-	// OpUpdate installs the updates of guests, in turn, and restarts those that need it.
+	// OpUpdate installs the updates of guests, one at a time, and restarts those that need it.
 	OpUpdate OperationKind = "update"
 	// OpDownload, OpHostTurn and OpGate are parts of an update or a reboot of hosts (plan.Stages). OpDownload only downloads.
 	// OpHostTurn updates a host and its guests, and takes them down. OpGate checks those guests when they are back.

@@ -19,7 +19,7 @@ type Quorum struct {
 	// Voters are the guests that hold the cluster's data. That includes guests that the Spec dropped or
 	// wants stopped, unless they have left the cluster.
 	Voters []*Guest
-	// TooFewRun is true if the cluster is silent because too few voters run. If enough run, the cause is unknown.
+	// TooFewRun is true if the cluster does not respond because too few voters run. If enough run, the cause is unknown.
 	TooFewRun bool
 	// Apart explains that the voters cannot find each other after changes of address. It is empty if they can.
 	Apart blocker.Reason
@@ -68,7 +68,7 @@ func (q *Quorum) Dropped() []*Guest {
 	return slices.DeleteFunc(slices.Clone(q.Voters), func(g *Guest) bool { return q.st.byName[g.Name] != nil })
 }
 
-// Responds reports whether the guest runs and is not silent, so that its k3s may answer.
+// Responds reports whether the guest runs and is not unreachable, so that its k3s may answer.
 func (g *Guest) Responds() bool {
 	return (g.Situation == StillBooting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalSilent
 }
@@ -127,7 +127,7 @@ func (q *Quorum) tooFewRun() bool {
 	return !q.Running(nil).Holds() || !slices.ContainsFunc(st.Servers, (*Guest).Responds)
 }
 
-// Returning reports whether a silent cluster is worth waiting for: enough voters run or are started, and
+// Returning reports whether a cluster that does not respond is worth waiting for: enough voters run or are started, and
 // one of them has only just started.
 func (q *Quorum) Returning(starts Starts) bool {
 	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.Apart.Blocks() {

@@ -63,7 +63,7 @@ func describeDrive(d *homelabv1.Drive) string {
 	return fmt.Sprintf("disk %s (%s)", d.GetSlot(), d.GetVolid())
 }
 
-// toRemove returns the way to take a drive out of the VM with qm set. A drive in a snapshot goes only with that.
+// toRemove returns the fix that takes a drive out of the VM with qm set. A drive in a snapshot goes only with that.
 func (r *Migration) toRemove(d *homelabv1.Drive, purpose, option string) remediation.Way {
 	switch {
 	case d.GetInSnapshot():

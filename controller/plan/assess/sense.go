@@ -37,7 +37,7 @@ const (
 	SignalWrongMachine Signal = "wrong-machine"
 	SignalCloudInit    Signal = "cloud-init-failed"
 	SignalWrongAddress Signal = "wrong-address"
-	SignalMember       Signal = "membership"         // not a member, or its etcd member is unhealthy
+	SignalMember       Signal = "membership"         // not a node of the cluster, or its etcd member is unhealthy
 	SignalOldData      Signal = "old-cluster-data"   // see UnusableData
 	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
@@ -162,7 +162,7 @@ func unexpectedAddress(g *Guest) string {
 	return fmt.Sprintf("its address is %s, but the Spec says %s", at[0], cmp.Or(want.NICs[0].Address, g.Want.NICs[0].Address).Addr())
 }
 
-// senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts. While etcd
+// senseK3s returns the signals of a node's k3s. While the API does not answer, only a dead k3s counts. While etcd
 // is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
 // several clusters, or for a stray: no restart helps there.
 func senseK3s(st *State, g *Guest) (seen []Symptom, blind []Signal) {

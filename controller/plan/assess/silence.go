@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// A server can be silent for a moment: under load, in an election, or while its k3s restarts. That is worth waiting
-// for. A cluster whose silence has a known cause is not, and its repair must not be held up.
+// A server can be unreachable for a moment: under load, in an election, or while its k3s restarts. That is worth waiting
+// for. A cluster that is unreachable for a known reason is not, and its repair must not be held up.
 
 // ClusterSilence says that no server answers for the API or for etcd, although enough of them run. Otherwise it returns "".
 func (st *State) ClusterSilence() string {
@@ -27,7 +27,7 @@ func (st *State) ClusterSilence() string {
 	return ""
 }
 
-// NodeSilence names a member whose k3s runs, and whose kubelet has only just fallen silent. Otherwise it returns "". Nodes
+// NodeSilence names a node whose k3s runs, and whose kubelet has only just stopped responding. Otherwise it returns "". Nodes
 // look like that for a moment after the API has come back.
 func (st *State) NodeSilence() string {
 	for _, g := range st.Guests {

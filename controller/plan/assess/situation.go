@@ -30,7 +30,7 @@ const (
 	Booted       Situation = "booted"
 )
 
-// classify sets the guest's situation, VM and look.
+// classify sets the guest's situation, VM and probe result.
 func classify(st *State, g *Guest) {
 	g.VMID = int32(g.Want.VMID)
 	g.Situation, g.Blocked = situationOf(st, g)

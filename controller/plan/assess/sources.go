@@ -36,7 +36,7 @@ func CheckManifests(st *State, g *Guest) blocker.Reason {
 	return OldAgent(g.Host.Name, "for manifests of this size")
 }
 
-// CheckK3sFiles refuses files of k3s.source that the agent of the member's host may not read, or cannot fetch.
+// CheckK3sFiles refuses files of k3s.source that the agent of the node's host may not read, or cannot fetch.
 func CheckK3sFiles(st *State, g *Guest, f *blocker.Reasons) {
 	if st.Spec.K3s == nil || !g.Want.IsMember() {
 		return

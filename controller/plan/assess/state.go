@@ -62,7 +62,7 @@ type State struct {
 	Quorum    *Quorum
 	Images    *Images
 	Failures  Failures
-	// UnhealthyMembers are the members on enabled hosts that have joined and are not healthy now.
+	// UnhealthyMembers are the nodes on enabled hosts that have joined and are not healthy now.
 	UnhealthyMembers []*Guest
 	Kept             []KeptDisk // sorted by guest, oldest first
 	VIPTaken         string     // the machine that has k3s.endpoint.vip as its own address, or else VIPProvider
@@ -81,7 +81,7 @@ type State struct {
 	coverage func() []*homelabv1.VolumeStatus
 	services map[*inventory.Host][]Service // for ServicesOf
 
-	// Members share these files, so each is parsed once.
+	// Nodes share these files, so each is parsed once.
 	k3sSettings k3s.KnownSettings
 	manifests   k3s.Manifests
 }

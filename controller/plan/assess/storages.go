@@ -168,7 +168,7 @@ func checkImageFits(st *State, g *Guest, f *blocker.Reasons) {
 	}
 }
 
-// Activate returns the way out of the refusal of an inactive storage.
+// Activate returns the fix for the refusal of an inactive storage.
 func Activate(st *State, h *inventory.Host, kind string) remediation.Way {
 	key := StorageKey(h, kind)
 	return remediation.Edit(key, "", fmt.Sprintf("activate the storage in Proxmox, or set %s to another storage in %s (%s has %s)", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))).Then(remediation.Plan)

@@ -28,7 +28,7 @@ func (d UnusableData) Text() string {
 	return d.Why + ", and homelab cannot tell whose data is newer"
 }
 
-// Ways returns the ways out if a person must decide.
+// Ways returns the fixes if a person must decide.
 func (d UnusableData) Ways(guest string) []remediation.Way {
 	switch {
 	case d.Overwritten:
@@ -84,7 +84,7 @@ func markOld(want Desired, answers []cluster.Answer) {
 	}
 }
 
-// UnusableData says why the cluster cannot use the data of a member's k3s.
+// UnusableData says why the cluster cannot use the data of a node's k3s.
 func (st *State) UnusableData(g *Guest) UnusableData {
 	c := st.Cluster
 	k := g.Look.GetK3S()

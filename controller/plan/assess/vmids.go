@@ -157,13 +157,13 @@ func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) blocker.Re
 	return blocker.Reason{}
 }
 
-// VMIDPool gives out the VMIDs of holders, templates, and VMs that keep an old system disk.
+// VMIDPool gives out the VMIDs of placeholder VMs, templates, and VMs that keep an old system disk.
 type VMIDPool struct {
 	st           *State
 	taken        map[int32]bool
 	placeholders map[string]records.Holder // by guest
 	templates    map[string]int32          // by TemplateKey
-	// No VMID below these is free for a holder, or for a template.
+	// No VMID below these is free for a placeholder VM, or for a template.
 	next, nextTemplate int
 	nextRollback       int // no VMID above it is free
 }
@@ -198,12 +198,12 @@ func (pool *VMIDPool) take(id int) (vmid int32, ok bool) {
 	return vmid, true
 }
 
-// Holder returns the guest's holder VM: the one that ReserveHolder chose, or else the existing or recorded one.
+// Holder returns the guest's placeholder VM: the one that ReserveHolder chose, or else the existing or recorded one.
 func (pool *VMIDPool) Holder(g *Guest) records.Holder {
 	return cmp.Or(pool.placeholders[g.Name], g.Holder)
 }
 
-// ReserveHolder makes sure that the guest's holder has a VMID. It returns false if none is free.
+// ReserveHolder makes sure that the guest's placeholder VM has a VMID. It returns false if none is free.
 func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 	if h := pool.Holder(g); h.VMID != 0 && (len(g.Holders) > 0 || len(pool.st.Fleet.Used[h.VMID]) == 0) {
 		return true

@@ -41,7 +41,7 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	return "", blocker.Reason{}
 }
 
-// ToRestore returns the way to get a guest's lost volumes back from their newest backup, or the zero Way.
+// ToRestore returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Way.
 func (st *State) ToRestore(g *Guest) remediation.Way {
 	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() || v.GetBackup() == nil })
 	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {
@@ -117,7 +117,7 @@ func toRestoreLostVM(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archiv
 	return way.FollowedBy(takeBack)
 }
 
-// toCopyFiles returns the way to a volume's files that leaves the guest's VM as it is.
+// toCopyFiles returns the fix that recovers a volume's files and leaves the guest's VM as it is.
 func toCopyFiles(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Way {
 	const distance = 10_000 // from the VMIDs that people and Specs usually use
 
