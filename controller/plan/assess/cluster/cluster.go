@@ -57,7 +57,7 @@ type State struct {
 	// Space is the database that is nearest to its quota; nil if unknown. Alarms are etcd's alarms, sorted.
 	Space  *homelabv1.EtcdSpace
 	Alarms []string
-	// VIPAnswers is yes when a server reached the API at the shared address, and nil if none tried. VIPHolder is a
+	// VIPAnswers is yes when a server reached the API at the virtual IP, and nil if none tried. VIPHolder is a
 	// guest that has that address.
 	VIPAnswers *homelabv1.Fact
 	VIPHolder  string

@@ -85,7 +85,7 @@ func (c *State) CheckEtcd(work string) blocker.Reason {
 	return blocker.Refused(work + " requires embedded etcd, but the cluster uses SQLite").With(c.conversion())
 }
 
-// conversion returns the way from SQLite to etcd.
+// conversion returns the fix that converts the datastore from SQLite to etcd.
 func (c *State) conversion() remediation.Way {
 	server := c.datastoreOn
 	if server.Look == nil {
@@ -115,7 +115,7 @@ func (c *State) WarnOfNoSnapshot() blocker.Reason {
 	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.whileStopped("to copy the database first", k3s.CopySQLite))
 }
 
-// whileStopped returns the way of running a script that stops the server's k3s, and of starting k3s even if the script failed.
+// whileStopped returns the fix that runs a script that stops the server's k3s, and then starts k3s even if the script failed.
 func (c *State) whileStopped(purpose string, script func(unit string) string) remediation.Way {
 	server := c.datastoreOn
 	unit := cmp.Or(server.Look.GetInstallation().GetUnit(), k3s.Server.Unit())

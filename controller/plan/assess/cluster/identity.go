@@ -116,7 +116,7 @@ func (c *State) WhySplit() blocker.Reason {
 	return blocker.Refused(c.Split + ", and homelab cannot tell which cluster to keep").With(c.WaysFromSplit()...)
 }
 
-// WaysFromSplit returns the ways to choose one of several clusters.
+// WaysFromSplit returns the fixes that choose one of several clusters.
 func (c *State) WaysFromSplit() []remediation.Way {
 	s := c.SplitServers
 	if len(s) != 2 {
@@ -125,7 +125,7 @@ func (c *State) WaysFromSplit() []remediation.Way {
 	return []remediation.Way{remediation.Rejoin.To("to keep the cluster of "+s[0], s[1]), remediation.Rejoin.To("to keep the cluster of "+s[1], s[0])}
 }
 
-// StartOver returns the ways out of a cluster that cannot come back. before introduces the first, and may be empty.
+// StartOver returns the fixes for a cluster that cannot come back. before introduces the first, and may be empty.
 func StartOver(before string) []remediation.Way {
 	return []remediation.Way{remediation.RestoreSome(before + "to restore the cluster"), remediation.NewCluster.To("or, to create a new, empty cluster")}
 }

@@ -50,8 +50,8 @@ type Membership string
 const (
 	Unknown   Membership = "unknown"   // the cluster does not answer
 	Healthy   Membership = "healthy"   // Ready, a healthy voter if a server
-	None      Membership = "none"      // seen not to be a member, or its join did not end
-	Unhealthy Membership = "unhealthy" // a member with a fault
+	None      Membership = "none"      // seen not to be a node of the cluster, or its join did not end
+	Unhealthy Membership = "unhealthy" // a node with a fault
 	Stale     Membership = "stale"     // the cluster still has the Node or etcd member of an earlier VM of it
 	Stray     Membership = "stray"     // its k3s has data that the cluster cannot use
 )
@@ -106,7 +106,7 @@ func (c *State) Membership(g Guest) (Membership, string) {
 	return health(g, node, etcd)
 }
 
-// health judges a member by its Node and, for a server, by its etcd member.
+// health judges a guest by its Node and, for a server, by its etcd member.
 func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membership, string) {
 	name := node.GetName()
 	switch {

@@ -32,7 +32,7 @@ func (c *State) MayJoin() blocker.Reason {
 	return blocker.Reason{}
 }
 
-// AwaitLearner is the way out while etcd has a learner. k3s removes one that does not continue.
+// AwaitLearner is the fix while etcd has a learner. k3s removes one that does not continue.
 var AwaitLearner = remediation.Wait(time.Time{}, "run the command again in 5 minutes")
 
 // OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
@@ -69,7 +69,7 @@ func (r Removal) Any() bool { return r.Node != nil || r.Member != nil }
 func (r Removal) Votes() bool { return r.Member != nil && !r.Member.GetLearner() }
 
 // Dead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
-// as alive, unless the kubelet is known to be silent.
+// as alive, unless the kubelet is known to be unreachable.
 func (r Removal) Dead() bool {
 	silent := r.Node == nil || r.old || fact.IsNo(r.Node.GetReady()) || blocker.CauseOf(r.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
 	return silent && (r.Member == nil || fact.IsNo(r.Member.GetHealthy()))
