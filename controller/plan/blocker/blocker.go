@@ -1,8 +1,8 @@
 // Package blocker holds the reasons for which the planner leaves something alone.
 //
-// A Reason names its ways out twice: in its text for people, and as values for programs. It has a kind, because users react to each kind differently: a refusal stays until a user changes
-// something, while an unknown or busy state may end by the next observation. Reasons collects all reasons
-// against one action, so that a user can correct them together.
+// A Reason names its fixes twice: in its text for people, and as values for programs. It has a kind, because users react to each kind
+// differently: a refusal stays until a user changes something, while an unknown or busy state may end by the next observation. Reasons
+// collects all reasons against one action, so that a user can correct them together.
 package blocker
 
 import (
@@ -31,7 +31,7 @@ type Reason struct {
 	ways *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
 }
 
-// Ways returns the ways out that Text names.
+// Ways returns the fixes that Text names.
 func (r Reason) Ways() []remediation.Way {
 	if r.ways == nil {
 		return nil
@@ -39,10 +39,10 @@ func (r Reason) Ways() []remediation.Way {
 	return *r.ways
 }
 
-// Worded returns the text with its ways out.
+// Worded returns the text with its fixes.
 func (r Reason) Worded() remediation.Text { return remediation.Text{Words: r.Text, Ways: r.Ways()} }
 
-// With returns the reason with further ways out, each on a line of its own.
+// With returns the reason with further fixes, each on a line of its own.
 func (r Reason) With(ways ...remediation.Way) Reason {
 	if len(ways) == 0 {
 		return r
@@ -58,10 +58,10 @@ func (r Reason) With(ways ...remediation.Way) Reason {
 	return r
 }
 
-// Offer adds ways out to a reason that Reasons has collected.
+// Offer adds fixes to a reason that Reasons has collected.
 func (r *Reason) Offer(ways ...remediation.Way) { *r = r.With(ways...) }
 
-// obstacle returns the last line of the text that is no way out, and no indented detail.
+// obstacle returns the last line of the text that is neither a fix nor an indented detail.
 func (r Reason) obstacle() string {
 	if ways := r.Ways(); len(ways) > 0 && strings.HasSuffix(r.Text, ways[len(ways)-1].String()) {
 		return ways[len(ways)-1].Because
@@ -74,7 +74,7 @@ func (r Reason) obstacle() string {
 	return ""
 }
 
-// And returns the reason with the text and the ways out of another one below it.
+// And returns the reason with the text and the fixes of another reason below it.
 func (r Reason) And(more Reason) Reason {
 	r.Text += "\n" + more.Text
 	if more.ways != nil {
