@@ -135,7 +135,7 @@ func UsedFor(purpose string, bytes int64) string {
 	return fmt.Sprintf(", %s for %s", human.Size(bytes), purpose)
 }
 
-// OnlyDefaultReserveLacks reports whether a guest that a host does not hold would fit if the Spec stated a smaller reserve.
+// OnlyDefaultReserveLacks reports whether a guest that a host does not hold would fit if the Spec set a smaller reserve.
 func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
 	m.Exists = true
 	return !h.JustBooted() && m.Needs <= a.Free(h, m)
