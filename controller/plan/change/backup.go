@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// A guest's backup key is compared with its system disk only, so a data disk that somebody left out in Proxmox
-// stays out. Once one disk has a backup key of its own, all disks of the Spec are compared.
+// A guest's backup key is compared with its system disk only, so a data disk that somebody excluded from backups in Proxmox stays excluded.
+// Once one disk has a backup key of its own, all disks of the Spec are compared.
 
 // disks returns the system disk, if there is one, and the data disks.
 func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
