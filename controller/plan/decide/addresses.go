@@ -87,7 +87,7 @@ func refuseClusterAddresses(p *planner) blocker.Reason {
 	return refuseOverlap(p)
 }
 
-// refuseOverlap refuses a new cluster whose members would lose a real network when k3s starts. A cluster that is restored
+// refuseOverlap refuses a new cluster whose nodes would lose a real network when k3s starts. A cluster that is restored
 // keeps the networks that it had.
 func refuseOverlap(p *planner) blocker.Reason {
 	restores := p.Desired.Cluster.GetRestoration() != nil || p.Desired.Operation.Is(assess.OpRestore)
@@ -100,7 +100,7 @@ func refuseOverlap(p *planner) blocker.Reason {
 // k3s does not start with an address that its guest no longer has, and a recreation would not help. So its
 // configuration follows the guest's new address, or the new address of the server that it uses.
 
-// whyFollow says why a member's k3s must use another address, or returns "".
+// whyFollow says why a node's k3s must use another address, or returns "".
 func whyFollow(p *planner, g *assess.Guest) string {
 	if g.Situation == assess.StillBooting && reachable(p, g) {
 		return "the guest is unreachable over SSH"
@@ -124,7 +124,7 @@ func followAddress(p *planner, g *assess.Guest) need {
 	return n
 }
 
-// follow makes a member's k3s use the present addresses, or says why not. servers get their new addresses first.
+// follow makes a node's k3s use the present addresses, or says why not. servers get their new addresses first.
 func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	var f blocker.Reasons
 	f.Add(p.Cluster.MayWrite())

@@ -66,7 +66,7 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, blocker.Re
 }
 
 // initEnded reports whether an interrupted cluster-init may run again: it left no data, its k3s is not running, or
-// the API answers and the guest is not a full member.
+// the API answers and the guest is not a full etcd member.
 func initEnded(p *planner, g *assess.Guest) bool {
 	k := g.Look.GetK3S()
 	if g.VM == nil || g.NeverBooted() || fact.IsNo(k.GetServerData()) || fact.IsNo(k.GetServerActive()) {
@@ -285,7 +285,7 @@ func checkStartOver(p *planner) blocker.Reason {
 	return reason.After("no cluster could be started afterwards: ")
 }
 
-// giveUpCluster removes the cluster's state from all members, because it would keep a new cluster from starting. Before that,
+// giveUpCluster removes the cluster's state from all nodes, because it would keep a new cluster from starting. Before that,
 // it checks that k3s can be installed again in each.
 func giveUpCluster(p *planner) {
 	p.result.ForgetsCluster = true
@@ -410,7 +410,7 @@ func warnOfDroppedClaims(p *planner, snap *homelabv1.Snapshot) {
 	warn("these PersistentVolumeClaims will no longer exist in Kubernetes, unless they are in the snapshot", possible)
 }
 
-// knownClaims returns the volumes that the cluster lists, or that the members were last seen with.
+// knownClaims returns the volumes that the cluster lists, or that the nodes were last seen with.
 func knownClaims(p *planner) (all []droppedClaim) {
 	placed := map[string]bool{}
 	for _, g := range p.guests {

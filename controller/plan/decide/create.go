@@ -280,7 +280,7 @@ func refuseRunning(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// warnOfLoss says what a guest that is created again has lost with its host. Only a member that the cluster shows to be down
+// warnOfLoss says what a guest that is created again has lost with its host. Only a node that the cluster shows to be down
 // and without data needs no confirmation by name.
 func warnOfLoss(p *planner, g *assess.Guest) {
 	old := g.Lost
@@ -297,7 +297,7 @@ func warnOfLoss(p *planner, g *assess.Guest) {
 	p.note(g, blocker.Warning(text+"\n"+strings.Join(lost, "\n")+"\nthe old VM is permanently replaced and must not be started again"))
 }
 
-// lostData describes the data that may have been only on a guest's lost VM, or in its holder.
+// lostData describes the data that may have been only on a guest's lost VM, or in its placeholder VM.
 func lostData(p *planner, g *assess.Guest) (lost []string) {
 	r := g.Lost.Record
 	switch {

@@ -1,7 +1,7 @@
 // Package decide is the second stage of the planner. It reads the assessment and decides what should happen to
 // each guest. Package rollout orders the decisions, and package steps turns them into steps.
 //
-// A rule is a function that adds decisions to a ledger. A later rule may read earlier decisions: a member joins
+// A rule is a function that adds decisions to a ledger. A later rule may read earlier decisions: a node joins
 // only if the plan starts it, for example. Every decision passes the policy (ledger.go) as it is added, so later
 // rules never see a decision that heal or --no-restart holds back. A rule that prepares a decision with others asks
 // the policy first. A decision that stops a VM, a k3s or a host also passes the safety check (safety.go).

@@ -27,7 +27,7 @@ type Decision struct {
 	Instead remediation.Way
 	// Gate is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
 	Gate  *Gate
-	Doubt FailureRisk // of the guest, if the decision is a turn
+	Doubt FailureRisk // of the guest, if the decision is one of the updates that run one at a time
 	// Pods is set if the decision ends the pods on its guest's Node.
 	Pods *PodEnd
 	// Safety is set by the ledger if the decision takes something down.
@@ -71,7 +71,7 @@ const (
 	Change    // change settings that need no restart now
 	Mount     // change the mounts of data disks in a running guest
 	MoveFiles // move the files of folders onto data disks, and mount those
-	Attach    // bring data disks back from the holder
+	Attach    // bring data disks back from the placeholder VM
 	Start
 	Resume
 	Reset
@@ -86,9 +86,9 @@ const (
 	Init    // create the cluster on its first server
 	Restore // create the cluster from an etcd snapshot
 	Join
-	AwaitReady // wait until a member's Node is Ready again
-	Follow     // make a member's k3s use a new address
-	Remove     // take a member out of the cluster
+	AwaitReady // wait until the guest's Node is Ready again
+	Follow     // make a node's k3s use a new address
+	Remove     // take a node out of the cluster
 	Expel      // remove the Node and the etcd member of a VM that is gone
 	Clean      // remove the k3s of an old system disk
 	Wipe       // stop the k3s and the applications of a cluster that is given up
@@ -126,8 +126,8 @@ const (
 	Template
 	Prune
 	FreeKept
-	FreeData   // destroy the holder that gets the data disks of a guest that is destroyed
-	FreeHolder // destroy any other holder
+	FreeData   // destroy the placeholder VM that gets the data disks of a guest that is destroyed
+	FreeHolder // destroy any other placeholder VM
 	Sweep
 )
 
@@ -144,7 +144,7 @@ const (
 	AddressChanged                  // the guest works, but its k3s uses an old address
 	HostDrained                     // its host is drained, or is back from a drain
 	AllGuests                       // a person switches all guests off or on
-	Cleanup                         // a kept disk or a half-built template is no longer needed
+	Cleanup                         // a retained disk or a half-built template is no longer needed
 )
 
 // Disruption says what a decision takes away while it is carried out.
@@ -253,14 +253,14 @@ type Creation struct {
 	Clone        homelabv1.CloneKind
 	TemplateVMID int32
 	TemplateUUID string   // empty if this plan builds the template
-	Slots        []string // the data disks that come from the holder, and are not created
+	Slots        []string // the data disks that come from the placeholder VM, and are not created
 	// OtherImage is true if Reason says which file of the image the guest gets, and why.
 	OtherImage bool
 	// New is set for a guest that is created from nothing, if it says all that Reason says.
 	New *homelabv1.NewGuest
 }
 
-// MemberRemoval describes how a member leaves the cluster. Without Via, the cluster has nothing of it.
+// MemberRemoval describes how a node leaves the cluster. Without Via, the cluster has nothing of it.
 type MemberRemoval struct {
 	cluster.Removal
 	Via            *assess.Guest
@@ -276,12 +276,12 @@ type MemberRemoval struct {
 // Destruction describes what happens to the disks of a VM that is destroyed.
 type Destruction struct {
 	Loss               *homelabv1.Loss
-	Kept               *homelabv1.KeptDisk // the system disk, if it is kept
+	Kept               *homelabv1.KeptDisk // the system disk, if it is retained
 	RollbackDiskVMUUID string              // the VM that already keeps it, after an interrupted run
 	Holder             records.Holder      // the VM that gets the data disks
 }
 
-// DiskReturn describes data disks that come back from a holder. Without Slots, only the empty holder is removed.
+// DiskReturn describes data disks that come back from a placeholder VM. Without Slots, only the empty placeholder VM is removed.
 type DiskReturn struct {
 	Holder records.Holder
 	Slots  []string
@@ -291,7 +291,7 @@ type DiskReturn struct {
 // OfflineChanges are changes that are made while the VM is stopped.
 type OfflineChanges struct {
 	Holder                     records.Holder
-	Released, Returned, Others []*homelabv1.Change // disks to the holder, disks from it, and the rest
+	Released, Returned, Others []*homelabv1.Change // disks to the placeholder VM, disks from it, and the rest
 }
 
 // Restarting describes a restart of a VM, of its k3s, or of both.
@@ -309,7 +309,7 @@ type Restarting struct {
 
 // Joining describes a join.
 type Joining struct {
-	Returns bool   // the guest is a member already
+	Returns bool   // the guest is already a node of the cluster
 	Votes   bool   // it is a voter already, so it adds no learner
 	Learner bool   // an earlier attempt left its learner in etcd
 	Detail  string // the end of the reason
@@ -348,7 +348,7 @@ type Pruning struct {
 	Template              *inventory.Place // nil for a file
 }
 
-// HolderRemoval describes a holder VM that is destroyed with its data disks.
+// HolderRemoval describes a placeholder VM that is destroyed with its data disks.
 type HolderRemoval struct {
 	Holder records.Holder
 	Loss   *homelabv1.Loss

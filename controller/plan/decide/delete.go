@@ -134,7 +134,7 @@ func deleteDropped(p *planner, guests []*assess.Guest) {
 	}
 }
 
-// withoutNeeded refuses to delete healthy members while a new member cannot join, because that may be their successor. It
+// withoutNeeded refuses to delete healthy nodes while a new node cannot join, because the new node may replace them. It
 // returns the other guests.
 func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
 	if len(guests) == 0 {
@@ -151,7 +151,7 @@ func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
 	})
 }
 
-// missingMembers returns the new members of the Spec that this plan does not join, sorted. It omits one that waits for
+// missingMembers returns the new nodes of the Spec that this plan does not join, sorted. It omits one that waits for
 // the address of a guest that the plan deletes.
 func missingMembers(p *planner) (names []string) {
 	for _, g := range p.Spec.Unplaced {
@@ -176,7 +176,7 @@ func missingMembers(p *planner) (names []string) {
 	return names
 }
 
-// onlyShrinks reports whether a lower count deletes a member while others of its role stay. That may be meant to make room.
+// onlyShrinks reports whether a lower count deletes a node while others of its role stay. That may be meant to make room.
 func onlyShrinks(p *planner, g *assess.Guest) bool {
 	_, surplus := p.Desired.Delete[g.Name]
 	return surplus && slices.ContainsFunc(p.guests, func(other *assess.Guest) bool {
@@ -239,7 +239,7 @@ func stopsIfAny(g *assess.Guest) Disruption {
 	return StopsVM
 }
 
-// refuseLastServer refuses to delete a member while the Spec has no server for its cluster. No agent looks into a dropped
+// refuseLastServer refuses to delete a node while the Spec has no server for its cluster. No agent probes a dropped
 // guest, so the cluster could not even be asked.
 func refuseLastServer(p *planner, g *assess.Guest) blocker.Reason {
 	joined := func(g *assess.Guest) bool { return g.Record.Joined }

@@ -23,9 +23,9 @@ type purpose int
 const (
 	forRecreation purpose = iota
 	forDeletion
-	withCluster  // all other members are destroyed too
+	withCluster  // all other nodes are destroyed too
 	forRestore   // the recreation of the only server, which does not leave its cluster
-	asLastResort // a recreation that is only announced; the state of the fleet is checked when its turn comes
+	asLastResort // a recreation that is only announced; the state of the fleet is checked when the recreation is due
 )
 
 // checkDestruction is the one check before a guest's VM is destroyed. It gathers every reason against that, and for a
@@ -92,7 +92,7 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 }
 
 // safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
-// the hosts are silent. One of each is always allowed, and a guest that a person named does not count. Nor do the
+// the hosts are unreachable. One of each is always allowed, and a guest that a person named does not count. Nor do the
 // other named guests, if neither it nor they have ever been healthy.
 func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	const shown = 6
@@ -236,7 +236,7 @@ func checkHiddenCluster(p *planner) blocker.Reason {
 }
 
 // destruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
-// not kept, because such a guest has nothing to lose.
+// not retained, because such a guest has nothing to lose.
 func destruction(p *planner, g *assess.Guest, what purpose) *Destruction {
 	d := &Destruction{Holder: p.capacity.VMIDs.Holder(g)}
 	if what != forRecreation || g.Target == nil {
@@ -254,7 +254,7 @@ func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reaso
 }
 
 // listLoss lists what the destruction of the guest's VM takes with it (package loss). If the list includes a
-// person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that is kept.
+// person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that disk is retained.
 func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDisk) *homelabv1.Loss {
 	l := loss.Of(g.VM, append(g.Disks().Outgoing(), kept.GetSlot())...)
 	lost := alsoDestroyed(g)

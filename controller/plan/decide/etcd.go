@@ -81,7 +81,7 @@ func defragment(p *planner, _ assess.Operation) {
 	warnOfPause(p)
 }
 
-// checkDefragmentation returns why no member must be defragmented.
+// checkDefragmentation returns why no etcd member must be defragmented.
 func checkDefragmentation(p *planner) blocker.Reason {
 	c := p.Cluster
 	switch {
@@ -95,7 +95,7 @@ func checkDefragmentation(p *planner) blocker.Reason {
 		return cmp.Or(p.Quorum.Missing(nil), blocker.Skipped("etcd does not respond"+blocker.Because(c.Etcd)))
 	}
 
-	for _, s := range p.servers { // an older agent reports a full member as unhealthy
+	for _, s := range p.servers { // an older agent reports a full etcd member as unhealthy
 		if reason := refuseOlderAgent(s); reason.Blocks() {
 			return reason
 		}
@@ -139,7 +139,7 @@ func awaitWrites(p *planner, members []*assess.Guest) {
 }
 
 // raiseQuota restarts the servers of a full etcd with the Spec's larger quota. Each start of k3s disarms the alarm, and
-// after the last one no member raises it again.
+// after the last one no etcd member raises it again.
 func raiseQuota(p *planner) {
 	if !p.Cluster.Full() || p.Spec.K3s == nil || p.policy.omits(SpecChanged) {
 		return

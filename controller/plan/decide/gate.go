@@ -13,7 +13,7 @@ import (
 
 // No guest that works is interrupted until the verify commands have succeeded: those of each guest that was interrupted before
 // it, also by an earlier run, and those of the cluster. A repair does not wait, because the commands may fail for that very
-// guest. Package rollout puts the checks between the turns. If a check cannot run, checkGate leaves the turns for a later plan.
+// guest. Package rollout puts the checks between the updates. If a check cannot run, checkGate leaves those updates for a later plan.
 
 // Gate describes what must pass before a guest that works is interrupted, or a host is changed.
 type Gate struct {
@@ -21,7 +21,7 @@ type Gate struct {
 	Via *assess.Guest
 }
 
-// FailureRisk says how likely a guest is to fail a check. The most doubtful guest has its turn first, because that may be its cure.
+// FailureRisk says how likely a guest is to fail a check. The most doubtful guest is updated first, because the update may fix it.
 type FailureRisk int
 
 // The doubts.
@@ -49,14 +49,14 @@ func isUnverified(p *planner, g *assess.Guest) bool {
 	return g.Record.AwaitsVerify(g.Want) || (g.Record.ClusterUnverified && verifiesCluster(p, g))
 }
 
-// doubtfulFirst returns the guests in the order of their turns.
+// doubtfulFirst returns the guests in the order in which they are updated.
 func doubtfulFirst(p *planner, guests []*assess.Guest) []*assess.Guest {
 	sorted := slices.Clone(guests)
 	slices.SortStableFunc(sorted, func(a, b *assess.Guest) int { return cmp.Compare(doubtOf(p, b), doubtOf(p, a)) })
 	return sorted
 }
 
-// gateTurns gives the interruptions of a plan their gates, and adds the checks that those wait for.
+// gateTurns gives the interruptions of a plan their health checks, and adds the verifications that those checks wait for.
 func gateTurns(p *planner) {
 	gated := false
 	for _, d := range p.result.Decisions {
@@ -129,7 +129,7 @@ type blockedGate struct {
 	why   blocker.Reason
 }
 
-// awaitOthers returns why the gate stays shut because of another guest than the named one.
+// awaitOthers returns why the health checks between nodes cannot pass because of another guest than the named one.
 func awaitOthers(p *planner, guest string) blocker.Reason {
 	for _, h := range p.blockedGates() {
 		if h.guest != guest {
@@ -148,7 +148,7 @@ func findBlockedGates(p *planner) (all []blockedGate) {
 	return all
 }
 
-// checkVerifiable returns why a guest that an earlier run has left unverified cannot be checked before the others have their turns.
+// checkVerifiable returns why a guest that an earlier run has left unverified cannot be checked before the others are updated.
 func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 	if p.AwaitsRename(g) && p.Desired.Guests[g.Want.Was].AwaitsVerify(g.Want) {
 		return blocker.Skipped(g.Name + " must be renamed and pass its verify commands first").With(thenApply)
@@ -240,7 +240,7 @@ func verifiesCluster(p *planner, g *assess.Guest) bool {
 	return g.Want.IsMember() && p.Spec.K3s != nil && len(p.Spec.K3s.Verify) > 0
 }
 
-// clusterVerifier returns the server that runs k3s.verify for a member. It returns nil if the Spec has no such commands.
+// clusterVerifier returns the server that runs k3s.verify for a node. It returns nil if the Spec has no such commands.
 func clusterVerifier(p *planner, g *assess.Guest) *assess.Guest {
 	if !verifiesCluster(p, g) {
 		return nil
@@ -252,7 +252,7 @@ func clusterVerifier(p *planner, g *assess.Guest) *assess.Guest {
 	return server
 }
 
-// findVerifier returns the member itself if it is a server, or else a healthy one. It returns nil if there is none.
+// findVerifier returns the node itself if it is a server, or else a healthy one. It returns nil if there is none.
 func findVerifier(p *planner, g *assess.Guest) *assess.Guest {
 	if g.Want.IsServer() && !g.Host.Blocked.Blocks() {
 		return g
@@ -311,7 +311,7 @@ type PodEnd struct {
 	LostClaims []string
 }
 
-// guardWorkloads marks the decisions that end pods, and waits for the workloads of each member that comes back.
+// guardWorkloads marks the decisions that stop pods, and waits for the workloads of each node that comes back.
 func guardWorkloads(p *planner) {
 	for _, d := range p.result.Decisions {
 		if d.Blocked.Blocks() || (!d.drains() && !stopsUndrained(p, d)) {

@@ -72,7 +72,7 @@ func takeHostTurn(p *planner, op assess.Operation) {
 	}
 }
 
-// hasRebooted reports whether a host has booted since its turn was planned, and since that turn last began.
+// hasRebooted reports whether a host has booted since its update was planned, and since that update last began.
 func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
 	boot := h.Obs.GetBootId()
 	if r.BootID == "" || boot == "" {
@@ -81,8 +81,8 @@ func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
 	return boot != r.BootID && boot != p.Desired.Maintenance[records.HostMachine(h.Name)].BootID
 }
 
-// resumeTurn decides what is left of the turn of a host that has booted, which a power cut may have caused. It reports whether the whole
-// turn must be repeated. A turn that has sent its reboot never is.
+// resumeTurn decides what is left of the update of a host that has booted, which a power cut may have caused. It reports whether the whole
+// update must be repeated. An update that has sent its reboot is never repeated.
 func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
 	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
 	hostLacks := slices.Contains(op.Maintenance.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
@@ -113,7 +113,7 @@ func hostWillStart(g *assess.Guest) bool {
 	return g.Situation == assess.Stopped && assess.StartsAtBoot(g.VM) && g.Host.Obs.GetUptimeSeconds() < int64(assess.StartGrace.Seconds())
 }
 
-// checkHostBlockedVersions is checkBlockedVersions for all that a host's turn installs and boots.
+// checkHostBlockedVersions is checkBlockedVersions for all that a host's update installs and boots.
 func checkHostBlockedVersions(p *planner, h *inventory.Host, installs, reboots bool) blocker.Reason {
 	machine := records.HostMachine(h.Name)
 	pk := p.HostPackages(h)
@@ -337,7 +337,7 @@ func (a absence) String() string {
 	return ""
 }
 
-// awaitResidents returns why the turn of a host that has rebooted is not over. Of its guests, only the start delays count here.
+// awaitResidents returns why the update of a host that has rebooted is not over. Of its guests, only the start delays count here.
 func awaitResidents(p *planner, host string, guests []*assess.Guest) blocker.Reason {
 	awaited := awaitedOn(p, host)
 	for _, g := range guests {

@@ -287,7 +287,7 @@ func pruneImages(p *planner, _ assess.Operation) {
 	}
 }
 
-// prunableHosts returns the hosts whose VMs are known and that take steps, and says why the others are left out.
+// prunableHosts returns the hosts whose VMs are known and that take steps, and says why the others are skipped.
 func prunableHosts(p *planner) (hosts []*inventory.Host) {
 	for _, h := range p.Fleet.Order {
 		switch {

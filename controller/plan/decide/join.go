@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// joinMembers creates the cluster if there is none, and joins the guests that are not members yet.
+// joinMembers creates the cluster if there is none, and joins the guests that have not joined yet.
 func joinMembers(p *planner, needs needs) {
 	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled })
 	if len(members) == 0 || p.Spec.K3s == nil {
@@ -66,7 +66,7 @@ func joinMembers(p *planner, needs needs) {
 	noteSilentCluster(p)
 }
 
-// noteSilentCluster says what a person can do if the cluster is silent, and the plan does nothing about it.
+// noteSilentCluster says what a person can do if the cluster does not respond, and the plan does nothing about it.
 func noteSilentCluster(p *planner) {
 	told := slices.ContainsFunc(p.result.Notes, func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetGuest()+n.GetHost() == ""
@@ -201,7 +201,7 @@ func hasOldClusterData(g *assess.Guest) bool {
 	return recordIsCurrent && g.Record.Disk.UUID != ""
 }
 
-// awaitQuorum handles a member of a cluster that has no quorum: it waits for the member's return, or notes which
+// awaitQuorum handles a node of a cluster that has no quorum: it waits for the node's return, or notes which
 // servers are missing. It reports whether it did either.
 func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
@@ -278,7 +278,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	return stale, true
 }
 
-// membershipKnown reports whether the cluster can be asked about a member.
+// membershipKnown reports whether the cluster can be asked about a node.
 func membershipKnown(p *planner, g *assess.Guest) bool {
 	return fact.IsYes(p.Cluster.API) && p.Cluster.Split == "" && (!g.Want.IsServer() || fact.IsYes(p.Cluster.Etcd))
 }
@@ -361,8 +361,8 @@ func refuseDeadStranger(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// checkJoinExisting returns why no VM is created for a new member of the cluster in k3s.existing. Only the server's
-// answer shows whether that cluster can take members.
+// checkJoinExisting returns why no VM is created for a new node of the cluster in k3s.existing. Only the server's
+// answer shows whether that cluster can take nodes.
 func checkJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !g.Want.IsMember() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
@@ -393,7 +393,7 @@ func refuseOtherVersion(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// waysToVersion returns the ways out of a join that is refused while a server still runs another version of k3s.
+// waysToVersion returns the fixes for a join that is refused while a server still runs another version of k3s.
 func waysToVersion(p *planner, g *assess.Guest, has string) []remediation.Way {
 	upgrade := remediation.Apply.To("to upgrade the cluster first")
 	fails := p.Node(g) != nil && g.Condition.Health != assess.Healthy

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// k3sUpdate is a change of a member's k3s that needs a restart of k3s.
+// k3sUpdate is a change of a node's k3s that needs a restart of k3s.
 type k3sUpdate struct {
 	reason   string // empty if there is none
 	changes  []*homelabv1.Change
@@ -32,8 +32,8 @@ func (u k3sUpdate) keepsContainers() bool {
 	return known && !slices.ContainsFunc(u.changes, k3s.NeedsNewContainers)
 }
 
-// needsNewK3s reports whether a member's k3s is unhealthy and the Spec has other settings for it. They may be the
-// cure, so they come before any repair and wait for no other member. Another version is no such cure.
+// needsNewK3s reports whether a node's k3s is unhealthy and the Spec has other settings for it. They may be the
+// cure, so they come before any repair and wait for no other node. Another version is no such cure.
 func needsNewK3s(p *planner, g *assess.Guest) bool {
 	switch {
 	case p.policy.omits(SpecChanged), p.policy.postpones(k3sRestart(g)).Blocks():
@@ -55,7 +55,7 @@ func k3sRestart(g *assess.Guest) Decision {
 	return Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: RestartsK3s}
 }
 
-// updateK3s gives a member's k3s the Spec's settings, if that needs no restart. Otherwise it returns the update, or
+// updateK3s gives a node's k3s the Spec's settings, if that needs no restart. Otherwise it returns the update, or
 // notes why there is none.
 func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	covered := !p.policy.omits(SpecChanged) && p.policy.shows(g.Name)
@@ -121,7 +121,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	switch obstacle := cmp.Or(checkK3sUpdate(p, g, changes, needs), p.policy.postpones(k3sRestart(g))); {
 	case !obstacle.Blocks():
 		return k3sUpdate{reason: reason, changes: changes, takeover: takeover}
-	case obstacle.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all members
+	case obstacle.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all nodes
 		p.noteFleet(obstacle.After(what + " is not possible: "))
 	default:
 		p.note(g, obstacle.After(what+" is postponed: "))
@@ -129,7 +129,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	return k3sUpdate{}
 }
 
-// checkK3sUpdate returns why a member's k3s must not be changed now: the version is out of reach, or a member is unhealthy.
+// checkK3sUpdate returns why a node's k3s must not be changed now: the version is out of reach, or a node is unhealthy.
 func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs needs) blocker.Reason {
 	if needs[g.Name].newK3s {
 		return blocker.Reason{}
@@ -152,7 +152,7 @@ func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, ne
 	return blocker.Reason{}
 }
 
-// warnOfVIP warns of a host or guest that has the API's shared address as its own.
+// warnOfVIP warns of a host or guest that has the API's virtual IP as its own.
 func warnOfVIP(p *planner) {
 	warnOfSharedVIPRole(p)
 	if p.VIPTaken != "" {
@@ -160,7 +160,7 @@ func warnOfVIP(p *planner) {
 	}
 }
 
-// upgrade gives the members the Spec's k3s, and changes no VM.
+// upgrade gives the nodes the Spec's k3s, and changes no VM.
 func upgrade(p *planner, op assess.Operation) {
 	if p.Spec.K3s == nil {
 		p.noteFleet(blocker.Refused("the Spec has no k3s section"))
@@ -209,7 +209,7 @@ func versionAfterUpgrade(p *planner, g *assess.Guest) blocker.Reason {
 	return why.As(blocker.Skipped).After("k3s is not upgraded: ")
 }
 
-// canReplaceManifests reports whether a member may get the Spec's manifests, and notes why not. With an older agent,
+// canReplaceManifests reports whether a node may get the Spec's manifests, and notes why not. With an older agent,
 // k3s would delete an object that only moves to another file.
 func canReplaceManifests(p *planner, g *assess.Guest) bool {
 	if reason := assess.CheckManifests(p.State, g); reason.Blocks() {

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// RefusedVersion returns why a member cannot go to the Spec's version of k3s.
+// RefusedVersion returns why a node cannot go to the Spec's version of k3s.
 func RefusedVersion(st *assess.State) blocker.Reason {
 	p := newPlanner(st)
 	for _, g := range p.guests {
@@ -25,7 +25,7 @@ func RefusedVersion(st *assess.State) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// checkVersionChange is checkUpgrade for the version among a member's changes.
+// checkVersionChange is checkUpgrade for the version among a node's changes.
 func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason {
 	for _, c := range changes {
 		if setting.Parse(c).Is(setting.K3sVersion) {
@@ -35,7 +35,7 @@ func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason 
 	return blocker.Reason{}
 }
 
-// upgradeStep returns the way to a version or channel in between: the same command for an upgrade, else the edit.
+// upgradeStep returns the fix that leads to a version or channel in between: the same command for an upgrade, else the edit.
 func upgradeStep(p *planner, to, releases string) remediation.Way {
 	if p.Desired.Operation.Is(assess.OpUpgrade) {
 		return remediation.Upgrade.To("first run", to)

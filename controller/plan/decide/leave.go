@@ -45,7 +45,7 @@ func oneOfTwo(p *planner, g *assess.Guest) bool {
 	return l.First && g.Situation == assess.Booted
 }
 
-// checkDeparture adds the reasons against taking a member out of the cluster, and returns what the cluster loses.
+// checkDeparture adds the reasons against taking a node out of the cluster, and returns what the cluster loses.
 // asServer is true if the guest joins again as a server.
 func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reasons) cluster.Removal {
 	l, reason := checkLeave(p, g)
@@ -60,7 +60,7 @@ func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reaso
 	return l
 }
 
-// departure describes how a member leaves the cluster. Its pods move away first. If some stay, nothing more happens,
+// departure describes how a node leaves the cluster. Its pods move away first. If some stay, nothing more happens,
 // unless a person named the guest with --ignore-budgets.
 func departure(p *planner, g *assess.Guest, l cluster.Removal, reason string) *MemberRemoval {
 	d := &MemberRemoval{Removal: l, Reason: reason}
@@ -227,7 +227,7 @@ func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Removal) {
 	}
 }
 
-// removeUnreachable removes a member whose host is silent or whose VM is gone. Its Node and etcd member must be silent too.
+// removeUnreachable removes a node whose host is unreachable or whose VM is gone. Its Node and etcd member must be unreachable too.
 func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	l, reason := checkLeave(p, g)
 	switch {
@@ -326,7 +326,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 	}
 
 	if cause != Requested && d.Return == nil {
-		changeSettings(p, g) // a restart for them waits until the guest is a member again
+		changeSettings(p, g) // a restart for them waits until the guest is a node of the cluster again
 	}
 	d.Boots = g.Situation != assess.Booted
 	if !d.Boots {
@@ -384,7 +384,7 @@ func rejoinStray(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// refuseStrayVIP refuses joins while a stray keeps the shared address. A guest would join the wrong cluster through
+// refuseStrayVIP refuses joins while a stray keeps the virtual IP. A guest would join the wrong cluster through
 // it, because a restore keeps the CA and the token.
 func refuseStrayVIP(p *planner) blocker.Reason {
 	for _, s := range p.servers {

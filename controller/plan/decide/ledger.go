@@ -168,12 +168,12 @@ func (l *ledger) updatesK3s(g *assess.Guest) bool {
 	return l.last(g, func(d *Decision) bool { return d.Restarting != nil && d.Restarting.K3s != "" }) != nil
 }
 
-// frees reports whether the plan destroys a holder that belongs to no guest of the Spec.
+// frees reports whether the plan destroys a placeholder VM that belongs to no guest of the Spec.
 func (l *ledger) frees(placeholder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreeHolder && d.Held.VM == placeholder })
 }
 
-// renames reports whether the plan gives a holder its guest's new name.
+// renames reports whether the plan gives a placeholder VM its guest's new name.
 func (l *ledger) renames(placeholder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool {
 		return d.Renaming != nil && slices.ContainsFunc(d.Renaming.Holders, func(at inventory.Place) bool { return at.VM == placeholder })
@@ -250,7 +250,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 	case slices.Contains(p.Desired.Drained[p.Desired.HostInMaintenance].Guests, g.Name):
 		return false // the update that stopped the guest starts and checks it
 	case g.VM == nil, g.Situation == assess.Unfinished:
-		// A guest that has no record of a recreation and no holder was destroyed on purpose, or never created.
+		// A guest that has no record of a recreation and no placeholder VM was destroyed on purpose, or never created.
 		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished
 		disksWait := len(g.Holders) > 0 && !g.Record.Lifecycle().Stop.IsRecorded()
 		return missing && g.Lost == nil && (g.Record.Recreating || disksWait)

@@ -76,7 +76,7 @@ func mountNow(p *planner, g *assess.Guest) {
 	}
 }
 
-// leaveMounts says why mounts are not changed. A new member does not join without them.
+// leaveMounts says why mounts are not changed. A new node does not join without them.
 func leaveMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 	if g.Want.IsMember() && !g.Record.Joined {
 		p.block(g, Mount, reason)
@@ -145,7 +145,7 @@ func leftToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 }
 
 // allowedMounts applies the policy. In a guest that may have worked, heal only repeats the mounts that it has. Any other
-// guest gets all, and so does one that joins as a new member, or its k3s would write into the bare folders.
+// guest gets all, and so does one that joins as a new node, or its k3s would write into the bare folders.
 func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
 	joinsAsNew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
 	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.last(g, joinsAsNew) != nil {
@@ -182,7 +182,7 @@ func withDisks(p *planner, g *assess.Guest, changes []*homelabv1.Change, booted 
 	})
 }
 
-// waitsForMount reports whether a member's k3s cannot start, because a data disk is not mounted. No repair would help.
+// waitsForMount reports whether a node's k3s cannot start, because a data disk is not mounted. No repair would help.
 func waitsForMount(g *assess.Guest) bool { return g.Condition.OfK3s() && g.Disks().Unmounted() }
 
 // A disk that is mounted at a folder with files gets those files first. That interrupts the guest, so only a person's
@@ -193,7 +193,7 @@ func mayMoveFiles(p *planner) bool {
 	return p.Desired.Operation == nil && !p.policy.heal && !p.policy.noRestart
 }
 
-// resumesMove reports whether a member's k3s is down for a move that was interrupted, and that this plan ends.
+// resumesMove reports whether a node's k3s is down for a move that was interrupted, and that this plan ends.
 func resumesMove(p *planner, g *assess.Guest) bool {
 	return g.Condition.OfK3s() && len(g.Disks().Moving()) > 0 && mayMoveFiles(p)
 }
@@ -219,7 +219,7 @@ func touchesMove(g *assess.Guest, c *homelabv1.Change) bool {
 	return g.Disks().MovesFiles(c) || g.Disks().Moving()[slot] != ""
 }
 
-// moveFiles moves the files of folders onto their disks. A member's pods move away first.
+// moveFiles moves the files of folders onto their disks. A node's pods move away first.
 func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.Reason {
 	d := Decision{Guest: g, Kind: MoveFiles, Cause: SpecChanged, Details: Details{Moves: moves}}
 	var texts []string

@@ -13,7 +13,7 @@ import (
 )
 
 // A guest moves when the Spec gives it another host. Its VM is migrated if Proxmox will do that (assess.Migration).
-// Otherwise a member of the k3s cluster is recreated on the new host, if that loses nothing.
+// Otherwise a node of the k3s cluster is recreated on the new host, if that loses nothing.
 
 // move returns what a healthy guest needs to get to its Target, or says why it stays.
 func move(p *planner, g *assess.Guest) need {
@@ -138,7 +138,7 @@ func checkMoveByRecreation(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// toCarry returns the way to take a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
+// toCarry returns the fix that takes a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
 // still succeeds, so it keeps the old VM.
 func toCarry(g *assess.Guest) remediation.Way {
 	return remediation.Stop.To("to move the VM with its disks", g.Name).

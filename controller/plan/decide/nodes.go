@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// canDrain reports whether a member's Node can be drained. That needs a running kubelet.
+// canDrain reports whether a guest's Node can be drained. That needs a running kubelet.
 func canDrain(g *assess.Guest, l cluster.Removal) bool {
 	return fact.IsYes(l.Node.GetReady()) && !g.Off()
 }
@@ -123,7 +123,7 @@ func uncordonNodes(p *planner) {
 }
 
 // labelNodes gives each Node the Spec's labels and taints, and leaves those of others. A kubelet may not set role
-// labels, and would bring back an old zone at each start, so a member that joins in this plan gets both afterwards.
+// labels, and would bring back an old zone at each start, so a node that joins in this plan gets both afterwards.
 func labelNodes(p *planner) {
 	for _, g := range p.guests {
 		cause := SpecChanged

@@ -76,7 +76,7 @@ func noteLookalikes(p *planner, g *assess.Guest) {
 	}
 }
 
-// noteHosts notes silent hosts that no guest's note mentions, and volumes without a VM, which would block a
+// noteHosts notes unreachable hosts that no guest's note mentions, and volumes without a VM, which would block a
 // later creation.
 func noteHosts(p *planner) {
 	withGuests := map[string]bool{}
@@ -221,15 +221,15 @@ func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
 	}
 }
 
-// The ways out that several rules offer.
+// The fixes that several rules offer.
 
 // thenApply follows a note about something that a later plan does.
 var thenApply = remediation.Apply.To("then")
 
-// later returns the way of waiting for something that has no known end.
+// later returns the next step of waiting for something that has no known end.
 func later(text string) remediation.Way { return remediation.Wait(time.Time{}, text) }
 
-// ToWake returns the way that gets an unhealthy guest going again with its disk.
+// ToWake returns the fix that gets an unhealthy guest going again with its disk.
 func ToWake(purpose string, g *assess.Guest) remediation.Way {
 	if s := g.Condition.Signal; g.Off() && s != assess.SignalPanicked && s != assess.SignalInternalError {
 		return remediation.Start.To(purpose, g.Name)
@@ -237,10 +237,10 @@ func ToWake(purpose string, g *assess.Guest) remediation.Way {
 	return remediation.Restart.To(purpose, g.Name)
 }
 
-// toSeeWhy returns the way to a guest's event log.
+// toSeeWhy returns the next step that shows a guest's event log.
 func toSeeWhy(g *assess.Guest) remediation.Way { return remediation.Why.To("to see why", g.Name) }
 
-// toUndo returns the way out of an interrupted command that has left a guest without its system disk.
+// toUndo returns the fix for an interrupted command that has left a guest without its system disk.
 func toUndo(guest string) remediation.Way {
 	return remediation.Undo.To("to restore the disk", guest)
 }

@@ -124,10 +124,10 @@ func checkRestoreOnNewVM(p *planner, g *assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// addServer is the way to let a server leave its cluster and join again.
+// addServer is the fix that lets a server leave its cluster and join again.
 var addServer = remediation.Edit("guests", "", "add another server first").Then(remediation.Plan)
 
-// pastOnlyServer returns the way out for the only server, which cannot leave its cluster.
+// pastOnlyServer returns the fix for the only server, which cannot leave its cluster.
 func pastOnlyServer(p *planner, g *assess.Guest) remediation.Way {
 	switch op := p.Desired.Operation; {
 	case op.Deletes(), p.Deletes(g.Name):
@@ -232,7 +232,7 @@ func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.R
 	return reason
 }
 
-// checkUndoBeforeRestore returns why the only server does not get a kept disk back, while its new VM still awaits the restore.
+// checkUndoBeforeRestore returns why the only server does not get a retained disk back, while its new VM still awaits the restore.
 // With the disk that it last worked with, its cluster goes on.
 func checkUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reason {
 	last := g.Generation

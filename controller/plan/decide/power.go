@@ -78,10 +78,10 @@ func startDroppedVoters(p *planner) {
 	}
 }
 
-// readyAgain is the reason of a join step for a guest that is a member already.
+// readyAgain is the reason of a join step for a guest that is already a node of the cluster.
 const readyAgain = "wait for the node to become Ready again"
 
-// rejoinReason returns readyAgain if the plan should wait for a member that it starts, and otherwise "". Without a
+// rejoinReason returns readyAgain if the plan should wait for a node that it starts, and otherwise "". Without a
 // quorum the Node cannot become Ready, so it notes which servers are missing instead. It cannot while etcd is full either.
 func rejoinReason(p *planner, g *assess.Guest) string {
 	if !g.Want.IsMember() || !p.ClusterExists || !g.Record.Joined || p.Cluster.Full() {
@@ -97,7 +97,7 @@ func rejoinReason(p *planner, g *assess.Guest) string {
 	return ""
 }
 
-// awaitReady waits for the Node of a member that is starting.
+// awaitReady waits for the Node of a guest that is starting.
 func awaitReady(p *planner, g *assess.Guest) {
 	if reason := rejoinReason(p, g); reason != "" {
 		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Unhealthy, Reason: reason})

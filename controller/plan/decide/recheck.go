@@ -206,7 +206,7 @@ func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason
 		return p.Cluster.OtherLearner(g.Member()) // its k3s was stopped for that
 	}
 
-	// The Node and member belong to an earlier VM, or the VM was stopped and runs again.
+	// The Node and etcd member belong to an earlier VM, or the VM was stopped and runs again.
 	if state, why := p.Membership(g); g.VM != nil && state != cluster.Stale {
 		return blocker.Refused("the VM is running, and may still be using the node and the etcd member" + blocker.Because(&homelabv1.Fact{Reason: why}))
 	}
@@ -235,7 +235,7 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 }
 
 // RecheckLoss returns what the guest's VM now holds beyond the list in its destroy step. moved are the
-// slots of the disks that go to the holder.
+// slots of the disks that go to the placeholder VM.
 func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(destroy.GetGuest())

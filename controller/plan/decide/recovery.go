@@ -44,7 +44,7 @@ func postponeNewMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change,
 	return now
 }
 
-// withSurvivorsFirst orders the members for a restore. Those that are running need not wait for a new VM.
+// withSurvivorsFirst orders the nodes for a restore. Those that are running need not wait for a new VM.
 func withSurvivorsFirst(p *planner, members []*assess.Guest) []*assess.Guest {
 	running, others := partition(members, func(g *assess.Guest) bool { return awaitsRejoin(p.State, g) && g.Situation == assess.Booted })
 	return append(running, others...)

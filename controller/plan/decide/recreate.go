@@ -91,7 +91,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Gu
 	d.Instead = gentlerWay(p, g)
 	d.Destruction = destruction(p, g, forRecreation)
 	d.Departure = departure(p, g, l, "the old "+l.What()+" must be removed before the new VM joins")
-	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the holder gets disks, and stays
+	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the placeholder VM gets disks, and stays
 		d.Return = growReturning(p, g, diskReturn(p, next, c.Slots))
 	}
 
@@ -143,8 +143,8 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 	p.block(g, Recreate, reason)
 }
 
-// startInstead starts or resumes a guest whose recreation is refused, because that loses nothing. It does not while a
-// host is silent, or while the cluster does not answer for an unknown reason. It reports whether it handled the guest.
+// startInstead starts or resumes a guest whose recreation is refused, because that loses nothing. It does not do so while a host is
+// unreachable, or while the cluster does not answer for an unknown reason. It reports whether it handled the guest.
 func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	c := p.Cluster
 	answers := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == ""
@@ -171,7 +171,7 @@ func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	return true
 }
 
-// electionTime is how long a cluster may be silent after it lost its leader. k3s makes etcd wait 5 s before an
+// electionTime is how long a cluster may be unreachable after it lost its leader. k3s makes etcd wait 5 s before an
 // election, and an election may need a second round.
 const electionTime = 20 * time.Second
 

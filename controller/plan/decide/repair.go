@@ -19,7 +19,7 @@ import (
 )
 
 // A guest that a person stopped, that went down with its host, or that never was healthy is started. Otherwise its
-// policy (onUnhealthy) decides. A guest outside the cluster, and a member with volumes of pods, keeps its disk: it
+// policy (onUnhealthy) decides. A guest outside the cluster, and a node with volumes of pods, keeps its disk: it
 // is started or resumed, then reset, and recreated only by name. If only k3s is unhealthy, k3s is restarted first,
 // then the VM is reset, and last it is recreated.
 
@@ -110,7 +110,7 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	return nextAttempt(p, g, keeps, fmt.Sprintf("not recreated, because %s; %s", keeps, remediation.Recreate.To("to recreate it anyway", g.Name)))
 }
 
-// uncheckedMember returns another member that may be running k3s unseen, or nil. Members that are off or silent do not
+// uncheckedMember returns another node that may be running k3s unseen, or nil. Nodes that are off or unreachable do not
 // count, or they would wait for each other.
 func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
 	for _, other := range p.Guests {
@@ -211,7 +211,7 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 		remediation.Restart.To("to stop and start it", g.Name), remediation.Recreate.To("to recreate it with a new system disk", g.Name))}
 }
 
-// waysByHand are the ways out of an unhealthy guest that a person must decide about.
+// waysByHand are the fixes for an unhealthy guest that a person must decide about.
 func waysByHand(g *assess.Guest) []remediation.Way {
 	return []remediation.Way{toSeeWhy(g), ToWake("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
 }
@@ -251,7 +251,7 @@ func withoutRepair(p *planner, g *assess.Guest) blocker.Reason {
 	return notRecreated.With(remediation.InGuest(g.Name, "to start SSH through the QEMU guest agent", "systemctl restart ssh"), remediation.GuestLogs.To("if that does not help", g.Name))
 }
 
-// k3sStarting reports whether a member booted so recently that its k3s may still come up by itself. An escalation
+// k3sStarting reports whether a node booted so recently that its k3s may still come up by itself. An escalation
 // waits for the next repair instead, which is due later.
 func k3sStarting(p *planner, g *assess.Guest) bool {
 	c := g.Condition
@@ -278,7 +278,7 @@ func removedFromCluster(p *planner, g *assess.Guest) blocker.Reason {
 	return reason
 }
 
-// awaitsCluster reports whether a guest is to be a member of a cluster that is seen not to exist.
+// awaitsCluster reports whether a guest is to be a node of a cluster that is seen not to exist.
 func awaitsCluster(p *planner, g *assess.Guest) bool {
 	staysMember := g.Want.IsMember() && (g.Stated == nil || g.Stated.K3s != nil)
 	return staysMember && p.Spec.K3s != nil && !p.ClusterExists && len(p.Fleet.Unseen) == 0
@@ -300,12 +300,12 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 	switch {
 	case !g.Want.IsMember() || p.Spec.K3s == nil:
 		return "the guest is not a cluster node"
-	case inSpec != nil && inSpec.K3s == nil: // it is still a member
+	case inSpec != nil && inSpec.K3s == nil: // the guest is still a node of the cluster
 		return "the guest is not a cluster node in the Spec"
 	case awaitsCluster(p, g):
 		return "there is no cluster to rejoin yet"
 	case !p.ClusterExists:
-		return "" // a silent host may have a cluster, and blocks the recreation anyway
+		return "" // an unreachable host may have a cluster, and blocks the recreation anyway
 	case p.Cluster.Full():
 		return "the node cannot rejoin while etcd is full"
 	case g.NeverJoined():
@@ -365,7 +365,7 @@ func repairReason(p *planner, g *assess.Guest, r repair) string {
 	return text
 }
 
-// failedFirstBoot reports whether cloud-init has failed in a new VM. The only server is left out during its recreation, which
+// failedFirstBoot reports whether cloud-init has failed in a new VM. The only server is skipped during its recreation, which
 // must end with a restore.
 func failedFirstBoot(p *planner, g *assess.Guest) bool {
 	return g.Condition.Signal == assess.SignalCloudInit && !g.Adopted() && !g.WasHealthy() && !p.AwaitsRestore(g)

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// restartGuests restarts the guests whose VM or k3s has new settings. Before an upgrade of k3s, every member that
+// restartGuests restarts the guests whose VM or k3s has new settings. Before an upgrade of k3s, every node that
 // is to get it is checked.
 func restartGuests(p *planner, needs needs) {
 	warnOfVIP(p)
@@ -57,7 +57,7 @@ func restartGuests(p *planner, needs needs) {
 	}
 }
 
-// postponeAgents removes the upgrades of agents if a server keeps its old version in this plan. No member may be newer than
+// postponeAgents removes the upgrades of agents if a server keeps its old version in this plan. No node may be newer than
 // a server.
 func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	behind := slices.IndexFunc(p.Servers, func(s *assess.Guest) bool {
@@ -78,7 +78,7 @@ func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	}
 }
 
-// restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A member's pods move away first.
+// restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A node's pods move away first.
 func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
 	r := &Restarting{
@@ -136,7 +136,7 @@ func hasOtherAddress(g *assess.Guest) bool {
 	return want != nil && want.NICs[0].Address != g.Want.NICs[0].Address
 }
 
-// finishRestarts continues a run that was interrupted between two guests. It uncordons the members that are back
+// finishRestarts continues a run that was interrupted between two guests. It uncordons the nodes that are back
 // from their restart, and returns the guests whose soak is not over.
 func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soaking []*assess.Guest) {
 	for _, g := range p.guests {
@@ -162,7 +162,7 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 }
 
 // restartGuest stops a guest and starts it again. It does not stop a guest that it could not start. A guest that runs
-// takes its turn, and its Node is drained. Those that are down restart together, because together they may make a quorum.
+// is restarted in sequence with the others, and its Node is drained. Guests that are down restart together, because they may make a quorum.
 func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if reason := cmp.Or(checkInterruption(p, g, Restart, StopsVM), removedFromCluster(p, g), checkGate(p, g)); reason.Blocks() {
 		return reason

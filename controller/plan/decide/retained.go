@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// attachRetained brings back the data disks that are still in the guest's holder. It reports whether the guest may be
+// attachRetained brings back the data disks that are still in the guest's placeholder VM. It reports whether the guest may be
 // started afterwards, and says why not.
 func attachRetained(p *planner, g *assess.Guest) bool {
 	back, reason := retainedDisks(p, g)
@@ -68,8 +68,8 @@ func refuseWithoutSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// diskReturn describes the return of disks from the holder. It returns nil if there is neither a disk to attach nor
-// an empty holder to remove.
+// diskReturn describes the return of disks from the placeholder VM. It returns nil if there is neither a disk to attach nor
+// an empty placeholder VM to remove.
 func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
 	if len(slots) == 0 && !g.Disks().HolderEmpty() {
 		return nil
@@ -89,7 +89,7 @@ func growReturning(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
 }
 
 // checkRetainedElsewhere returns a reason not to create an empty disk in one of the slots: the old disk may still be in a
-// holder VM that is on another host or has the guest's former name.
+// placeholder VM that is on another host or has the guest's former name.
 func checkRetainedElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 	for _, slot := range slots {
 		if g.Disks().Has(slot) || assess.DiskIn(g.Disks().InHolder(), slot) {
@@ -112,13 +112,13 @@ func checkRetainedElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// otherSlot returns the way to an empty data disk beside an old one.
+// otherSlot returns the fix that adds an empty data disk beside an old one.
 func otherSlot(g *assess.Guest) remediation.Way {
 	key := "guests." + g.Name + ".dataDisks"
 	return remediation.Edit(key, "", "for an empty disk, choose another slot in "+key)
 }
 
-// checkPlaceholder returns why the guest's holder cannot be used: there are two, its disks are on another host, it is
+// checkPlaceholder returns why the guest's placeholder VM cannot be used: there are two, its disks are on another host, it is
 // unreadable or busy, or it has a disk in a slot that the VM uses too.
 func checkPlaceholder(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
@@ -177,7 +177,7 @@ func missingDisks(g *assess.Guest) blocker.Reason {
 		remediation.Orphans.To("to look for the disk"), remediation.Edit(key, "", "to continue without the disk, remove it from "+key))
 }
 
-// lostSlots returns the slots of the data disks that the guest's VM lacks, and that no holder has.
+// lostSlots returns the slots of the data disks that the guest's VM lacks, and that no placeholder VM has.
 func lostSlots(g *assess.Guest) []string {
 	return slices.DeleteFunc(g.Disks().Lacking(), func(slot string) bool {
 		detached := len(detachedDisks(g, &homelabv1.Change{Setting: slot})) > 0
@@ -235,7 +235,7 @@ func runsWithoutDisks(g *assess.Guest) blocker.Reason {
 		remediation.Stop.To("first stop the guest", g.Name).Then(remediation.Apply))
 }
 
-// noteDetached warns that a new data disk is empty while the guest's holder has a detached disk. That may be the old
+// noteDetached warns that a new data disk is empty while the guest's placeholder VM has a detached disk. That may be the old
 // one, but nothing records its slot.
 func noteDetached(p *planner, g *assess.Guest, slot string) {
 	for _, place := range g.Holders {
@@ -248,9 +248,9 @@ func noteDetached(p *planner, g *assess.Guest, slot string) {
 	}
 }
 
-// keepSystemDisk returns where the system disk of a VM that is destroyed is kept, or nil with a note that says why not.
+// keepSystemDisk returns where the system disk of a VM that is destroyed is retained, or nil with a note that says why not.
 //
-// While an older disk is still kept, two kinds are not: the disk of a guest that was never healthy, which has no
+// While an older disk is still retained, two kinds are not: the disk of a guest that was never healthy, which has no
 // data, and a disk that heal replaces, which could fill the storage while nobody watches.
 func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, rollbackVMUUID string) {
 	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Desired.Operation.KeepsNothing() {
@@ -273,7 +273,7 @@ func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.
 	return kept, ""
 }
 
-// olderDiskKept names the kept disk that takes precedence over the present one, or returns "".
+// olderDiskKept names the retained disk that takes precedence over the present one, or returns "".
 func olderDiskKept(p *planner, g *assess.Guest) string {
 	if !p.policy.heal && !g.Record.ReadyAt.IsZero() {
 		return ""
@@ -323,7 +323,7 @@ func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk
 	return kept, ""
 }
 
-// freeKeptDisks destroys the kept system disks whose time is over.
+// freeKeptDisks destroys the retained system disks whose time is over.
 func freeKeptDisks(p *planner) {
 	if p.policy.omits(Cleanup) {
 		return
@@ -363,7 +363,7 @@ func keepUnlessNamed(p *planner, k assess.KeptDisk, why string) {
 		remediation.ClearOrphans.To("to delete the disk", fmt.Sprint(k.VM.GetVmid()), "--destroy", guest)))
 }
 
-// needsKept reports whether the VM of a kept disk's guest has no system disk. The guest may have a new name by now.
+// needsKept reports whether the VM of a retained disk's guest has no system disk. The guest may have a new name by now.
 func needsKept(p *planner, k assess.KeptDisk) bool {
 	if p.NeedsKept(k) {
 		return true
@@ -373,7 +373,7 @@ func needsKept(p *planner, k assess.KeptDisk) bool {
 	})
 }
 
-// freeNamed destroys the one VM with kept disks that a person names by its VMID.
+// freeNamed destroys the one VM with retained disks that a person names by its VMID.
 func freeNamed(p *planner, op assess.Operation) {
 	named := func(host string, vm *homelabv1.VirtualMachine) bool {
 		return vm.GetVmid() == op.VMID && (op.Host == "" || op.Host == host)
@@ -419,7 +419,7 @@ func checkFreeable(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) 
 	return cmp.Or(h.Blocked, p.Guard(h.Name, vm))
 }
 
-// freeKeptNow destroys a kept system disk before its time. It returns nil, with a note, if it does not.
+// freeKeptNow destroys a retained system disk before its time. It returns nil, with a note, if it does not.
 func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
 	h := p.Fleet.Hosts[k.Host]
 	reason := checkFreeable(p, h, k.VM)
@@ -440,7 +440,7 @@ func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
 	return p.add(Decision{Kind: FreeKept, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 }
 
-// freePlaceholder destroys a holder with its data disks. It returns nil, with a note, if it does not.
+// freePlaceholder destroys a placeholder VM with its data disks. It returns nil, with a note, if it does not.
 func freePlaceholder(p *planner, h assess.HolderState) *Decision {
 	if reason := checkFreeable(p, p.Fleet.Hosts[h.Host], h.VM); reason.Blocks() {
 		p.noteOn(h.Guest, h.Host, reason.After("the placeholder VM is not deleted: "))
@@ -449,7 +449,7 @@ func freePlaceholder(p *planner, h assess.HolderState) *Decision {
 	return p.add(Decision{Kind: FreeHolder, Cause: Requested, Details: Details{Held: &h}})
 }
 
-// clearOrphans removes what interrupted work has left, and empty holders.
+// clearOrphans removes what interrupted work has left, and empty placeholder VMs.
 func clearOrphans(p *planner, _ assess.Operation) {
 	rollBackLeftovers(p, func(name string) bool { return !p.OfOthers(name) })
 	for _, h := range p.Holders() {

@@ -76,7 +76,7 @@ func checkHostOutage(p *planner, down assess.Shutdown) verdict {
 
 // admitOutage returns why a decision is not safe. Otherwise it warns of the risks, and records them in the decision.
 func admitOutage(p *planner, d *Decision) blocker.Reason {
-	// These kinds may lack Disrupts, which also decides whether a guest takes a turn.
+	// These kinds may lack Disrupts, which also decides whether a guest is interrupted in sequence with the others.
 	if d.Disrupts < RestartsK3s && !slices.Contains([]Kind{Reset, RestartK3s, SetAside, MoveFiles, Drain, Reboot}, d.Kind) {
 		return blocker.Reason{}
 	}

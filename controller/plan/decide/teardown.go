@@ -78,7 +78,7 @@ func sharesCluster(p *planner) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// refuseUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its holder. hlctl destroy
+// refuseUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its placeholder VM. hlctl destroy
 // promises to keep data disks.
 func refuseUnknownDisks(p *planner, op assess.Operation) blocker.Reason {
 	var f blocker.Reasons
@@ -128,7 +128,7 @@ func destroyOne(p *planner, g *assess.Guest, data bool) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// freeDataDisks destroys the guest's holder on its host, with the data disks that are or will be in it.
+// freeDataDisks destroys the guest's placeholder VM on its host, with the data disks that are or will be in it.
 func freeDataDisks(p *planner, g *assess.Guest) {
 	lost := &homelabv1.Loss{}
 	if len(g.Holders) > 0 {
@@ -179,7 +179,7 @@ func (t *teardown) clearable(name string) (first []*Decision, may bool) {
 	return nil, !t.Desired.OfOthers[name]
 }
 
-// freePlaceholders destroys the holders that remain: on other hosts, under earlier names, and of guests that left the Spec.
+// freePlaceholders destroys the placeholder VMs that remain: on other hosts, under earlier names, and of guests that left the Spec.
 func (t *teardown) freePlaceholders() {
 	for _, h := range t.Holders() {
 		if first, may := t.clearable(h.Guest); may && t.removes[h.VM] == nil {
@@ -196,7 +196,7 @@ func (t *teardown) goes(vm *homelabv1.VirtualMachine, first []*Decision, d *Deci
 	}
 }
 
-// removeTheRest removes kept disks, half-built VMs, templates, images and snippets.
+// removeTheRest removes retained disks, half-built VMs, templates, images and snippets.
 func (t *teardown) removeTheRest() {
 	for _, k := range t.Kept {
 		if first, may := t.clearable(k.Kept.Guest); may {

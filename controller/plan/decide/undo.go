@@ -16,9 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is
-// kept instead, so an undo can be undone. A member leaves the cluster and joins again, because the cluster knows the
-// present disk's etcd member and node password.
+// undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is retained instead, so an
+// undo can be undone. A node leaves the cluster and joins again, because the cluster knows the present disk's etcd member and node password.
 func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	swap := &DiskSwap{Back: p.DiskForUndo(g)}
 	if reason := cmp.Or(checkUndo(p, g, swap.Back), checkInterruption(p, g, Undo, StopsVM)); reason.Blocks() {
@@ -77,7 +76,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// retainedForUndo returns the data disks that an interrupted command has left in the holder, or why they cannot come back.
+// retainedForUndo returns the data disks that an interrupted command has left in the placeholder VM, or why they cannot come back.
 func retainedForUndo(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 	if reason := checkRetainedElsewhere(g, g.Disks().Expected()); reason.Blocks() {
 		return nil, reason
@@ -146,7 +145,7 @@ func checkUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluste
 	return l, f.Reason()
 }
 
-// ToRead returns the way to the files on a disk that its guest does not get back.
+// ToRead returns the fix that reads the files on a disk that its guest does not get back.
 func ToRead(k *assess.KeptDisk) remediation.Way {
 	return remediation.OnHost(k.Host, fmt.Sprintf("to read files from the old disk instead, reassign it from VM %d to another VM", k.VM.GetVmid()),
 		"qm disk move %d %s --target-vmid VMID --target-disk scsi9", k.VM.GetVmid(), diskslot.System)

@@ -125,7 +125,7 @@ func defersRestart(p *planner, g *assess.Guest) bool {
 	return why.Blocks()
 }
 
-// checkGuestUpdate returns why a guest gets no turn. What cannot have updates is only a remark, unless a person has named it.
+// checkGuestUpdate returns why a guest is not updated. What cannot have updates is only a remark, unless a person has named it.
 func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts bool) blocker.Reason {
 	unfit := blocker.Refused
 	pk := p.Packages(g)
@@ -247,7 +247,7 @@ func lacksRepository(name string, pk *homelabv1.Packages) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// upToDate describes a machine that has no updates. toReboot is the way out if it needs a reboot.
+// upToDate describes a machine that has no updates. toReboot is the fix if it needs a reboot.
 func upToDate(name string, pk *homelabv1.Packages, toReboot remediation.Way) blocker.Reason {
 	switch {
 	case lacksRepository(name, pk).Blocks():
