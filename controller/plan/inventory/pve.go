@@ -15,7 +15,7 @@ import (
 // one.
 type pveCluster struct {
 	seenNodes map[string]*Host // nodes that are hosts of ours, and answer with their VMs
-	nodes     map[string]bool  // all nodes that a quorate member names
+	nodes     map[string]bool  // all nodes that a quorate Proxmox node names
 	entries   map[string]map[int32]*homelabv1.ClusterVmid
 }
 
@@ -203,7 +203,7 @@ func (f *Fleet) unseenOn(h *Host) string {
 	return h.Name + ": " + h.Silence(f.in.Now)
 }
 
-// throughPVE reports whether a quorate member of the host's PVE cluster shows every VM on the host.
+// throughPVE reports whether a quorate node of the host's PVE cluster shows every VM on the host.
 func (f *Fleet) throughPVE(h *Host) bool {
 	node := nodeName(h)
 	for _, key := range slices.Sorted(maps.Keys(f.pve)) {
