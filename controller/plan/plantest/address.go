@@ -33,7 +33,7 @@ func (vm *VM) Address() string {
 	return address
 }
 
-// follow switches a member's k3s to its guest's current address, and reports success. With several voters, a
+// follow switches a node's k3s to its guest's current address, and reports success. With several voters, a
 // server needs a quorum to tell the others.
 func (w *World) follow(m *Member) bool {
 	if m.Address == m.VM.Address() {

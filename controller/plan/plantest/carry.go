@@ -377,7 +377,7 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 			return errStep
 		}
 	} else if _, _, ok := w.Quorum(); !ok && w.Memory[vm.Guest].Joined {
-		return errStep // no server can issue a token, so the step only waits for this member
+		return errStep // no server can issue a token, so the step only waits for this node
 	} else if err := w.checkJoin(s, m, vm); err != nil {
 		return err
 	}

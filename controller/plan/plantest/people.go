@@ -122,7 +122,7 @@ func (w *World) ApplyNamed(p *homelabv1.Plan, names []string) bool {
 }
 
 // Pass is Watch for more than five minutes, with what happens by itself in that time: etcd's leader promotes a learner
-// that runs and removes one that does not, and the controller records which guests are members, and which are healthy.
+// that runs and removes one that does not, and the controller records which guests are nodes of the cluster, and which are healthy.
 func (w *World) Pass(d time.Duration) {
 	_, _, quorum := w.Quorum()
 	for node, m := range w.Members {

@@ -57,7 +57,7 @@ func (w *World) hasVolume(volume string) bool {
 	return false
 }
 
-// missingData returns the slot of a Spec data disk that is on the holder instead of the guest's VM, or "".
+// missingData returns the slot of a Spec data disk that is on the placeholder VM instead of the guest's VM, or "".
 func (w *World) missingData(vm *VM) string {
 	for _, placeholder := range w.HostOf(vm).VMs {
 		for _, d := range w.guest(vm.Guest).DataDisks {
@@ -280,7 +280,7 @@ func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
 	vm.Hardware.SystemDisk = nil
 }
 
-// free frees a system disk that was kept.
+// free frees a system disk that was retained.
 func (w *World) free(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	if vm == nil {
@@ -313,7 +313,7 @@ func (w *World) checkData(s *homelabv1.Step) {
 	}
 }
 
-// detach moves data disks to the holder, which it creates if needed.
+// detach moves data disks to the placeholder VM, which it creates if needed.
 func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	vmid := s.GetHolderVmid()
 	uuid := cmp.Or(s.GetHolderUuid(), w.Memory[vm.Guest].Holder.UUID)

@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// configOf is what the Spec wants in the config.yaml of a member.
+// configOf is what the Spec wants in the config.yaml of a node.
 func (w *World) configOf(g *spec.Guest) map[string]string {
 	return k3s.Comparable(k3s.OfRole(g.K3s.Role, w.Spec.K3s.ConfigOf(g.K3s)))
 }
 
-// equip gives a new member the settings of the Spec.
+// equip gives a new node the settings of the Spec.
 func (w *World) equip(m *Member) {
 	g := w.guest(m.VM.Guest)
 	if g.K3s == nil || w.Spec.K3s == nil {
@@ -28,7 +28,7 @@ func (w *World) equip(m *Member) {
 	m.Taints = g.K3s.Taints
 }
 
-// update changes k3s of a member to what the step says. interrupted is true if an earlier update has not ended.
+// update changes the k3s of a node to what the step says. interrupted is true if an earlier update has not ended.
 func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome) error {
 	m := w.Members[w.nodeName(vm.Guest)]
 	if m == nil || m.VM != vm || (!w.up(vm) && !interrupted) {
@@ -77,7 +77,7 @@ func (w *World) label(s *homelabv1.Step, m *Member) {
 	}
 }
 
-// yamlOf is a member's config.yaml.
+// yamlOf is a node's config.yaml.
 func yamlOf(m *Member) string {
 	config := map[string]string{"node-name": m.Node, "node-ip": m.Address}
 	maps.Copy(config, m.Config)

@@ -295,7 +295,7 @@ func (w *World) Run(vm *VM) {
 	w.setUp(homelabv1.Action_ACTION_BOOT, vm)
 }
 
-// Join makes a running VM a member as a finished INIT or JOIN would.
+// Join makes a running VM a node of the cluster, as a finished INIT or JOIN would.
 func (w *World) Join(vm *VM) {
 	vm.Data = true
 	vm.Active = true
