@@ -11,11 +11,11 @@ import (
 // last in a plan.
 type gates struct {
 	checks map[string][]*decide.Decision // by guest
-	// left are the checks that an earlier run has left, and due are those of the guests that this plan has interrupted. A gate takes
-	// them out.
+	// left are the checks that an earlier run has left, and due are those of the guests that this plan has interrupted. The health check
+	// before an interruption removes them from these lists.
 	left, due []*decide.Decision
-	passed    map[*decide.Decision]bool // the checks that a gate has had since their guest's last interruption
-	since     []*Task                   // the checks since the latest turn
+	passed    map[*decide.Decision]bool // the checks that have run between nodes since their guest's last interruption
+	since     []*Task                   // the checks since the latest interruption
 }
 
 func newGates(st *assess.State, decisions []*decide.Decision) gates {
@@ -100,7 +100,7 @@ func (ga *gates) open(q *queue, t *Task) {
 	}
 }
 
-// mayCure reports whether a turn goes ahead without a check from before this plan, because its guest may be why that fails.
+// mayCure reports whether a guest's update goes ahead without a check from before this plan, because its guest may be why that check fails.
 // Guests that have all failed their own commands would otherwise wait for each other.
 func mayCure(t *Task, check *decide.Decision) bool {
 	if !t.TakesTurn() {
@@ -114,7 +114,7 @@ func mayCure(t *Task, check *decide.Decision) bool {
 	return g.Record.ClusterUnverified && (own || !check.Guest.Record.ClusterUnverified)
 }
 
-// check adds a check, after the latest turn.
+// check adds a check, after the latest interruption.
 func (ga *gates) check(q *queue, d decide.Decision) {
 	d.Guest = q.present(d.Guest)
 	c := &Task{Decision: &d}

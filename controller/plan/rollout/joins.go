@@ -8,7 +8,7 @@ type joins struct {
 	servers, agents   point // what the next server, and every agent, waits for
 	interruptionsOver bool
 	count             int
-	strays            []*Task // a running stray may have the shared address, and would take a new member into its own cluster
+	strays            []*Task // a running stray may have the virtual IP, and would take a new member into its own cluster
 }
 
 // point is a milestone of a task, or of none.
@@ -18,7 +18,7 @@ type point struct {
 }
 
 // enter places a join, or notes a task that later joins depend on. The first server waits until all interrupted servers
-// are back; without such, for the last update of k3s; without that, for the join of the last recreated member.
+// are back; without such, for the last update of k3s; without that, for the join of the last recreated node.
 func (j *joins) enter(q *queue, t *Task) {
 	if !j.interruptionsOver && phaseOf(t.Decision) > migration {
 		j.interruptionsOver = true

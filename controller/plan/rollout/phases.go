@@ -41,7 +41,7 @@ const (
 	afterRecovery
 	workloads
 	finish
-	shrinking // after all other work, so that the pods of a deleted guest find the new and the repaired members
+	shrinking // after all other work, so that the pods of a deleted guest find the new and the repaired nodes
 	reboot
 	protection
 )

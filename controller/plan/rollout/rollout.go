@@ -3,7 +3,7 @@
 // The decisions of one guest are carried out one after the other. Those of different guests run side by side,
 // except for these rules:
 //
-//   - Interruptions take turns, so that two servers are never away at once (turns.go).
+//   - Interruptions happen one at a time, so that two servers are never away at once (turns.go).
 //   - A guest that works is interrupted only after workloads are back, and the verify commands have succeeded (gates.go).
 //   - Servers join one at a time, after every interrupted server is back (joins.go).
 //   - An apply deletes guests one at a time, after all other work. Only a dead voter goes before the joins.
@@ -26,7 +26,7 @@ type Task struct {
 	After []Wait
 	// Despite are the earlier moves whose failure does not hold up this one.
 	Despite []*decide.Decision
-	// Behind names the guest that a new member joins after. It is empty for all other tasks.
+	// Behind names the guest that a new node joins after. It is empty for all other tasks.
 	Behind string
 	// SnapshotFirst is true for the restart that begins an upgrade of k3s.
 	SnapshotFirst bool
@@ -137,7 +137,7 @@ func (q *queue) awaitPrerequisites(t *Task) {
 				t.await(earlier, Done)
 			}
 		}
-	case decide.Protect: // steps for other members may run through a server
+	case decide.Protect: // steps for other nodes may run through a server
 		if !t.Guest.Want.IsServer() {
 			return
 		}
@@ -146,7 +146,7 @@ func (q *queue) awaitPrerequisites(t *Task) {
 				t.await(q.last[name], Done)
 			}
 		}
-	case decide.Uninstall: // it ends storage that the applications of other members may use
+	case decide.Uninstall: // it ends storage that the applications of other nodes may use
 		for _, earlier := range q.tasks {
 			if earlier.Kind == decide.Wipe {
 				t.await(earlier, Done)
