@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/loss"
 )
 
-// destroy saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the holder, and
+// destroy saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the placeholder VM, and
 // destroys the VM.
 func destroy(c *chain) {
 	g := c.guest
@@ -66,7 +66,7 @@ func freeKept(c *chain) {
 	s.Kept = k.Describe()
 }
 
-// freePlaceholder destroys a holder whose guest has no other step for it.
+// freePlaceholder destroys a placeholder VM whose guest has no other step for it.
 func freePlaceholder(c *chain) {
 	h := c.Held
 	reason := fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", h.VM.GetVmid())
@@ -93,7 +93,7 @@ func sweep(c *chain) {
 	c.add(&homelabv1.Step{Id: "sweep/" + c.Host.Name, Action: homelabv1.Action_ACTION_SWEEP, Host: c.Host.Name, Reason: reason, SweptSnippets: files.Snippets, SweptKeys: files.Keys})
 }
 
-// freeData destroys a holder VM with the guest's data disks.
+// freeData destroys a placeholder VM with the guest's data disks.
 func freeData(c *chain) {
 	placeholder := c.Freeing.Holder
 	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", placeholder.VMID)))

@@ -20,7 +20,7 @@ func moveDisks(c *chain, do homelabv1.Action, other records.Holder, slots []stri
 	return s
 }
 
-// returnDisks brings data disks back from the holder, if the decision has any. The agent removes an empty holder.
+// returnDisks brings data disks back from the placeholder VM, if the decision has any. The agent removes an empty placeholder VM.
 func returnDisks(c *chain) {
 	r := c.Return
 	if r == nil {
@@ -36,7 +36,7 @@ func returnDisks(c *chain) {
 	}
 }
 
-// undo takes the guest out of the cluster, swaps its system disk for the kept one, and brings it back.
+// undo takes the guest out of the cluster, swaps its system disk for the retained disk, and brings it back.
 func undo(c *chain) {
 	away := c.Swap.Away
 	back := c.Swap.Back
@@ -70,7 +70,7 @@ func undo(c *chain) {
 	comeBack(c)
 }
 
-// moveFiles checks that the files of folders fit onto their disks, drains a member, and moves them.
+// moveFiles checks that the files of folders fit onto their disks, drains a node, and moves them.
 func moveFiles(c *chain) {
 	r := c.Restarting
 	if c.Disrupts != decide.NoDisruption {

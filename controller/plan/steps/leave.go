@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// leave takes a member out of the cluster: it drains the Node, calls stop, and removes the Node and the etcd member.
+// leave takes a node out of the cluster: it drains the Node, calls stop, and removes the Node and the etcd member.
 // If the cluster has nothing of the guest, it only calls stop.
 func leave(c *chain, stop func()) {
 	d := c.Departure
@@ -49,7 +49,7 @@ func drain(c *chain, server *assess.Guest) *homelabv1.Step {
 	return c.through(server, homelabv1.Action_ACTION_DRAIN, "evict the node's pods")
 }
 
-// halt stops k3s in a member that leaves. If the cluster has only two servers, the member leaves etcd first,
+// halt stops k3s in a node that leaves. If the cluster has only two servers, the node leaves etcd first,
 // because the other server alone would have no quorum to remove it.
 func halt(c *chain, reason string) {
 	d := c.Departure

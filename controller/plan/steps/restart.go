@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// restart drains a member, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
+// restart drains a node, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
 // A guest that moves is migrated between its stop and its start.
 func restart(c *chain) {
 	r := c.Restarting

@@ -1,5 +1,5 @@
 // Package steps is the last stage of the planner, and the only code that builds a Step. A recipe turns each task
-// into a chain of steps for one guest. A recipe refuses nothing. It only leaves out steps that the guest's state makes
+// into a chain of steps for one guest. A recipe refuses nothing. It only skips steps that the guest's state makes
 // unnecessary, such as the stop of a stopped VM.
 package steps
 
