@@ -22,7 +22,7 @@ const (
 	VM Subject = iota
 	// Image steps act on an image or its template on a host. They have no guest.
 	Image
-	// OldDisk steps act on a kept system disk. The disk's guest may no longer exist.
+	// OldDisk steps act on a retained system disk. The disk's guest may no longer exist.
 	OldDisk
 	// Cluster steps remove or change a guest's Node and etcd member. They go through another
 	// server, so the agent on that server's host runs them.
@@ -70,7 +70,7 @@ const (
 type Info struct {
 	Subject Subject
 	// Sentence is the format that describes a step to the user; %s is the guest or image. OldDiskSentence
-	// replaces it for a step on a kept system disk.
+	// replaces it for a step on a retained system disk.
 	Sentence, OldDiskSentence string
 	// Phase is the status shown while the step runs. ShortPhase replaces a long Phase in narrow
 	// columns. ContinuingPhase names the activity that the guest continues after the run stops waiting.
@@ -101,7 +101,7 @@ type Info struct {
 	// StopsVM and StopsK3s mark actions that stop the VM or k3s. Starts marks actions that leave
 	// the VM running.
 	StopsVM, StopsK3s, Starts bool
-	// Joins marks actions that make the guest a cluster member.
+	// Joins marks actions that make the guest a cluster node.
 	Joins bool
 	Load  Load
 	// NeedsHolder marks actions whose step names a placeholder VM, which only stores disks.
@@ -113,7 +113,7 @@ type Info struct {
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
 
-// Needless is the note of the event for a step that is left out, because its guest does not restart after all.
+// Needless is the note of the event for a step that is skipped, because its guest does not restart after all.
 const Needless = "needless"
 
 // NotDownloaded is the reason of a fetch about which there is nothing else to say.
@@ -346,7 +346,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS,
 }
 
-// EndPodsLimit is how long all pods of a member may take to end without a drain.
+// EndPodsLimit is how long all pods of a node may take to end without a drain.
 const EndPodsLimit = 30 * time.Minute
 
 // WebhookLimit is how long a step waits for an admission webhook whose pods are down.

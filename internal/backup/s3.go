@@ -116,7 +116,7 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 
 const regionAdvice = "; name the bucket's region in the credentials file: AWS_REGION=..."
 
-// s3Advice has the way out for the answers that a setting causes.
+// s3Advice has the fix for the answers that a setting causes.
 var s3Advice = map[string]string{
 	minio.AuthorizationHeaderMalformed: regionAdvice,
 	minio.InvalidRegion:                regionAdvice,

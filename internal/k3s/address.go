@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Uses returns the addresses in a member's config.yaml: the member's own (node-ip), and that of the
+// Uses returns the addresses in a node's config.yaml: the node's own (node-ip), and that of the
 // server it joined through. A missing or invalid address is empty. Uses scans lines instead of
 // parsing YAML, which is much slower, because a plan calls it for every guest.
 func Uses(config string) (own []string, server string) {
@@ -41,7 +41,7 @@ func AddressIn(text string) string {
 	return a.String()
 }
 
-// AddressScript updates node-ip and server in a member's config.yaml. An empty argument leaves its
+// AddressScript updates node-ip and server in a node's config.yaml. An empty argument leaves its
 // key unchanged. With restart, the script also restarts k3s, but does not wait for readiness, which
 // may depend on other servers. Pods keep running.
 func AddressScript(r Role, own []netip.Addr, server netip.Addr, restart bool) string {

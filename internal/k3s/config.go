@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Config holds the values for a member's config.yaml.
+// Config holds the values for a node's config.yaml.
 type Config struct {
 	Role     Role
 	Init     bool       // true for the first server of a new cluster; requires role server and no Join
@@ -31,7 +31,7 @@ type Config struct {
 	Own Values
 }
 
-// ConfigYAML returns the config.yaml of a member. It contains the path of the token file, and never
+// ConfigYAML returns the config.yaml of a node. It contains the path of the token file, and never
 // the token. The files of two servers differ only in names, addresses, labels, and whether they
 // start or join the cluster. It returns an error when c contradicts itself.
 func ConfigYAML(c Config) ([]byte, error) {
@@ -174,7 +174,7 @@ func (c Config) TLSSAN() []string {
 	return slices.Compact(names)
 }
 
-// ServerURL returns the URL that joining members and kubectl use: https://IP:6443.
+// ServerURL returns the URL that joining nodes and kubectl use: https://IP:6443.
 func ServerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, APIPort).String()
 }
@@ -213,13 +213,13 @@ func OwnedKey(key string) (reason string, is bool) {
 	return reason, is
 }
 
-// usual maps owned keys to the value that our members have anyway.
+// usual maps owned keys to the value that our nodes have anyway.
 var usual = map[string]string{
 	"cluster-init": "true", "cluster-reset": "false", "with-node-id": "false", "disable-etcd": "false", "disable-apiserver": "false",
 	"data-dir": "/var/lib/rancher/k3s", "https-listen-port": "6443", "supervisor-port": "6443",
 }
 
-// Redundant reports whether an owned key has the value that our members have anyway. Such lines come
+// Redundant reports whether an owned key has the value that our nodes have anyway. Such lines come
 // with a config.yaml that was copied from another cluster.
 func Redundant(key, value string) bool {
 	v, is := usual[key]

@@ -64,7 +64,7 @@ func Reenables(have, want map[string]string) []Setting {
 	return nil
 }
 
-// KeepCritical overwrites the critical settings in user with their values in present, the member's
+// KeepCritical overwrites the critical settings in user with their values in present, the node's
 // current config.yaml.
 func KeepCritical(user, present map[string]any) {
 	for _, s := range CriticalDiffer(Comparable(present), Comparable(user)) {

@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// File is a file other than config.yaml that k3s reads on a member.
+// File is a file other than config.yaml that k3s reads on a node.
 type File struct {
 	// Setting is the file's key in the Spec, without the "k3s." prefix.
 	Setting string
@@ -36,7 +36,7 @@ func (f File) Sum() string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// Is reports whether a member that got a file with the digest sum needs no update. Some releases
+// Is reports whether a node that got a file with the digest sum needs no update. Some releases
 // recorded the digest with our additions.
 func (f File) Is(sum string) bool {
 	if sum == f.Sum() {
@@ -66,7 +66,7 @@ type Extras struct {
 	Images                     []string          // image archives in addition to k3s's own
 	VIP                        netip.Addr        // zero for none
 	Interface                  string            // for VIP; "" means the default route's interface
-	Config                     map[string]any    // the member's k3s.config
+	Config                     map[string]any    // the node's k3s.config
 	// UpstreamVIPNames gives kube-vip's objects the names from its documentation, as earlier releases did.
 	UpstreamVIPNames bool `json:"-"`
 }
@@ -78,7 +78,7 @@ const (
 	kernelPath     = "/etc/sysctl.d/90-hl-k3s.conf"
 )
 
-// Files returns the files for a member with the given role.
+// Files returns the files for a node with the given role.
 func (x Extras) Files(r Role) []File {
 	var all []File
 	if x.Registries != "" || x.RegistriesFile != "" {
@@ -134,7 +134,7 @@ func protectsKernel(config map[string]any) bool {
 	return slices.Contains(SettingValues(config["kubelet-arg"]), "protect-kernel-defaults=true")
 }
 
-// filesList is a file in each member that lists the files that homelab wrote there.
+// filesList is a file on each node that lists the files that homelab wrote there.
 const filesList = "/var/lib/hl/k3s-files"
 
 // FilesScript runs after the files have been written, and removes the files that are no longer in

@@ -70,7 +70,7 @@ func ParseProcess(out []byte) (Process, error) {
 // KubeletConfig is the kubeconfig that lets a k3s agent read its own Node and lease.
 const KubeletConfig = "/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
 
-// LeaseScript prints the lease of a member's own Node; see ParseLease.
+// LeaseScript prints the lease of the guest's own Node; see ParseLease.
 func LeaseScript(r Role, node string) string {
 	script := scriptEnv + "timeout -k 1 5 k3s kubectl get --raw " + quote("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+node) + " --request-timeout=4s"
 	if r == Agent {

@@ -145,7 +145,7 @@ func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
 	writes := reading.since(d.last)
 	d.last = reading
 	if writes.p99() == 0 {
-		return d // a member without a quorum writes nothing, which says nothing about its disk
+		return d // an etcd member without a quorum writes nothing, which says nothing about its disk
 	}
 
 	recent := slices.DeleteFunc(slices.Clone(d.periods), func(p period) bool { return now.Sub(p.end).Abs() >= fsyncWindow })

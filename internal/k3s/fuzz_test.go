@@ -37,7 +37,7 @@ func FuzzGuestTexts(f *testing.F) {
 	})
 }
 
-// unquoted is what a POSIX shell makes of one word of single quotes and escaped quotes;
+// unquoted returns what a POSIX shell makes of one word of single quotes and escaped quotes;
 // ok is false for anything that it would look into or that is more than a word.
 func unquoted(word string) (text string, ok bool) {
 	var b strings.Builder

@@ -8,7 +8,7 @@ import (
 )
 
 // The start hooks run before each start of k3s. One sets up the shutdown of pods, and the other chooses their DNS servers.
-// Neither touches config.yaml, so a member without them is not outdated.
+// Neither touches config.yaml, so a node without them is not outdated.
 const (
 	shutdownHookPath = "/var/lib/hl/k3s-shutdown.sh"
 	dnsHookPath      = "/var/lib/hl/k3s-dns.sh"

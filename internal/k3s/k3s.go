@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// Role is the role of a member of the cluster.
+// Role is the role of a node of the cluster.
 type Role string
 
 // The roles.
@@ -33,7 +33,7 @@ func (r Role) Unit() string {
 // Uninstall returns the path of the role's uninstall script.
 func (r Role) Uninstall() string { return "/usr/local/bin/" + r.Unit() + "-uninstall.sh" }
 
-// Server ports that the other members must be able to reach.
+// Server ports that the other nodes must be able to reach.
 const (
 	APIPort         = 6443 // supervisor and Kubernetes API
 	EtcdClientPort  = 2379

@@ -19,7 +19,7 @@ const scriptEnv = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin
 // NodesScript lists all Nodes on a server; see ParseNodes.
 const NodesScript = scriptEnv + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
-// OwnNodesScript lists the Nodes that a member can see. A server sees all Nodes; an agent's kubelet
+// OwnNodesScript lists the Nodes that a node can see. A server sees all Nodes; an agent's kubelet
 // certificate allows only its own. With wait, the script first waits up to 5 s for the guest's Node
 // to become Ready. It does not wait if the Node or the API is missing.
 func OwnNodesScript(r Role, name string, wait bool) string {
@@ -37,7 +37,7 @@ func OwnNodesScript(r Role, name string, wait bool) string {
 	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
 }
 
-// WasRemovedScript succeeds if etcd has removed this server's member since k3s started.
+// WasRemovedScript succeeds if etcd has removed this server's etcd member since k3s started.
 const WasRemovedScript = "test -e " + serverDir + "db/etcd/tombstone"
 
 // HasFlannelScript succeeds if flannel has run since the guest booted.

@@ -24,7 +24,7 @@ func SecretScript(node string) string {
 }
 
 // DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone. Its limit is above the 30 s
-// that a silent webhook can take.
+// that an unreachable webhook can take.
 func DeleteSecretScript(node string) string {
 	return scriptEnv + "timeout -k 1 40 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
 }

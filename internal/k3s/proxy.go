@@ -18,7 +18,7 @@ const noProxy = "NO_PROXY"
 func (x Extras) either(name string) string { return cmp.Or(x.Env[name], x.Env[strings.ToLower(name)]) }
 
 // fullEnv returns Env. If that names a proxy, NO_PROXY also has the addresses in Direct. k3s itself
-// adds only the ranges of pods and services, so its members would reach each other through the proxy.
+// adds only the ranges of pods and services, so its nodes would reach each other through the proxy.
 func (x Extras) fullEnv() map[string]string {
 	if x.either("HTTP_PROXY")+x.either("HTTPS_PROXY") == "" {
 		return x.Env

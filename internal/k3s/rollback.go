@@ -53,7 +53,7 @@ func keptArgs(files []keptFile) (args []string) {
 	return args
 }
 
-// SaveRollbackScript makes the rollback copies on a member. It renames the folder into place last, so that
+// SaveRollbackScript makes the rollback copies on a node. It renames the folder into place last, so that
 // a partial set is never used.
 func SaveRollbackScript(r Role) string {
 	files := append(keptSettings(r), keptBinary, keptFile{"files", filesList})

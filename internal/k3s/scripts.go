@@ -280,7 +280,7 @@ var etcdFilesSh string
 
 // EtcdFiles are the PEM files for a client of the server's etcd.
 type EtcdFiles struct {
-	Member   string // name of this server's member, "" when it is not known
+	Member   string // name of this server's etcd member, "" when it is not known
 	CA, Cert []byte
 	Key      Secret
 }

@@ -9,12 +9,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// memberKeys are the config.yaml keys that differ per member, or that matter only during a join.
+// memberKeys are the config.yaml keys that differ per node, or that matter only during a join.
 var memberKeys = map[string]bool{
 	"node-name": true, "node-ip": true, "node-label": true, "node-taint": true, "cluster-init": true, "server": true, "token-file": true, "tls-san": true,
 }
 
-// Settings parses a config.yaml into comparable settings, without secrets and per-member keys. It
+// Settings parses a config.yaml into comparable settings, without secrets and per-node keys. It
 // returns nil for invalid YAML.
 func Settings(text string) map[string]string {
 	var raw map[string]any
@@ -24,7 +24,7 @@ func Settings(text string) map[string]string {
 	return Comparable(raw)
 }
 
-// KnownSettings caches the results of Settings, because most members differ only in name and
+// KnownSettings caches the results of Settings, because most nodes differ only in name and
 // address.
 type KnownSettings map[string]map[string]string
 
@@ -74,7 +74,7 @@ func ListItems(key, value string) []string {
 	return items
 }
 
-// Differ lists the changes that turn a member's settings from have into want. It removes a setting
+// Differ lists the changes that turn a node's settings from have into want. It removes a setting
 // only if it is in written, the settings that we wrote earlier. Settings that a user added by hand
 // stay.
 func Differ(have, want, written map[string]string) []Setting {
@@ -98,8 +98,8 @@ func Differ(have, want, written map[string]string) []Setting {
 	return all
 }
 
-// AmendConfig updates a member's config.yaml: it removes the keys in drop, and applies the settings
-// in user. Per-member keys, and keys that a user added by hand, stay.
+// AmendConfig updates a node's config.yaml: it removes the keys in drop, and applies the settings
+// in user. Per-node keys, and keys that a user added by hand, stay.
 func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]byte, error) {
 	var all map[string]any
 	if err := yaml.Unmarshal(present, &all); err != nil {

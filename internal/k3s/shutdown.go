@@ -30,7 +30,7 @@ const LongestGrace = 5 * time.Minute
 // RuntimeUnit runs containerd while an agent ends pods without k3s.
 const RuntimeUnit = "hl-containerd"
 
-// GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other members less. It
+// GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other nodes less. It
 // leaves the units enabled.
 //
 // It leaves k3s running if the kubelet waits for the shutdown, because other Nodes then take its pods at once; see

@@ -97,13 +97,13 @@ func tokenIDOfSum(sum string) string {
 	return sum[:tokenIDLength]
 }
 
-// TokenOutdated reports whether a member's token id differs from the cluster's. It returns false if
+// TokenOutdated reports whether a node's token id differs from the cluster's. It returns false if
 // either id is unknown.
 func TokenOutdated(member, cluster string) bool {
 	return member != "" && cluster != "" && member != cluster
 }
 
-// tokenSection prints the SHA-256 of the password in the member's token file. It skips an agent token, which
+// tokenSection prints the SHA-256 of the password in the node's token file. It skips an agent token, which
 // a rotation does not change.
 const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && [ "$t" = "${t#K10*::` + agentUser + `:}" ] && printf %s "${t#K10*::*:}" | sha256sum'
 `

@@ -109,7 +109,7 @@ func PatchScript(kind string, p ObjectRef, patch MetadataPatch) string {
 	return scriptEnv + "timeout -k 1 15 k3s kubectl patch " + kind + " " + quote(p.Name) + " -n " + quote(p.Namespace) + " --type=merge -p " + quote(string(text)) + "\n"
 }
 
-// OwnPodsScript prints the pods of a member's own Node, which its kubelet may read; see ParsePage.
+// OwnPodsScript prints the pods of the guest's own Node, which its kubelet may read; see ParsePage.
 // The kubelet's certificate has the Node's name, which can differ from the hostname.
 const OwnPodsScript = scriptEnv +
 	`node=$(openssl x509 -noout -subject -in /var/lib/rancher/k3s/agent/client-kubelet.crt 2>/dev/null | sed -n 's/.*system:node:\([a-z0-9.-]*\).*/\1/p')

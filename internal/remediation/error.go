@@ -2,13 +2,13 @@ package remediation
 
 import "fmt"
 
-// Error is an error that words ways out.
+// Error is an error whose text contains fixes.
 type Error interface {
 	error
 	WaysOut() []Way
 }
 
-// advisedError is an error with ways out. They include those of its cause.
+// advisedError is an error with fixes. They include those of its cause.
 type advisedError struct {
 	text  Text
 	cause error
@@ -18,14 +18,14 @@ func (e *advisedError) Error() string  { return e.text.Words }
 func (e *advisedError) Unwrap() error  { return e.cause }
 func (e *advisedError) WaysOut() []Way { return e.text.Ways }
 
-// Errorf is like fmt.Errorf, and keeps the ways out among its arguments as Textf does:
+// Errorf is like fmt.Errorf, and keeps the fixes among its arguments as Textf does:
 //
 //	Errorf("guest %s is stopped; %v", name, Start.To("to start it", name))
 func Errorf(format string, args ...any) error {
 	return Worded(fmt.Errorf(format, args...), among(args))
 }
 
-// Worded returns err with the ways out that its text already words. err may be nil.
+// Worded returns err with the fixes that its text already contains. err may be nil.
 func Worded(err error, ways []Way) error {
 	if err == nil || len(ways) == 0 {
 		return err
@@ -33,7 +33,7 @@ func Worded(err error, ways []Way) error {
 	return &advisedError{Text{Words: err.Error(), Ways: ways}, err}
 }
 
-// In returns the ways out of an error, however it is wrapped or joined. err may be nil.
+// In returns the fixes of an error, however it is wrapped or joined. err may be nil.
 func In(err error) (ways []Way) {
 	switch err := err.(type) { //nolint:errorlint // errors.As would find only the first of joined errors
 	case Error:
@@ -48,10 +48,10 @@ func In(err error) (ways []Way) {
 	return ways
 }
 
-// TextOf returns the text of an error, with its ways out.
+// TextOf returns the text of an error, with its fixes.
 func TextOf(err error) Text { return Text{Words: err.Error(), Ways: In(err)} }
 
-// ForSpec returns err with its ways out meant for one of several Specs. err may be nil, and an empty name changes nothing.
+// ForSpec returns err with its fixes meant for one of several Specs. err may be nil, and an empty name changes nothing.
 func ForSpec(err error, name string) error {
 	if name == "" || len(In(err)) == 0 {
 		return err

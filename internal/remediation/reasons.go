@@ -1,6 +1,6 @@
 package remediation
 
-// The ways out that some texts of the status word. Older clients print those texts as they are, and hlctl hosts upgrade
+// These fixes appear in some texts of the status. Older clients print those texts as they are, and hlctl hosts upgrade
 // recognises its pause by its text. A screen that gives its own advice leaves these out with Without.
 var (
 	EndPause     = Resume.To("end it with")
@@ -9,10 +9,10 @@ var (
 	InstallAgent = AddHost.To("to install one", "root@ADDRESS")
 )
 
-// ForParked returns the ways out for a guest that is no longer repaired.
+// ForParked returns the fixes for a guest whose repair is suspended.
 func ForParked(guest string) []Way {
 	return []Way{Why.To("to see why", guest), Resume.To("to allow another attempt", guest), Recreate.To("to recreate it", guest)}
 }
 
-// Without returns a text without those of the ways that it words.
+// Without returns a text without those of the given fixes that it contains.
 func Without(words string, ways ...Way) string { return Text{Words: words, Ways: ways}.Fact() }

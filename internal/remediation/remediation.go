@@ -1,7 +1,7 @@
 // Package remediation holds what a person can do about a problem or a refusal, as a value: a command of hlctl, an edit of the
 // Spec, a line to type on a host, or a time to wait for. It also words such a value, the same on every screen.
 //
-// It chooses no way out. The planner chooses those that it would carry out, and package problem the others.
+// It chooses no fix. The planner chooses those that it would carry out, and package problem the others.
 package remediation
 
 import (
@@ -25,7 +25,7 @@ const (
 	KindManual  = homelabv1.WayKind_WAY_KIND_MANUAL
 )
 
-// Way is one way out. The message WayOut explains its fields. The zero value means that there is no way out.
+// Way is one fix or next step. The message WayOut explains its fields. The zero value means that there is no fix.
 type Way struct {
 	Kind             homelabv1.WayKind
 	Purpose, Because string
@@ -38,41 +38,41 @@ type Way struct {
 	Next             *Way
 }
 
-// To returns the way of typing a command of hlctl. purpose introduces it: "to start it".
+// To returns a fix that runs a command of hlctl. purpose introduces it: "to start it".
 func (c Command) To(purpose string, args ...string) Way {
 	return Way{Kind: KindCommand, Purpose: purpose, Command: c, Args: args}
 }
 
-// See returns the way of typing a command that shows more.
+// See returns a next step that runs a command that shows more.
 func (c Command) See(args ...string) Way { return c.To("see", args...) }
 
-// OnHost returns the way of typing a line in a host's root shell. An empty host is the person's own machine.
+// OnHost returns a fix that runs a line in a host's root shell. An empty host is the person's own machine.
 func OnHost(host, purpose, format string, args ...any) Way {
 	return Way{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
 }
 
-// InGuest returns the way of running a command in a guest. Its words have no quotes.
+// InGuest returns a fix that runs a command in a guest. Its words have no quotes.
 func InGuest(guest, purpose, command string) Way {
 	return Exec.To(purpose, append([]string{guest, "--"}, strings.Fields(command)...)...)
 }
 
-// RestoreSome returns the way of restoring a snapshot that the person chooses.
+// RestoreSome returns a fix that restores a snapshot that the person chooses.
 func RestoreSome(purpose string) Way {
 	return Snapshots.To(purpose+", choose a snapshot").Then(Restore, "SNAPSHOT")
 }
 
-// Edit returns the way of changing a key of the Spec. text says how. value is empty if the person chooses it.
+// Edit returns a fix that changes a key of the Spec. text says how. value is empty if the person chooses it.
 func Edit(key, value, text string) Way {
 	return Way{Kind: KindEdit, Purpose: text, Key: key, Value: value}
 }
 
-// Wait returns the way of waiting. until is zero if the end is unknown.
+// Wait returns a next step that is to wait. until is zero if the end is unknown.
 func Wait(until time.Time, text string) Way { return Way{Kind: KindWait, Purpose: text, Until: until} }
 
 // WaitUntil is Wait with a text that names the time.
 func WaitUntil(until time.Time) Way { return Wait(until, "wait until "+until.Format(time.TimeOnly)) }
 
-// Manual returns the way of doing something that has no command.
+// Manual returns a fix that has no command.
 func Manual(text string) Way { return Way{Kind: KindManual, Purpose: text} }
 
 // Exists reports whether w is not the zero Way.
@@ -135,7 +135,7 @@ func (w Way) String() string {
 	return text
 }
 
-// Explained returns the way with its obstacle in its purpose, for a screen that does not show the obstacle itself.
+// Explained returns the fix with its obstacle in its purpose, for a screen that does not show the obstacle itself.
 func (w Way) Explained() Way {
 	if w.Because != "" {
 		w.Purpose = w.Because + "; " + w.Purpose
@@ -147,7 +147,7 @@ func (w Way) Explained() Way {
 // AllSpecs is the Spec of an update that is about all of them, and must not be narrowed to one.
 const AllSpecs = "*"
 
-// ForSpec returns the way with each of its steps meant for one of several Specs.
+// ForSpec returns the fix with each of its steps meant for one of several Specs.
 func (w Way) ForSpec(name string) Way {
 	if w.Next != nil {
 		w.Next = new(w.Next.ForSpec(name))
@@ -156,7 +156,7 @@ func (w Way) ForSpec(name string) Way {
 	return w
 }
 
-// Messages converts ways for a call.
+// Messages converts fixes for a call.
 func Messages(ways []Way) (all []*homelabv1.WayOut) {
 	for _, w := range ways {
 		all = append(all, w.message())

@@ -8,14 +8,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Text is a message, and the ways out that it words. Older programs get only the words. Whoever wants to know or change
+// Text is a message, and the fixes that it contains. Older programs get only the words. Whoever wants to know or change
 // the advice uses Ways: a command that is only in the words, such as in a guest's log, is no advice.
 type Text struct {
 	Words string
 	Ways  []Way
 }
 
-// Textf is like fmt.Sprintf, and keeps the ways out of each argument that is a Way, a Text or an error.
+// Textf is like fmt.Sprintf, and keeps the fixes of each argument that is a Way, a Text or an error.
 func Textf(format string, args ...any) Text {
 	return Text{Words: fmt.Sprintf(format, args...), Ways: among(args)}
 }
@@ -52,7 +52,7 @@ func (t Text) Exists() bool { return t.Words != "" }
 // String returns the words.
 func (t Text) String() string { return t.Words }
 
-// ForSpec returns the text with its ways out meant for one of several Specs. An empty name changes nothing.
+// ForSpec returns the text with its fixes meant for one of several Specs. An empty name changes nothing.
 func (t Text) ForSpec(name string) Text {
 	named := Text{Words: t.Words}
 	for _, w := range t.Ways {
@@ -64,7 +64,7 @@ func (t Text) ForSpec(name string) Text {
 	return named
 }
 
-// Fact returns the words without the ways out, for a screen that gives its own advice.
+// Fact returns the words without the fixes, for a screen that gives its own advice.
 func (t Text) Fact() string {
 	words := t.Words
 	for _, w := range t.Ways {

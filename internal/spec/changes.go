@@ -30,7 +30,7 @@ func Changes(last, next *Spec) []Change {
 	before := last.counts()
 	after := next.counts()
 	for _, name := range namesIn(before, after) {
-		d.compare("guests.*.count", name, countNode(before, name), countNode(after, name)) // the document has only the members
+		d.compare("guests.*.count", name, countNode(before, name), countNode(after, name)) // the document has only the guests of a count
 	}
 	d.compare("", "", last.root, next.root)
 	return d.changes

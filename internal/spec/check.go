@@ -321,7 +321,7 @@ func (h *Host) StorageKind(name string) string {
 	return ""
 }
 
-// checkRoute warns if a member would have no default route, because k3s does not start without one.
+// checkRoute warns if a node would have no default route, because k3s does not start without one.
 func (c *guestChecker) checkRoute(e guestEntry) {
 	if e.guest.K3s == nil || len(e.guest.NICs) == 0 {
 		return

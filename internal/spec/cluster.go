@@ -134,7 +134,7 @@ func readSnapshots(r *reader, n *yaml.Node, path string, s *Snapshots) {
 	m.reportUnknownKeys()
 }
 
-// inheritRoles gives each member the settings of its role. The member's own settings take
+// inheritRoles gives each node the settings of its role. The node's own settings take
 // precedence.
 func inheritRoles(k *K3s, guests []guestEntry) {
 	if k == nil {

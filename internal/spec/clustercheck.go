@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// clusterChecker checks the section k3s and the members as a whole.
+// clusterChecker checks the section k3s and the nodes as a whole.
 type clusterChecker struct {
 	*reader
 	spec   *Spec
@@ -83,7 +83,7 @@ func (c *clusterChecker) anyServer() bool {
 	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.Standby() })
 }
 
-// anyInvalidRole reports whether any member has a missing or invalid role, which has been reported
+// anyInvalidRole reports whether any node has a missing or invalid role, which has been reported
 // already.
 func (c *clusterChecker) anyInvalidRole() bool {
 	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.K3s != nil && e.guest.K3s.Role == "" })
@@ -101,7 +101,7 @@ func count(n int) string {
 	return strconv.Itoa(n)
 }
 
-// checkPerNodeSettings refuses per-Node settings in a config section that gives them to several members.
+// checkPerNodeSettings refuses per-Node settings in a config section that gives them to several nodes.
 func (c *clusterChecker) checkPerNodeSettings() {
 	k := c.spec.K3s
 	for path, section := range map[string]struct {

@@ -57,7 +57,7 @@ func (s *Spec) ClusterOverlap(others ...netip.Prefix) string {
 	return strings.Join(facts, ", and ") + "; a new cluster needs a different range, such as k3s: {config: {" + strings.Join(lines, ", ") + "}}"
 }
 
-// realNetworks returns the networks and addresses that members must reach outside of the cluster.
+// realNetworks returns the networks and addresses that nodes must reach outside of the cluster.
 func (s *Spec) realNetworks() (all []netip.Prefix) {
 	for _, name := range s.NetworkNames() {
 		n := s.Networks[name]

@@ -147,7 +147,7 @@ func (c *clusterChecker) warnOfPools() {
 	}
 }
 
-// addressOwners says what each address of the Spec belongs to. A DNS server is left out, because it may be a Service.
+// addressOwners says what each address of the Spec belongs to. A DNS server is skipped, because it may be a Service.
 func (c *clusterChecker) addressOwners() map[netip.Addr]string {
 	owners := map[netip.Addr]string{c.spec.K3s.VIP: "the virtual IP"}
 	for _, n := range c.spec.Networks {

@@ -16,7 +16,7 @@ type Choices struct {
 	Networks   map[string]NetworkChoice `json:"networks,omitempty"`
 	Hosts      map[string]HostChoice    `json:"hosts,omitempty"` // also the hosts that the Spec does not name
 	Images     map[string]ImageChoice   `json:"images,omitempty"`
-	// Guests has every guest of the complete Spec. One that is missing here has no place yet, and is left out.
+	// Guests has every guest of the complete Spec. One that is missing here has no place yet, and is skipped.
 	Guests map[string]GuestChoice `json:"guests,omitempty"`
 	// LeftDisks is not written into the Spec. With it, a data disk that returns gets its slot again.
 	LeftDisks LeftDisks `json:"leftDisks,omitempty"`
@@ -174,15 +174,15 @@ func completeNames(host *yaml.Node, key string, names map[string]string) {
 	}
 }
 
-// sharedKeys is an entry with the choices that the members of a count usually share. With nodes of their own, a plan
-// for 10,000 members would need more than its bound of 300 MB.
+// sharedKeys is an entry with the choices that the guests of a count usually share. With YAML nodes of their own, a plan
+// for 10,000 guests would need more than its bound of 300 MB.
 type sharedKeys struct {
 	entry, node *yaml.Node
 	choice      GuestChoice
 }
 
 // of returns an entry with those of its choices. It reuses the last result if that is the same, so the host in it may be
-// another member's. inherited are the networks in defaults, or nil.
+// another guest's. inherited are the networks in defaults, or nil.
 func (s *sharedKeys) of(entry, inherited *yaml.Node, c GuestChoice) *yaml.Node {
 	if entry == s.entry && c.differsOnlyInPlace(s.choice) {
 		return s.node
@@ -222,8 +222,8 @@ func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
 	return with(entry, "dataDisks", completeItems(below(entry, "dataDisks"), "slot", c.Slots))
 }
 
-// placeGuests gives each guest its chosen host and addresses. No two members of a count share those, so they get their
-// nodes only for Resolved.
+// placeGuests gives each guest its chosen host and addresses. No two guests of a count share those, so they get their
+// YAML nodes only for Resolved.
 func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 	for _, e := range guests {
 		g := e.guest

@@ -64,14 +64,14 @@ func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 	return yamlnode.Encode(with(mappingAt(guests), "guests", guests), 2)
 }
 
-// countExpander replaces the entries of the guests section that have a count with their members.
+// countExpander replaces the entries of the guests section that have a count with their guests.
 type countExpander struct {
 	*reader
 	counts  map[string]int    // it fills this for Open.Counts
 	renamed map[string]string // and this for Open.Renamed
 }
 
-// expand returns the guests section with an entry for each member of a count.
+// expand returns the guests section with an entry for each guest of a count.
 func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	if guests.Kind != yaml.MappingNode {
 		return guests
@@ -107,7 +107,7 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	return out
 }
 
-// overrides returns the entries that have the name of a count's member.
+// overrides returns the entries that have the name of a guest of a count.
 func (x countExpander) overrides(all []entry) map[string]entry {
 	found := map[string]entry{}
 	for _, e := range all {
@@ -128,7 +128,7 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 	return found
 }
 
-// addMembers appends the members of a count to a guests section.
+// addMembers appends the guests of a count to a guests section.
 func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[string]entry) {
 	name := e.key.Value
 	path := join("guests", e.key.Value)
@@ -209,7 +209,7 @@ func merged(base, top *yaml.Node) *yaml.Node {
 	return out
 }
 
-// onceForEachCount reports a fault in the entry of a count once, and not for each member.
+// onceForEachCount reports a fault in the entry of a count once, and not for each guest.
 func onceForEachCount(faults Faults, counts map[string]int) Faults {
 	first := map[Fault]int{}
 	var out Faults

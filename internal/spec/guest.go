@@ -62,10 +62,10 @@ type Guest struct {
 	State       State
 	OnUnhealthy Policy
 	Timeouts    Timeouts
-	// Keep is how long the old system disk is kept after the guest is recreated or deleted. 0
+	// Keep is how long the old system disk is retained after the guest is recreated or deleted. 0
 	// deletes the disk at once.
 	Keep time.Duration
-	K3s  *Member // nil if the guest is not a cluster member
+	K3s  *Member // nil if the guest is not a cluster node
 
 	// Own holds the keys that the guest sets itself, directly or through a merge key, rather than
 	// inheriting them from defaults. Example: Own["onUnhealthy"].
@@ -121,7 +121,7 @@ type Member struct {
 	NodeSettings
 }
 
-// NodeSettings are the labels, taints and config of a Node. A member's settings include those of
+// NodeSettings are the labels, taints and config of a Node. A node's settings include those of
 // its role.
 type NodeSettings struct {
 	Labels map[string]string
@@ -129,7 +129,7 @@ type NodeSettings struct {
 	Config map[string]any // for config.yaml; overrides k3s.config
 }
 
-// Role is the role of a member.
+// Role is the role of a node.
 type Role = k3s.Role
 
 // The roles.
@@ -170,7 +170,7 @@ const (
 )
 
 // Policy selects the repair that is allowed for an unhealthy guest. The default is PolicyRecreate
-// for cluster members and PolicyRestart for other guests, which are recreated only if their own
+// for cluster nodes and PolicyRestart for other guests, which are recreated only if their own
 // entry says so. An adopted guest is only reported, unless its own entry sets a policy.
 type Policy string
 
@@ -212,7 +212,7 @@ func (g *Guest) IsAgent() bool { return g.K3s != nil && g.K3s.Role == RoleAgent 
 // Standby reports whether the guest is a cold standby (state: stopped).
 func (g *Guest) Standby() bool { return g.State == StateStopped }
 
-// LabelList returns the member's labels as key=value, sorted.
+// LabelList returns the node's labels as key=value, sorted.
 func (m *Member) LabelList() []string {
 	list := make([]string, 0, len(m.Labels))
 	if len(m.Labels) == 0 {

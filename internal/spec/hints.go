@@ -43,7 +43,7 @@ var (
 	nodeSettings    = words(folded(strings.Join(nodeSettingNames, "|")))
 )
 
-// Common settings of k3s: those that all servers share, and those that any member may have.
+// Common settings of k3s: those that all servers share, and those that any node may have.
 var (
 	clusterSettingNames = []string{
 		"disable", "tls-san", "cluster-cidr", "service-cidr", "cluster-dns", "cluster-domain", "flannel-backend", "disable-network-policy",

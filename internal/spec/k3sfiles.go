@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// FilesOf returns the files other than config.yaml that k3s reads on a member.
+// FilesOf returns the files other than config.yaml that k3s reads on a node.
 func (k *K3s) FilesOf(m *Member) []k3s.File {
 	x := k.Extras
 	x.Config = k.ConfigOf(m)

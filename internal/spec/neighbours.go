@@ -15,7 +15,7 @@ func (s *Spec) OwnCNI() bool {
 	return s.K3s != nil && s.K3s.ConfigOf(&Member{NodeSettings: s.K3s.Servers})["flannel-backend"] == "none"
 }
 
-// ProxyOf returns the proxy for the downloads in a guest. Only members of the cluster have one.
+// ProxyOf returns the proxy for the downloads in a guest. Only nodes of the cluster have one.
 func (s *Spec) ProxyOf(g *Guest) k3s.Proxy {
 	if s.K3s == nil || g.K3s == nil {
 		return nil
@@ -23,7 +23,7 @@ func (s *Spec) ProxyOf(g *Guest) k3s.Proxy {
 	return s.K3s.Proxy()
 }
 
-// LabelsOn is LabelList with the member's zone, if it gets one. node is the name that Proxmox has for
+// LabelsOn is LabelList with the guest's zone, if it gets one. node is the name that Proxmox has for
 // the host on which the guest runs.
 func (m *Member) LabelsOn(node string) []string {
 	if !m.Zoned {

@@ -33,7 +33,7 @@ var DefaultVMIDs = VMIDRange{First: 200, Last: 8999}
 type Open struct {
 	AllHosts bool              // it has no hosts section, so it has all hosts of the fleet
 	VMIDs    bool              // it has no vmids
-	Channel  k3s.Channel       // where the version of k3s comes from; empty if it is stated, or not needed
+	Channel  k3s.Channel       // where the version of k3s comes from; empty if it is set in the Spec, or not needed
 	Counts   map[string]int    // by the name of the entry
 	Renamed  map[string]string // the entries with a count, by the name in their was
 	Ranges   map[string]AddressRange

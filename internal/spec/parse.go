@@ -173,14 +173,14 @@ func (p *parser) readGuests(top *mapping) {
 	})
 }
 
-// implyCluster gives a Spec with members, but without the section k3s, an empty one.
+// implyCluster gives a Spec with k3s nodes, but without the section k3s, an empty one.
 func (p *parser) implyCluster() {
 	if first := slices.IndexFunc(p.guests, guestEntry.isMember); first >= 0 && !p.stated("k3s") {
 		readK3s(p.reader, p.draft, p.guests[first].key, mappingAt(p.guests[first].key))
 	}
 }
 
-// countGuests replaces the entries that have a count with their members.
+// countGuests replaces the entries that have a count with their guests.
 func (p *parser) countGuests(top *mapping) {
 	written, ok := top.by["guests"]
 	if !ok || p.complete {

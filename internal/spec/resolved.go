@@ -18,7 +18,7 @@ type Assigned struct {
 }
 
 // Resolved returns the text from which a complete Spec was made, with all automatically assigned values written in. Aliases
-// are expanded, and keys are spelt as in the reference. The members of a pool get entries beside that of the pool.
+// are expanded, and keys are spelt as in the reference. The guests of a pool get entries beside that of the pool.
 func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, error) {
 	root, _, faults := document(s.File, written)
 	if err := faults.Err(); err != nil {

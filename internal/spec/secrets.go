@@ -18,7 +18,7 @@ func (c *clusterChecker) warnOfSecrets() {
 			}
 		}
 	}
-	seen := map[*yaml.Node]bool{} // the members of a count share their node
+	seen := map[*yaml.Node]bool{} // the guests of a count share their YAML node
 	for _, e := range c.guests {
 		if n := below(e.node, "k3s"); n != nil && !seen[n] {
 			seen[n] = true

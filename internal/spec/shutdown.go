@@ -6,10 +6,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// shortestShutdown is the time for a member's pods, and a little for k3s and its system.
+// shortestShutdown is the time for a node's pods, and a little for k3s and its system.
 const shortestShutdown = k3s.PodShutdownTime + 10*time.Second
 
-// warnOfShortShutdown warns of a member whose power Proxmox may cut while its pods still end.
+// warnOfShortShutdown warns of a node whose power Proxmox may cut while its pods still end.
 func (c *guestChecker) warnOfShortShutdown(e guestEntry) {
 	down := e.guest.Startup.Down
 	if e.guest.K3s != nil && down != nil && time.Duration(*down)*time.Second < shortestShutdown {

@@ -48,7 +48,7 @@ type Spec struct {
 	Open *Open `json:"-"`
 	// LeftDisks comes from the choices that completed the Spec, for the next ones.
 	LeftDisks LeftDisks `json:"-"`
-	// Unplaced are the guests of the short Spec that the choices left out, sorted by name.
+	// Unplaced are the guests of the short Spec that automatic assignment skipped, sorted by name.
 	Unplaced []*Guest `json:"-"`
 
 	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
@@ -157,11 +157,11 @@ type K3s struct {
 	// Config goes verbatim into every server's config.yaml. A value is a string, a bool or a
 	// []string. Numbers keep their original text, so 0644 stays 0644.
 	Config map[string]any
-	// Servers and Agents are settings for all members of a role.
+	// Servers and Agents are settings for all nodes of a role.
 	Servers, Agents NodeSettings
 	// Snapshots is the schedule for etcd snapshots, which are stored on the hosts.
 	Snapshots Snapshots
-	// Verify are shell commands that must succeed on a server, before and after a member is interrupted.
+	// Verify are shell commands that must succeed on a server, before and after a node is interrupted.
 	Verify []string `json:",omitempty"`
 	// OverrideBudgets is empty for the default, OverrideOutsideWindows.
 	OverrideBudgets Override `json:",omitempty"`
@@ -193,8 +193,8 @@ func (k *K3s) ChecksUpdates() bool {
 	return !k.NoUpdateCheck && k.Existing == nil && k.Source.Releases == "" && k.Source.ReleaseBinary()
 }
 
-// ConfigOf returns a member's k3s config: the cluster's config, overridden by the role's and the
-// member's own. The result is read-only.
+// ConfigOf returns a node's k3s config: the cluster's config, overridden by the role's and the
+// node's own. The result is read-only.
 func (k *K3s) ConfigOf(m *Member) map[string]any {
 	if len(m.Config) == 0 && k.Config != nil {
 		return k.Config

@@ -151,7 +151,7 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 	return homelabv1.DownCause_DOWN_CAUSE_NO_OTHER_NODE, true
 }
 
-// stranded returns the pods that get no successor during an outage.
+// stranded returns the pods that get no replacement pod during an outage.
 func (c *Cluster) stranded(pods []*Pod, o *homelabv1.Outage) []*Pod {
 	return filter(pods, func(p *Pod) bool { return !o.GetDrained() || !c.canMove(p, o.GetNodes()) })
 }

@@ -12,7 +12,7 @@ type EvictionPlan struct {
 	Changes []Change
 	// Retire are the released pods that are evicted once they have been in this list for RoutingTime.
 	Retire []*Pod
-	// Await are the workloads that keep their remaining replicas until a successor is Ready.
+	// Await are the workloads that keep their remaining replicas until a replacement pod is Ready.
 	Await []*homelabv1.WorkloadState
 	// NoRoom are the workloads that lose their last Ready pods, because no replacement can be created or scheduled.
 	NoRoom []*homelabv1.WorkloadState
@@ -78,7 +78,8 @@ func (c *Cluster) Evictable(nodes []string) []*Pod {
 	return filter(onNodes(c.Pods, nodes), func(p *Pod) bool { return p.live() && !p.belongsToNode() })
 }
 
-// mayGoAhead reports whether a pod can be evicted now, and its successor can run elsewhere. A closed budget sets its own pace.
+// mayGoAhead reports whether a pod can be evicted now, and its replacement pod can run elsewhere. A PodDisruptionBudget
+// that allows no disruptions sets its own pace.
 func (c *Cluster) mayGoAhead(p *Pod, away []string) bool {
 	return c.canMove(p, away) && len(c.keptBy(p)) == 0
 }

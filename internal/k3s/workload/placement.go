@@ -125,7 +125,7 @@ func (v *Volume) attachesOnce() bool {
 	return slices.Equal(v.Spec.AccessModes, []string{"ReadWriteOnce"}) && v.Spec.NFS == nil && v.Spec.HostPath == nil
 }
 
-// boundByVolume reports whether a volume keeps the pod's successor from all other Nodes. A volume that attaches to one Node
+// boundByVolume reports whether a volume keeps the replacement pod off all other Nodes. A volume that attaches to one Node
 // does so while another pod uses it there.
 func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
 	for i := range c.Volumes {
@@ -143,7 +143,7 @@ func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
 	return false
 }
 
-// canMove reports whether a Node that stays up is open to the pod's successor.
+// canMove reports whether a Node that stays up can run the replacement pod.
 func (c *Cluster) canMove(p *Pod, away []string) bool {
 	return !c.boundByVolume(p, away) && c.hasOtherNode(p, away)
 }

@@ -74,7 +74,7 @@ func (p RemainingPods) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// Advice returns a further line that says how to look at the first budget, or "" if none keeps a pod.
+// Advice returns a further line that says how to inspect the first budget, or "" if none keeps a pod.
 func (p RemainingPods) Advice() string {
 	if len(p.Budgets) == 0 {
 		return ""

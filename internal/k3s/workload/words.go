@@ -46,7 +46,7 @@ func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	return "these workloads are Ready again: " + few(ownFirst(returned)), needNode
 }
 
-// NotBack returns the message for workloads that have stopped a change, with its ways out. There must be at least one.
+// NotBack returns the message for workloads that have stopped a change, with its fixes. There must be at least one workload.
 func NotBack(states []*homelabv1.WorkloadState, waited time.Duration) string {
 	var lines, all []string
 	for i, s := range states {
@@ -64,12 +64,12 @@ func NotBack(states []*homelabv1.WorkloadState, waited time.Duration) string {
 	return strings.Join(lines, "\n")
 }
 
-// ToSeePods returns the way to look at a workload.
+// ToSeePods returns the next step that inspects a workload.
 func ToSeePods(id ID) remediation.Way {
 	return remediation.OnHost("", "to see its pods", "kubectl -n %s get pods -o wide", id.Namespace)
 }
 
-// ToGoOnWithout returns the way to let changes go on although workloads are not back.
+// ToGoOnWithout returns the fix that lets changes continue although workloads are not back.
 func ToGoOnWithout(paths ...string) remediation.Way {
 	return remediation.Resume.To("to continue without waiting for it", paths...)
 }
@@ -189,7 +189,7 @@ func Remarks(sum *homelabv1.Summary) (remarks []string) {
 	return remarks
 }
 
-// ToSkip returns the way past a long wait for workloads.
+// ToSkip returns the fix that skips a long wait for workloads.
 func ToSkip(purpose string, states []*homelabv1.WorkloadState) remediation.Way {
 	return remediation.Resume.To(purpose, IDOf(states[0].GetWorkload()).Path())
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// The gossip's share of "host off -> shown silent": five hosts and a
+// The gossip's share of "host off -> shown as unreachable": five hosts and a
 // controller, one host loses power, until the last of the others knows.
 // It helps to choose the timings. make bench measures the whole in a lab instead.
 func TestBenchDetection(t *testing.T) {

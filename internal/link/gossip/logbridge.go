@@ -12,7 +12,7 @@ import (
 
 // newLogBridge returns a logger for memberlist that writes to slog at debug level, because
 // memberlist logs an ordinary dead host as ERR. Decryption failures are logged as warnings, once a
-// minute per source. Otherwise a wrong key would look like a silent host.
+// minute per source. Otherwise a wrong key would look like an unreachable host.
 func newLogBridge(to *slog.Logger) *log.Logger {
 	return log.New(&logBridge{to: to}, "", 0)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// Nobody may be called silent because the machines are busy: five hosts and a
+// No host may be reported as unreachable because the machines are busy: five hosts and a
 // controller beside twice as many burning processes as there are processors.
 // HOMELAB_SOAK is how long, an hour unless said.
 func TestSoakGossip(t *testing.T) {

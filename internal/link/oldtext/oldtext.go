@@ -93,7 +93,7 @@ func PlannedSteps(e *homelabv1.Event) int {
 // WaitReason returns why a run waits.
 func WaitReason(e *homelabv1.Event) string { return strings.TrimPrefix(e.GetText(), "waiting: ") }
 
-// ParkedReason returns why a guest is parked.
+// ParkedReason returns why the repair of a guest is suspended.
 func ParkedReason(g *controllerv1.GuestStatus) string {
 	return strings.TrimPrefix(g.GetParked(), "parked: ")
 }

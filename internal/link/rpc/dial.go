@@ -58,7 +58,7 @@ type Target struct {
 	// ReadMethods are the full names of the read-only methods. Unary calls to them are retried a
 	// few times on ErrUnavailable. No other call is ever retried here.
 	ReadMethods []string
-	// KeepaliveTimeout is how long the peer may be silent before open calls fail with
+	// KeepaliveTimeout is how long the peer may fail to respond before open calls fail with
 	// ErrUnavailable. It defaults to 5 s. gRPC's own keepalive cannot go below 10 s.
 	KeepaliveTimeout time.Duration
 	// Log receives one line per call, without the messages. It defaults to slog.Default().
@@ -129,7 +129,7 @@ func Dial(t Target) (*grpc.ClientConn, error) {
 }
 
 // openConns tracks the open TCP connections of one Dial, so that they can be closed when the peer
-// is silent. gRPC then fails their calls and reconnects.
+// does not respond. gRPC then fails their calls and reconnects.
 type openConns struct {
 	mu   sync.Mutex
 	open map[net.Conn]struct{}

@@ -23,7 +23,7 @@ import (
 
 const days = 24 * time.Hour
 
-// member is a process with files of its own.
+// member returns the credentials of a process that has its own files.
 func member(t interface{ Fatal(...any) }, dir string, cert, key, bundle []byte) *rpc.Credentials {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for name, data := range map[string][]byte{"ca.pem": bundle, "cert.pem": cert, "key.pem": key} {

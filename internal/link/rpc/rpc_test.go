@@ -252,7 +252,7 @@ func (b *buffer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// muffle is a TCP relay whose far side can be made to fall silent without
+// muffle is a TCP relay whose far side can be made to stop responding without
 // closing anything, as a host that lost power does.
 type muffle struct {
 	net.Listener

@@ -256,7 +256,7 @@ func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
 	h := handlers{stream: func(_ context.Context, send func(string) error) error {
-		time.Sleep(3 * time.Second) // quiet for longer than the silence allowed
+		time.Sleep(3 * time.Second) // idle for longer than the keepalive timeout
 		return send("late")
 	}}
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)

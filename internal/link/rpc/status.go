@@ -37,7 +37,7 @@ var codeKinds = func() map[codes.Code]errdefs.Kind {
 	return m
 }()
 
-// ToStatus turns an error into a gRPC status: the code of its kind, its whole text, and its ways out as details. A further
+// ToStatus turns an error into a gRPC status: the code of its kind, its whole text, and its fixes as details. A further
 // detail marks an unknown result, which older releases read as ErrUnavailable. Context errors keep their own codes. An error without a kind is Unknown, unless it contains a gRPC status
 // already.
 func ToStatus(err error) error {

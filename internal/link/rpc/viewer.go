@@ -67,7 +67,7 @@ func forViewer(m proto.Message) proto.Message {
 	return m
 }
 
-// firstLine applies viewerLine to an error's text, and keeps its kind and the ways out in that line.
+// firstLine applies viewerLine to an error's text, and keeps its kind and the fixes in that line.
 func firstLine(err error) error {
 	if err == nil {
 		return nil

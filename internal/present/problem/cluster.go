@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// judgeCluster adds the problems of the k3s cluster, and lists below them the members that only suffer from them.
+// judgeCluster adds the problems of the k3s cluster, and lists below them the nodes that only suffer from them.
 func (j *judge) judgeCluster() {
 	c := j.status.GetCluster()
 	if c == nil {
@@ -48,7 +48,7 @@ func (j *judge) judgeCluster() {
 	j.placement()
 }
 
-// blameMembers lists the members that cannot be checked below a problem of the cluster, which may be nil.
+// blameMembers lists the nodes that cannot be checked below a problem of the cluster, which may be nil.
 func (j *judge) blameMembers(cause *Problem) {
 	if cause == nil || cause.Kind == EtcdFilling {
 		return
@@ -84,7 +84,7 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 	return p
 }
 
-// kubectl returns a way out that runs kubectl in a server, so that it needs no kubeconfig.
+// kubectl returns a fix that runs kubectl in a server, so that it needs no kubeconfig.
 func (j *judge) kubectl(purpose, args string) remediation.Way {
 	for _, g := range j.status.GetGuests() {
 		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && Answers(j.hosts[g.GetHost()]) {
@@ -94,7 +94,7 @@ func (j *judge) kubectl(purpose, args string) remediation.Way {
 	return onHost("", purpose, "kubectl "+args)
 }
 
-// sharedAddress adds a shared address at which the API does not answer.
+// sharedAddress adds a problem for a virtual IP at which the API does not answer.
 func (j *judge) sharedAddress(c *controllerv1.ClusterStatus) {
 	if !fact.IsNo(c.GetVipAnswers()) || !fact.IsYes(c.GetApi()) || !slices.ContainsFunc(j.status.GetGuests(), (*controllerv1.GuestStatus).GetVoter) {
 		return
@@ -168,7 +168,7 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 	}
 }
 
-// difference adds a finding about a member's settings. A guest that is not healthy has a greater problem.
+// difference adds a finding about a node's settings. A guest that is not healthy has a greater problem.
 func (j *judge) difference(f *controllerv1.ClusterFinding, text string) {
 	about := Subject{Type: Cluster, Name: f.GetName()}
 	title := "The servers have different settings"

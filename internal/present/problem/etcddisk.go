@@ -33,7 +33,7 @@ func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
 	return p
 }
 
-// toFasterStorage returns the way out of a slow disk. disk is nil if the VM's disks are unknown.
+// toFasterStorage returns the fix for a slow disk. disk is nil if the VM's disks are unknown.
 func toFasterStorage(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Way {
 	if disk.GetSlot() == "" {
 		return remediation.OnHost(g.GetHost(), "move the VM's disk to an SSD. To find the disk", "qm config %d", g.GetVmid())

@@ -20,7 +20,7 @@ const (
 	CheckChanges      Check = "changes"
 )
 
-// Topic groups the kinds that are states of one incident: a silent host whose agent is then gone is no news. The
+// Topic groups the kinds that are states of one incident: an unreachable host whose agent is then gone is no news. The
 // store keeps open incidents by topic.
 type Topic string
 

@@ -76,14 +76,14 @@ func (j *judge) add(kind Kind, about Subject, fix remediation.Way, title string,
 	return p
 }
 
-// addAdvised is add for a problem whose ways out the planner chooses.
+// addAdvised is add for a problem whose fixes the planner chooses.
 func (j *judge) addAdvised(kind Kind, about Subject, title string, args ...any) *Problem {
 	p := j.add(kind, about, seePlan, title, args...)
 	j.takeAdvice(p)
 	return p
 }
 
-// takeAdvice gives a problem the planner's ways out, and reports whether there are any.
+// takeAdvice gives a problem the planner's fixes, and reports whether there are any.
 func (j *judge) takeAdvice(p *Problem) bool {
 	ways := j.advice(p)
 	if len(ways) > 0 {
@@ -93,7 +93,7 @@ func (j *judge) takeAdvice(p *Problem) bool {
 	return len(ways) > 0
 }
 
-// bestAdvice returns the planner's first way out of a problem, or the zero Way.
+// bestAdvice returns the planner's first fix for a problem, or the zero Way.
 func (j *judge) bestAdvice(p *Problem) remediation.Way {
 	return append(j.advice(p), remediation.Way{})[0]
 }
@@ -179,7 +179,7 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// evidence returns the first line of a reason, without the ways out that it is known to word.
+// evidence returns the first line of a reason, without the fixes that it is known to contain.
 func evidence(reason string, worded ...remediation.Way) string {
 	line := human.FirstLine(reason)
 	return strings.TrimSuffix(remediation.Without(line, worded...), ".")

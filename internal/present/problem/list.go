@@ -37,7 +37,7 @@ func (l List) About(concerns func(Problem) bool) List {
 	return l.Filter(func(p Problem) bool { return wanted[p.ID()] })
 }
 
-// AboutCluster returns the problems of the cluster and of its members among the guests, with their causes.
+// AboutCluster returns the problems of the cluster and of its nodes among the guests, with their causes.
 func (l List) AboutCluster(guests []*controllerv1.GuestStatus) List {
 	member := map[string]bool{}
 	for _, g := range guests {

@@ -72,7 +72,7 @@ type Problem struct {
 	// Title is a short sentence that names the subject. Detail is the evidence, and can be empty. Each is one line,
 	// so no log from inside a guest leaves the controller with them.
 	Title, Detail string
-	// Fix is the way out. Else is a second way, or zero.
+	// Fix is the recommended fix. Else is an alternative fix, or zero.
 	Fix, Else remediation.Way
 }
 
@@ -92,12 +92,12 @@ func (p Problem) Text() string {
 	return p.Title + ": " + p.Detail
 }
 
-// Ways returns the ways out.
+// Ways returns the fixes.
 func (p Problem) Ways() []remediation.Way {
 	return slices.DeleteFunc([]remediation.Way{p.Fix, p.Else}, func(w remediation.Way) bool { return !w.Exists() })
 }
 
-// Advice returns each way out in words.
+// Advice returns the text of each fix.
 func (p Problem) Advice() (texts []string) {
 	for _, w := range p.Ways() {
 		texts = append(texts, w.Explained().String())
@@ -111,12 +111,12 @@ func (p *Problem) intend() {
 	p.Severity = Info
 }
 
-// hlctl returns a way out that runs no plan.
+// hlctl returns a fix that runs no plan.
 func hlctl(purpose string, command remediation.Command, args ...string) remediation.Way {
 	return command.To(purpose, args...)
 }
 
-// onHost returns a way out that is typed on a host.
+// onHost returns a fix that is typed on a host.
 func onHost(host, purpose, line string) remediation.Way {
 	return remediation.OnHost(host, purpose, "%s", line)
 }

@@ -368,7 +368,7 @@ func TestAnOutageIsOneEntryWithOneCommand(t *testing.T) {
 	}
 }
 
-// Whatever happens together, the list is a forest in which each problem has a way out.
+// Whatever happens together, the list is a forest in which each problem has a fix.
 func TestAnyCombinationGivesAWholeList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := problemtest.Healthy(noon)

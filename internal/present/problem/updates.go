@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// guestUpdates adds a gate that stays shut at a guest, and its need of a reboot.
+// guestUpdates adds the problems of a guest that has failed its verify commands, or that needs a reboot.
 func (j *judge) guestUpdates(g *controllerv1.GuestStatus) {
 	if why := g.GetVerifyFailure(); why != "" {
 		j.addAdvised(VerifyFailed, guestSubject(g), "%s has failed its verify commands", g.GetName()).Detail = evidence(why)

@@ -58,7 +58,7 @@ func (j *judge) missingVolume(m *controllerv1.MissingVolume) {
 	}
 }
 
-// refill is the way out for a missing volume that no disk of ours brings back.
+// refill is the fix for a missing volume that no disk of ours brings back.
 func refill(m *controllerv1.MissingVolume) remediation.Way {
 	if m.GetNodeGone() {
 		return remediation.Manual("if you have a backup of the files, restore them into a new claim")
@@ -89,7 +89,7 @@ func (j *judge) unclaimed(g *controllerv1.GuestStatus) {
 	}
 }
 
-// offerRestore puts the restore of a guest's backup before a problem's other ways out, except for an undo that works.
+// offerRestore puts the restore of a guest's backup before a problem's other fixes, except for an undo that works.
 func offerRestore(p *Problem, g *controllerv1.GuestStatus) {
 	restore := remediation.Of(g.GetToRestore())[0]
 	if p.Fix.IsPlain(remediation.Undo) {

@@ -184,7 +184,7 @@ func (s *site) pause(w http.ResponseWriter, r *http.Request) {
 	s.showResult(w, r, err, "/")
 }
 
-// resume ends a pause, or retries a parked guest.
+// resume ends a pause, or retries a guest whose repair is suspended.
 func (s *site) resume(w http.ResponseWriter, r *http.Request) {
 	if !s.adminForm(w, r) {
 		return

@@ -115,7 +115,7 @@ func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1
 		problems = r.named(problem.Cluster, problem.Labelled(problem.Label(r.StatusResponse), node))
 	}
 
-	// A cell says what Kubernetes or etcd says. If that is not well, it has the colour of the member's problem.
+	// A cell says what Kubernetes or etcd says. If that is not well, it has the colour of the node's problem.
 	// Both notice a failure late, so a yes is green only while nothing is down.
 	works := guest == "" || r.health(r.guest(guest)) == "healthy"
 	works = works && r.problems.OfCluster().Worst() < problem.Critical

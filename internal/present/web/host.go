@@ -184,7 +184,7 @@ func otherVMs(r *report, h *homelabv1.HostStatus) []otherVM {
 		isGuest := slices.ContainsFunc(guests, func(g *controllerv1.GuestStatus) bool {
 			return g.GetVmid() == vm.GetVmid() && g.GetUuid() != "" && g.GetUuid() == vm.GetUuid()
 		})
-		// The mark of a template, a placeholder VM or a kept disk has a name with @. A guest's mark proves nothing, because a clone
+		// The mark of a template, a placeholder VM or a retained disk has a name with @. A guest's mark proves nothing, because a clone
 		// has a copy of it.
 		m, err := mark.Parse(vm.GetMark())
 		if ours := err == nil && m.Fleet == r.GetFleet() && strings.Contains(m.Guest, "@"); isGuest || ours {

@@ -26,7 +26,7 @@ type event struct {
 
 // stream keeps an open page up to date, with server-sent events. Its path is /live followed by the page's path, or
 // /live/summary for a page with static content. The summary is sent each second, however long the content takes,
-// because the browser takes a silence for a lost server.
+// because the browser treats a gap in the stream as a lost server.
 func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 	leave := s.watch.join()
 	defer leave()

@@ -28,7 +28,7 @@ const (
 
 // operation is something that a page can request. Its plan must be confirmed.
 type operation struct {
-	command remediation.Command        // the same in hlctl, if a way out may name it
+	command remediation.Command        // the same in hlctl, if a fix may name it
 	kind    controllerv1.OperationKind // not set: apply the Spec
 	target  target
 	title   string // %s is the target

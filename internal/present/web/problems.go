@@ -20,7 +20,7 @@ type problemRow struct {
 	Below                    []problemRow
 }
 
-// fixRow is a way out, and for an admin the button that does its first step.
+// fixRow is a fix, and for an admin the button that does its first step.
 type fixRow struct {
 	remediation.Way
 	Do *link
@@ -96,7 +96,7 @@ func pageOf(s problem.Subject, spec string) string {
 	return ""
 }
 
-// buttonFor returns the button that carries out the first step of a way, or nil if that can only be typed.
+// buttonFor returns the button that carries out the first step of a fix, or nil if that can only be typed.
 func buttonFor(w remediation.Way) *link {
 	do := operationOf(w.Command)
 	names := w.Names()

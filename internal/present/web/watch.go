@@ -41,7 +41,7 @@ type snapshot struct {
 	seq      int     // rises with each change
 }
 
-// report returns the fleet as it is known at a time. The only problem of old data is that the controller is silent.
+// report returns the fleet as it is known at a time. The only problem of old data is that the controller does not respond.
 func (n snapshot) report(at time.Time) *report {
 	if n.err == nil && at.Sub(n.answered) < oldAfter {
 		return n.fleet

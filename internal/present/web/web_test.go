@@ -47,7 +47,7 @@ func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
 	return resp
 }
 
-// sickFleet has a silent host, and a guest that was stopped.
+// sickFleet has an unreachable host, and a guest that was stopped.
 func sickFleet() *controllerv1.StatusResponse {
 	resp := fleetOf(3, 3)
 	resp.Hosts[2].State, resp.Hosts[2].Since, resp.Hosts[2].Reason = homelabv1.HostState_HOST_STATE_SILENT, at(4*time.Minute), "no answer"
@@ -63,7 +63,7 @@ func sickFleet() *controllerv1.StatusResponse {
 	return resp
 }
 
-// advise makes a way out the planner's only advice.
+// advise makes a fix the planner's only advice.
 func advise(resp *controllerv1.StatusResponse, id string, w remediation.Way) {
 	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: remediation.Messages([]remediation.Way{w})}}
 }

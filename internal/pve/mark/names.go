@@ -33,7 +33,7 @@ const (
 	keptMember = "@member"
 )
 
-// Kept describes a VM that stores a guest's previous system disk. It is encoded as the name in that
+// Kept describes a placeholder VM that stores a guest's retained system disk. It is encoded as the name in that
 // VM's mark. The HMAC covers every field, so the data survives the loss of the store, and the
 // expiry cannot be forged.
 type Kept struct {
@@ -43,7 +43,7 @@ type Kept struct {
 	// UUID is the smbios1 uuid of the VM that the disk came from. The mark carries that VM's
 	// generation.
 	UUID string
-	// Member is true if the guest was a cluster member, so the disk holds stale cluster data.
+	// Member is true if the guest was a cluster node, so the disk holds stale cluster data.
 	Member bool
 }
 

@@ -27,7 +27,7 @@ func (c *Config) FixedAddresses() (all []string) {
 	return all
 }
 
-// addressesIn returns the IP addresses in a list, without ports and prefix lengths. It leaves out names.
+// addressesIn returns the IP addresses in a list, without ports and prefix lengths. It skips names.
 func addressesIn(list string) (all []string) {
 	for _, word := range strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(",; ", r) }) {
 		word, _, _ = strings.Cut(word, "/")

@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// HAResources parses /etc/pve/ha/resources.cfg. It leaves out the resources in the state ignored. guests give the nodes.
+// HAResources parses /etc/pve/ha/resources.cfg. It skips the resources in the state ignored. guests give the nodes.
 func HAResources(text []byte, guests []ClusterGuest) (all []*homelabv1.HaResource) {
 	var current *homelabv1.HaResource
 	for line := range strings.Lines(string(text)) {

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Glance is how long a look at a storage's folder may take. Proxmox allows the same.
+// Glance is how long a probe of a storage's folder may take. Proxmox allows the same.
 const Glance = 2 * time.Second
 
 // Patience is the limit for an access that may have to wake a disk.
