@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// memberDoc is one member in JSON; its fields are a contract.
+// memberDoc is one node in JSON; its fields are a contract.
 type memberDoc struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`

@@ -163,7 +163,7 @@ func quorumText(c *controllerv1.ClusterStatus) string {
 }
 
 // clusterRows returns a row for each guest of the Spec with its Node and etcd member, followed by the Nodes and
-// members without a guest.
+// etcd members without a guest.
 func clusterRows(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 	c := resp.GetCluster()
 	known := c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES

@@ -35,7 +35,7 @@ func (e *execution) chainRuns(ctx context.Context) error {
 }
 
 // chainClusterRuns runs the plan that ends the old cluster, and then apply. A restore asks a second time only if it
-// does more than join the members.
+// does more than join the nodes.
 func (e *execution) chainClusterRuns(ctx context.Context, apply *request, o applyOptions) error {
 	if err := e.confirmAndRun(ctx); err != nil {
 		return err

@@ -226,7 +226,7 @@ Guests that are already down restart together.`,
 	}
 }
 
-// k3sOperations returns the commands that change the cluster's members and its snapshots.
+// k3sOperations returns the commands that change the cluster's nodes and its snapshots.
 func k3sOperations(env *command.Env) []*cobra.Command {
 	one := func(kind controllerv1.OperationKind, text operationText) *cobra.Command {
 		return operationCommand(env, kind, text, cobra.ExactArgs(1))

@@ -364,7 +364,7 @@ func TestEffectOfAGuestsSteps(t *testing.T) {
 	}
 }
 
-// A snapshot may be a step of no guest, and an empty holder one that goes.
+// A snapshot step may have no guest, and a step may destroy an empty placeholder VM.
 func TestStepsOfNoGuest(t *testing.T) {
 	r := newRig(t)
 	r.Planned = snapshotPlan()

@@ -84,7 +84,7 @@ type stepDoc struct {
 	Deletes []string `json:"deletes,omitempty"`
 	// Packages is what the step downloads or installs.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
-	// Kept is the old system disk that the step keeps, restores or frees.
+	// Kept is the old system disk that the step retains, restores or frees.
 	Kept *keptDoc `json:"kept,omitempty"`
 	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
 	Loss *lossDoc `json:"loss,omitempty"`

@@ -61,7 +61,7 @@ func applyFlags(cmd *cobra.Command, o *applyOptions) {
 	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, an object, or the whole Spec")
 }
 
-// budgetsFlag adds --ignore-budgets to a command that can destroy a member's disk or remove it from the cluster.
+// budgetsFlag adds --ignore-budgets to a command that can destroy a node's disk or remove it from the cluster.
 func budgetsFlag(cmd *cobra.Command, guests *[]string) {
 	cmd.Flags().StringSliceVar(guests, "ignore-budgets", nil, "continue with this guest even if pods cannot be evicted")
 }

@@ -84,7 +84,7 @@ func recreations() *homelabv1.Plan {
 	return p
 }
 
-// ripening is a fleet in which a silence has not lasted long enough.
+// ripening returns a plan in which a guest has not been unreachable for long enough.
 func ripening() *homelabv1.Plan {
 	n := note(homelabv1.NoteKind_NOTE_KIND_WAITING, "k3s-2", "pve2", "guest agent and SSH silent since 14:00 (2 min)")
 	n.Until = timestamppb.New(clitest.Noon.Add(3 * time.Minute))
@@ -140,7 +140,7 @@ func restarted() *homelabv1.Plan {
 		step("boot/pve2/k3s-2", "wait until it has booted", "start/pve2/k3s-2"))
 }
 
-// changes are new settings: of a member that must restart for some, of a guest that runs on,
+// changes are new settings: of a node that must restart for some, of a guest that runs on,
 // of one that was off, and by a controller that does not name them.
 func changes() *homelabv1.Plan {
 	const live, restart = homelabv1.ChangeCost_CHANGE_COST_LIVE, homelabv1.ChangeCost_CHANGE_COST_RESTART

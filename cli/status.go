@@ -27,7 +27,7 @@ type statusDoc struct {
 	Paused string `json:"paused"`
 	// Ending are certificates that should have been renewed by now.
 	Ending []trust.CertificateDoc `json:"ending"`
-	// Kept are system disks that guests had before they were recreated or deleted.
+	// Kept are the retained system disks that guests had before they were recreated or deleted.
 	Kept []keptDoc `json:"kept"`
 	// Dropped are managed VMs that are no longer in the Spec.
 	Dropped []guestDoc `json:"dropped"`

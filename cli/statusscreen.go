@@ -126,7 +126,7 @@ func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
 	return terminal.Plain(day)
 }
 
-// adviceText words the planner's ways out. Without any, it points to the status.
+// adviceText formats the planner's fixes. Without any, it points to the status.
 func adviceText(ways []*homelabv1.WayOut) string {
 	if len(ways) == 0 {
 		return remediation.Status.To("see").String()

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-// trusting is a fleet with a host that is enrolled and one that was revoked.
+// trusting sets up a fleet with a host that is enrolled and one that was revoked.
 func trusting(f *clitest.Fake) {
 	at := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(clitest.Noon.Add(d)) }
 	const days = 24 * time.Hour

@@ -18,7 +18,7 @@ const EndsSoon = 14 * 24 * time.Hour
 // RenewHint ends an error about the user's certificate with both ways to get a new one.
 const RenewHint = "hlctl trust renew (needs the root key), or " + IssueHint
 
-// IssueHint is the way to a certificate without the root's key.
+// IssueHint says how to get a certificate without the root's key.
 const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"
 
 // HandedKey is the name of the key in a folder from hlctl trust add.
@@ -54,7 +54,7 @@ func (c Context) RevocationsFile(creds *rpc.Credentials) string {
 	return c.SiblingPath("revocations-" + creds.Identity().Fleet + ".pem")
 }
 
-// renewHint says how the holder gets a new certificate. The holder of a folder from hlctl trust add has no root key.
+// renewHint says how the user gets a new certificate. The user of a folder from hlctl trust add has no root key.
 func (c Context) renewHint(id pki.Identity) string {
 	if filepath.Base(c.Key) != HandedKey && id.Role == pki.RoleAdmin {
 		return RenewHint

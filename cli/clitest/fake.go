@@ -83,7 +83,7 @@ type Fake struct {
 	Tokens  []*controllerv1.TokenStatus
 	change  *RootChange // of the root
 	Revoked *pki.Revocations
-	// TakenBack are the holders whose certificates were taken back, and rotated how often
+	// TakenBack are the users whose certificates were revoked, and rotated how often
 	// the gossip key was.
 	TakenBack []string
 	Rotated   int
@@ -214,7 +214,7 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 	return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
 }
 
-// after is the plan once p was carried out.
+// after returns the plan once p was carried out.
 func after(p *homelabv1.Plan, sum *homelabv1.Summary) *homelabv1.Plan {
 	if sum.GetFailed() > 0 {
 		return p

@@ -19,7 +19,7 @@ import (
 )
 
 // Registry is the part of a fake controller that gives certificates, as the real one
-// does: for tokens, once, to one holder of a name.
+// does: for tokens, once, to one user per name.
 type Registry struct {
 	mu     sync.Mutex
 	ca     *pki.CA

@@ -148,7 +148,7 @@ func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, c
 }
 
 // Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
-// looks, it also looks into the guests.
+// looks, it also probes the guests.
 func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
 	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
 }

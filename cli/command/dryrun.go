@@ -48,7 +48,7 @@ func (p *OwnPlan) Add(s Step) {
 	p.Steps = append(p.Steps, ownStep{path.Join(s.Action, s.Host, s.Object), s.Action, s.Host, s.Reason, s.Destroys})
 }
 
-// Skip notes what is left out, and why. host may be empty.
+// Skip notes what is skipped, and why. host may be empty.
 func (p *OwnPlan) Skip(host, text string) {
 	p.Notes = append(p.Notes, ownNote{"skipped", host, text})
 }

@@ -236,7 +236,7 @@ type addStep struct {
 	do          func(context.Context) (text string, changed bool, err error)
 }
 
-// changes returns the steps that follow the look at the host.
+// changes returns the steps that follow the probe of the host.
 func (h *addedHost) changes() []addStep {
 	return []addStep{
 		{"installed", "installing", h.install},

@@ -36,7 +36,7 @@ func newAdder(t *testing.T) *adder {
 	return &adder{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
 }
 
-// adding is the same with an empty host, whose host key is known.
+// adding does the same with an empty host, whose host key is known.
 func adding(t *testing.T) (*adder, *onhosttest.Host) {
 	a := newAdder(t)
 	h := a.Host("pve1")

@@ -80,7 +80,7 @@ func State(h *homelabv1.HostStatus) string {
 	return human.Word(h.GetState(), "HOST_STATE_")
 }
 
-// TroubledSince returns since when a host is silent, agent-gone or degraded. It returns zero for all other states,
+// TroubledSince returns since when a host is unreachable, agent-gone or degraded. It returns zero for all other states,
 // as the JSON contract requires.
 func TroubledSince(h *homelabv1.HostStatus) time.Time {
 	switch h.GetState() {

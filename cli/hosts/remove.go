@@ -75,7 +75,7 @@ type leftDoc struct {
 	Guest string  `json:"guest"`
 	VMID  int32   `json:"vmid"`
 	Power *string `json:"power"`
-	name  string  // for people; the mark of a template or a kept disk has no readable name
+	name  string  // for people; the mark of a template or a retained disk has no readable name
 }
 
 func hostsRemoveCommand(env *command.Env, wait readiness) *cobra.Command {

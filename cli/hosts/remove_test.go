@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// leaving is a fleet of two hosts whose certificates count, each of one serial number,
+// leaving returns a fleet of two hosts whose certificates count, each of one serial number,
 // and a controller that is on neither.
 func leaving(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
@@ -139,7 +139,7 @@ func TestTheLastControllerIsNotRemoved(t *testing.T) {
 	hosts[0].HaveController("controller-1")
 	clitest.Fails(t, r.remove(hosts[0], "--yes"), "nothing was done: pve1 has the last reachable controller (controller-1)", "hlctl hosts add --controller")
 	r.untouched(hosts[0])
-	// Silent, it is known by its address, or by its name.
+	// An unreachable host is known by its address, or by its name.
 	address, _, _ := strings.Cut(r.Address, ":")
 	r.Fleet.Hosts[0].Address = address + ":8400"
 	clitest.Fails(t, r.Run("hosts", "remove", "pve1", "--yes", "--no-ssh"), "the last reachable controller")

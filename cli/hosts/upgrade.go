@@ -317,7 +317,7 @@ func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.L
 	return u.checkReplacement(ctx, h)
 }
 
-// checkReplacement checks that the package can replace a host's other version, and finds the way back.
+// checkReplacement checks that the package can replace a host's other version, and finds a way to roll back.
 func (u *upgrade) checkReplacement(ctx context.Context, h *upgraded) error {
 	unfit, err := h.on.WrongArchitecture(ctx)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 // installNew is the change that an upgrade makes on a host.
 const installNew = "install homelab_1.3.0_amd64.deb"
 
-// upgrading is a fleet of three, with the controller on the first, and hlctl with a
+// upgrading returns a fleet of three, with the controller on the first, and hlctl with a
 // package of version 1.3.0.
 func upgrading(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()

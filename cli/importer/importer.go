@@ -31,7 +31,7 @@ type VM struct {
 	Host *homelabv1.HostStatus
 	Role homelabv1.Role
 	Node string
-	// K3s is nil unless ReadK3s has tried to look inside.
+	// K3s is nil unless ReadK3s has tried to probe the VM.
 	K3s *homelabv1.K3SLook
 }
 

@@ -93,7 +93,7 @@ func status(vms ...*homelabv1.VirtualMachine) *controllerv1.StatusResponse {
 	}}}
 }
 
-// imported is the Spec with VMs in it, as the file's text and as it is read.
+// imported imports VMs, and returns the Spec with them, as the file's text and as it is read.
 func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Import, string, *spec.Spec) {
 	t.Helper()
 	file := File{Name: "homelab.yaml", Text: []byte(text)}

@@ -19,7 +19,7 @@ import (
 // Inspect reads the k3s in VMs of one host.
 type Inspect func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error)
 
-// ReadK3s looks into the VMs, except those that homelab knows as nodes of its own making. If any has k3s, it also looks into
+// ReadK3s probes the VMs, except those that homelab knows as nodes of its own making. If any has k3s, it also probes
 // the file's servers, which show the cluster that the file means.
 func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 	anyK3s := false

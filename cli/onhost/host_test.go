@@ -33,7 +33,7 @@ func open(t *testing.T, h *onhosttest.Host) *onhost.Host {
 	return on
 }
 
-// member is a host with our package of version 1.2.0 at work.
+// member returns a host with our package of version 1.2.0 at work.
 func member(t *testing.T) (*onhosttest.Host, *onhost.Host) {
 	h := onhosttest.Start(t, "pve1")
 	h.Have("1.2.0")

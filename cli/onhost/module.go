@@ -29,7 +29,7 @@ const (
 	buildLimit = time.Hour
 	// goErrorLines is how many lines of a failed go command are shown.
 	goErrorLines = 3
-	// useARelease is the way out for a machine that cannot build.
+	// useARelease is the fix for a machine that cannot build.
 	useARelease = "or use hlctl's archive or .deb, which include the package"
 )
 

@@ -22,7 +22,7 @@ var update = flag.Bool("update", false, "write words.txt again")
 const libraryErrors = `dial tcp udp lookup i/o timeout context deadline exceeded canceled unexpected EOF tls x509 handshake authority
 	proxyconnect Get Head misbehaving Unauthorized Forbidden Gateway unable rpc Unavailable`
 
-// plainWord leaves out what has a format verb, an address or an assignment in it.
+// plainWord skips what has a format verb, an address or an assignment in it.
 var plainWord = regexp.MustCompile(`^(--|/)?[A-Za-z][A-Za-z0-9'./-]*$`)
 
 // Not every new message must rewrite the list, since a missing word does no harm.
@@ -57,7 +57,7 @@ func TestTheWordsAreThoseOfTheMessages(t *testing.T) {
 	}
 }
 
-// sentencesIn returns the string literals with a space in the programs' code below a folder. It leaves out raw strings,
+// sentencesIn returns the string literals with a space in the programs' code below a folder. It skips raw strings,
 // which are help texts and scripts.
 func sentencesIn(t *testing.T, dir string) (texts []string) {
 	t.Helper()

@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// poll is the pause between two looks at something that takes its time.
+	// poll is the pause between two probes of a slow operation.
 	poll = 500 * time.Millisecond
 	// busyLimit is how long a call waits for somebody else's run.
 	busyLimit = 20 * time.Minute

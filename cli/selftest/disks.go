@@ -98,5 +98,5 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 	return err
 }
 
-// reportIt is the way out of a fault that is homelab's own.
+// reportIt is the next step after a fault in homelab itself.
 var reportIt = remediation.Selftest.To("for a bug report", "--report", "report.md")

@@ -146,7 +146,7 @@ func (t *Test) forDisks() document {
 	return d
 }
 
-// placeDisks plans the guests for the disks, and leaves out the hosts that refuse theirs.
+// placeDisks plans the guests for the disks, and skips the hosts that refuse theirs.
 func (t *Test) placeDisks(ctx context.Context, fleet *controllerv1.StatusResponse) error {
 	for l := t.layout; len(l.usable()) > 0; {
 		l.base = t.Model.base(l.usable())

@@ -88,7 +88,7 @@ func (s *scene) text(t testing.TB) []byte {
 	return firstspec.Make("home", d, f)
 }
 
-// takeIn is the Spec with a section that is commented out taken in, and the comments that follow a key.
+// takeIn returns the Spec after uncommenting a section, and the comments that follow a key.
 func takeIn(text []byte, sections ...string) []byte {
 	var b bytes.Buffer
 	in := false

@@ -142,7 +142,7 @@ func LogLine(term *terminal.Terminal, e *homelabv1.Event, start, text string) st
 	return strings.TrimRight(term.After(start, text), " ")
 }
 
-// host returns the host of an event's guest. A step on a guest's membership runs through another member, often on
+// host returns the host of an event's guest. A step on a guest's cluster membership runs through another node, often on
 // another host. Only the commands that ran there show that host.
 func (l *Lines) host(e *homelabv1.Event) string {
 	if e.GetGuest() == "" || e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL {

@@ -36,7 +36,7 @@ type group struct {
 	byName      bool // the guest's destruction must be confirmed by name
 }
 
-// groups groups a plan by guest, in the order of their turns and then of the notes. imageGroups has the steps on
+// groups groups a plan by guest, in the order of their updates and then of the notes. imageGroups has the steps on
 // images.
 func groups(p *homelabv1.Plan) []*group {
 	var order []*group
@@ -67,7 +67,7 @@ func groups(p *homelabv1.Plan) []*group {
 	}
 
 	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), OnImage)
-	// A guest's place is that of the step for which it waits its turn, if it has one.
+	// A guest's place is that of the step that must wait for the updates of other guests, if it has one.
 	turn := func(s *homelabv1.Step) bool { return disrupts(s) || action.Of(s.GetAction()).Joins }
 	hasTurn := map[string]bool{}
 	for _, s := range steps {

@@ -152,7 +152,7 @@ func phrase(s *homelabv1.Step, retained bool) string {
 	return action.Name(s.GetAction())
 }
 
-// keptPhrase is phrase for a step on a system disk that is kept.
+// keptPhrase is phrase for a step on a retained system disk.
 func keptPhrase(s *homelabv1.Step) string {
 	k := s.GetKept()
 	where := fmt.Sprintf("VM %d (%s on %s)", k.GetVmid(), human.Size(k.GetSizeBytes()), k.GetStorage())
@@ -201,7 +201,7 @@ func attaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action
 // detaches reports whether a step moves a guest's disks to another VM.
 func detaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_DETACH }
 
-// staysMember reports whether a step interrupts a member that does not leave the cluster.
+// staysMember reports whether a step interrupts a node that does not leave the cluster.
 func staysMember(s *homelabv1.Step) bool {
 	return s.GetRestarts() || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
 }

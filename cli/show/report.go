@@ -271,7 +271,7 @@ func verdict(s *RunState, sum *homelabv1.Summary) string {
 	return text + "."
 }
 
-// restored reports whether a member has joined the cluster with the snapshot's data.
+// restored reports whether a node has joined the cluster with the snapshot's data.
 func (s *RunState) restored() bool {
 	for _, g := range s.guests {
 		if slices.ContainsFunc(g.Done, func(a homelabv1.Action) bool { return action.Of(a).Joins }) {
@@ -286,7 +286,7 @@ func (s *RunState) failedAtCheck(sum *homelabv1.Summary) bool {
 	return sum.GetFailed() > 0 && sum.GetMutatingCalls() == 0 && !s.acted
 }
 
-// silentHosts returns the silent hosts whose guests were skipped. only means that nothing worse happened; other
+// silentHosts returns the unreachable hosts whose guests were skipped. only means that nothing worse happened; other
 // skipped guests mostly depend on those hosts.
 func (s *RunState) silentHosts() (hosts []string, only bool) {
 	only = true

@@ -513,7 +513,7 @@ func (p *Progress) Effects() string {
 		all = append(all, changing.Did)
 	}
 
-	// A member that only restarts or migrates never left the cluster.
+	// A node that only restarts or migrates never left the cluster.
 	joined := joining.In(p.Done) && word != "rejoined" && !p.restarts()
 	if word != "" && !(minor && (joined || len(all) > 0)) {
 		all = append(all, word)

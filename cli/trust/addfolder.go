@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// The files of an access folder. Their names do not depend on the holder, who might be named "ca".
+// The files of an access folder. Their names do not depend on the user, who might be named "ca".
 const (
 	accessConfig = "hlctl.yaml"
 	accessRoots  = "ca.pem"

@@ -263,7 +263,7 @@ func (h *Host) enrol(role string, args []string, token string) (string, error) {
 	return "enrolled as " + is.String() + "\n", nil
 }
 
-// key is the public half of the key in a file, which is made if it is not there.
+// key returns the public half of the key in a file, which is made if it is not there.
 func (h *Host) key(file string) (crypto.PublicKey, error) {
 	if h.Files[file] == "" {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
