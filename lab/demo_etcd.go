@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// cluster is the demo's own look at the etcd of the simulated k3s, past everything
+// cluster is the demo's own probe of the etcd of the simulated k3s, past everything
 // that is being shown.
 type cluster struct {
 	tls   *tls.Config
@@ -100,13 +100,13 @@ func (c *cluster) members(ctx context.Context) ([]*etcdserverpb.Member, error) {
 const (
 	// sampleEvery is how often the quorum is looked at.
 	sampleEvery = 250 * time.Millisecond
-	// sampleLimit bounds one look at one member.
+	// sampleLimit bounds one probe of one etcd member.
 	sampleLimit = 2 * time.Second
 	// leaderless is how long an election may take: the lab's etcd has a long timeout.
 	leaderless = 20 * time.Second
 )
 
-// watch samples the members that are not at the broken address until the function it
+// watch samples the etcd members that are not at the broken address until the function it
 // returns is called, which tells whether they ever lost the quorum: fewer of the
 // voters answered than it takes, or nothing could be read for longer than an election.
 func (c *cluster) watch(ctx context.Context, broken string) (stop func() error) {

@@ -33,7 +33,7 @@ func (d *demo) configurations() (map[string]string, error) {
 	return all, nil
 }
 
-// visits are the connections to the hosts' API ports.
+// visits checks the connections to the hosts' API ports.
 func (d *demo) visits() error {
 	for _, host := range d.HostNames() {
 		data, err := os.ReadFile(d.apiConnections(host))

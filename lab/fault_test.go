@@ -28,7 +28,7 @@ import (
 )
 
 // testLab is one host with a running VM named k3s-1, and no agent: its programs and
-// processes are this test binary under their names.
+// processes lists the processes of this test binary under their names.
 func testLab(t *testing.T) *Lab {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // sockets need a short path

@@ -68,7 +68,7 @@ func (m *Machine) Run(ctx context.Context) error {
 	return nil
 }
 
-// stat is pvestatd's work, on the host as it is now.
+// stat does pvestatd's work, on the host as it is now.
 func (m *Machine) stat() error {
 	h, err := pve.Open(m.lab.hostDir(m.name))
 	if err != nil {

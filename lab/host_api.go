@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve"
 )
 
-// apiPoll is how often a machine looks whether its API port is to be closed.
+// apiPoll is how often a machine checks whether its API port is to be closed.
 const apiPoll = 100 * time.Millisecond
 
 // The files of a host's certificates. As in Proxmox, a custom certificate replaces the node's own.

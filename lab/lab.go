@@ -41,7 +41,7 @@ type Config struct {
 	CloudInitMs int `json:"cloudInitMs"`
 	// LearnerTickMs is how often a leader promotes learners, in milliseconds.
 	LearnerTickMs int `json:"learnerTickMs"`
-	// NodeGraceMs is until a Node whose kubelet is silent is not Ready, in
+	// NodeGraceMs is the time until a Node whose kubelet does not respond is not Ready, in
 	// milliseconds; 5000 when not said, 40000 in life.
 	NodeGraceMs int `json:"nodeGraceMs,omitempty"`
 	// AgentOutputBytes is how much of a command's output the guest agent keeps;
@@ -61,7 +61,7 @@ type Options struct {
 	LivedIn     bool
 	// LearnerTick is how often a leader of the simulated k3s promotes learners; 15 s as in life.
 	LearnerTick time.Duration
-	// NodeGrace is until a Node whose kubelet is silent is not Ready; 5 s, 40 s in life.
+	// NodeGrace is the time until a Node whose kubelet does not respond is not Ready; 5 s, 40 s in life.
 	NodeGrace time.Duration
 	// AgentOutput is how many bytes of a command's output the guest agent keeps;
 	// 16 MiB, as in life.

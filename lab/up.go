@@ -300,7 +300,7 @@ func (l *Lab) Down() error {
 // daemons are the commands of hl-lab that up and faults start.
 var daemons = []string{"network", "host", "reboot", "etcd", "impostor"}
 
-// withoutCallers leaves out the lab's own commands in the foreground (up, tour),
+// withoutCallers skips the lab's own commands in the foreground (up, tour),
 // which may be the ones that call Down.
 func withoutCallers(list []process) []process {
 	var out []process

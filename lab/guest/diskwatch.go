@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/lab/disk"
 )
 
-// diskPoll is how often a machine looks whether its disks can be reached. In life
+// diskPoll is how often a machine checks whether its disks can be reached. In life
 // it is the next write that finds out.
 const diskPoll = 300 * time.Millisecond
 

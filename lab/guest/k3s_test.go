@@ -337,7 +337,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	})
 }
 
-// No kubelet can renew its lease while etcd has no leader. That must not make its Node look silent afterwards.
+// No kubelet can renew its lease while etcd has no leader. That must not make its Node look unreachable afterwards.
 func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)

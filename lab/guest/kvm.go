@@ -54,7 +54,7 @@ func KVM(argv []string) int {
 	return 0
 }
 
-// run is the machine's life.
+// run runs the machine until it stops.
 func run(ctx context.Context, c *command, program string) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()

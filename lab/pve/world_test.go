@@ -135,7 +135,7 @@ func (w *world) tryInput(stdin string, argv ...string) result {
 	return result{code, out.String(), stderr.String()}
 }
 
-// reopened is the host with the settings that it has now, which every program reads.
+// reopened returns the host with the settings that it has now, which every program reads.
 func (w *world) reopened() *Host {
 	w.Helper()
 	h, err := Open(w.Outside())

@@ -266,7 +266,7 @@ func (s *server) kubeletCert(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(append(cert, key...))
 }
 
-// health is true only when etcd answers with a quorum.
+// health reports success only when etcd answers with a quorum.
 func (s *server) health(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
 	defer cancel()

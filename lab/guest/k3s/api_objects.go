@@ -22,7 +22,7 @@ func listOf[T any](kind string, items []T, rev int64) list[T] {
 	return list[T]{"v1", kind, map[string]string{"resourceVersion": version(rev)}, items}
 }
 
-// objects are the resources of the Kubernetes API that exist here.
+// objects registers the routes for the resources of the Kubernetes API that exist here.
 func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/nodes", s.authorized(s.listNodes))
 	mux.HandleFunc("POST /api/v1/nodes", s.authorized(s.createNode))
@@ -229,7 +229,7 @@ func (s *server) patchNode(r *http.Request) (any, error) {
 	})
 }
 
-// merge is RFC 7396.
+// merge applies a JSON merge patch (RFC 7396).
 func merge(doc, patch map[string]any) {
 	for k, v := range patch {
 		p, isMap := v.(map[string]any)

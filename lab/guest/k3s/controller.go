@@ -13,13 +13,13 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// controllerTick is how often the leader looks at what is to be deleted.
+// controllerTick is how often the leader checks what is to be deleted.
 const controllerTick = 300 * time.Millisecond
 
-// control is k3s's managed-etcd-controller and node controller, on the server that
+// control runs k3s's managed-etcd-controller and node controller, on the server that
 // holds the lease kube-system/k3s: a deleted Node loses its etcd member (by name and
 // address), its password, then itself. When that server is stopped, the next one waits
-// until the lease is over: up to 46 s in life, a silent node's grace here.
+// until the lease is over: up to 46 s in life, the grace period of an unreachable node here.
 func (p *process) control(ctx context.Context, c *clientv3.Client) {
 	s := &store{c: c}
 	for sleep.For(ctx, controllerTick) {
@@ -116,7 +116,7 @@ func (p *process) removeMember(ctx context.Context, s *store, n node) error {
 	return nil
 }
 
-// removeOnly answers the annotation that asks for the member's removal without
+// removeOnly answers the annotation that asks for the etcd member's removal without
 // the Node's.
 func (p *process) removeOnly(ctx context.Context, s *store, n node) error {
 	if err := p.removeMember(ctx, s, n); err != nil {

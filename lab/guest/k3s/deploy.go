@@ -33,7 +33,7 @@ type object struct {
 	Spec any `yaml:"spec"`
 }
 
-// run looks at the files again and again: every 15 s in life.
+// run checks the files periodically: every 15 s in life.
 func (d *deployer) run(ctx context.Context) {
 	for sleep.For(ctx, controllerTick) {
 		files, err := d.v.ReadDir(manifestsDir)

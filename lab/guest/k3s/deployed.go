@@ -88,7 +88,7 @@ func (s *store) changeDeployed(ctx context.Context, key string, change func(*nam
 	}
 }
 
-// deploy is what k3s does with one manifest. It takes over the objects that exist, from whichever manifest, and
+// deploy does what k3s does with one manifest. It takes over the objects that exist, from whichever manifest, and
 // keeps the labels that others gave them. It deletes those that came from this one and have left it, unless they
 // have labelPrune.
 func (s *store) deploy(ctx context.Context, addon string, objects []object) error {

@@ -35,7 +35,7 @@ const (
 // hundred keys.
 var smallLogs = sync.OnceFunc(func() { wal.SegmentSizeBytes = 1 << 20 })
 
-// hasMember tells whether this server is a member already: then k3s ignores
+// hasMember tells whether this server is an etcd member already: then k3s ignores
 // cluster-init and server.
 func hasMember(v *tree.View) bool {
 	return exists(v, etcdDir+"/member/wal")
@@ -102,7 +102,7 @@ func (p *process) memberName() (string, error) {
 	return name, p.v.Put(p.storeDir()+"/name", []byte(name), 0o600)
 }
 
-// startEtcd starts this server's member and waits until it serves. Initial is
+// startEtcd starts this server's etcd member and waits until it serves. Initial is
 // the member list of a cluster to join, "" for a new cluster or one that this
 // member knows already.
 func (p *process) startEtcd(ctx context.Context, name, initial string) (*member, error) {

@@ -18,13 +18,13 @@ import (
 const (
 	vipPod      = "kube-vip"
 	vipManifest = manifestsDir + "/hl-kube-vip.yaml"
-	// VIPLeaseKey is the key in etcd of the lease whose holder has the shared address.
+	// VIPLeaseKey is the key in etcd of the lease whose holder has the virtual IP.
 	VIPLeaseKey = "/registry/leases/kube-system/homelab-kube-vip"
-	// SilentVIPFile makes a server keep the shared address and its lease, while nothing answers there. A boot removes it.
+	// SilentVIPFile makes a server keep the virtual IP and its lease, while nothing answers there. A boot removes it.
 	SilentVIPFile = "/run/vip-silent"
 )
 
-// kubeVIP is the pod that gives the shared address to the server that holds its lease. It outlives k3s.
+// kubeVIP is the pod that gives the virtual IP to the server that holds its lease. It outlives k3s.
 type kubeVIP struct {
 	address netip.Addr
 	iface   string // "" for that of the default route
@@ -84,7 +84,7 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 	}
 }
 
-// run is the life of the pod. One that is killed leaves the address on the interface.
+// run runs the pod until it stops. A pod that is killed leaves the address on the interface.
 func (k kubeVIP) run(ctx context.Context, p *process) {
 	lasts := ms(p.o.Settings().NodeGraceMs)
 	endpoints := []string{p.storeURL()}

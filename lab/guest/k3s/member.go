@@ -18,7 +18,7 @@ import (
 
 // portEtcdInner is where etcd itself listens for clients. What everybody knows is
 // portEtcd, which leads there: only a port that the guest opens itself can be made
-// silent.
+// unreachable.
 const portEtcdInner = 2378
 
 // member is this server's etcd with the way to it.

@@ -9,7 +9,7 @@ import (
 )
 
 // In life, a Node's grace period (40 s) outlasts an election of etcd (5 to 10 s). The lab's does not: no kubelet can
-// renew its lease during an election, or while the whole machine stalls, and all Nodes would look silent after it.
+// renew its lease during an election, or while the whole machine stalls, and all Nodes would look unreachable after it.
 // A server notices such an outage because the heartbeats of its own kubelet are late too.
 
 // outage tracks the heartbeats of a server's own kubelet.

@@ -16,7 +16,7 @@ const (
 	bootstrapKey = "/bootstrap/"
 )
 
-// reset is "k3s server --cluster-reset": etcd gets the data of a snapshot and this server as its only
+// reset implements "k3s server --cluster-reset": etcd gets the data of a snapshot and this server as its only
 // member, and k3s ends. The authorities come out of the snapshot, for which the token must be the one of
 // then.
 func (p *process) reset(ctx context.Context) error {

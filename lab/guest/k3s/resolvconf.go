@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// chooseResolvConf logs the file from which pods get their DNS servers. k3s does not check a stated one.
+// chooseResolvConf logs the file from which pods get their DNS servers. k3s does not check a file that is set explicitly.
 func (p *process) chooseResolvConf(stated string) error {
 	file := stated
 	for _, own := range []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"} {

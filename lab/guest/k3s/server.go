@@ -272,7 +272,7 @@ func (p *process) storeURL() string {
 	return clientURL(p.addr)
 }
 
-// known is a server that was in the cluster before. checkToken tries its token later.
+// known prepares a server that was in the cluster before. checkToken tries its token later.
 func (s *server) known(text string) error {
 	last, _ := s.v.ReadFile(tokenFile) // parseToken refuses an empty token
 	t, err := parseToken(cmp.Or(text, strings.TrimSpace(string(last))))

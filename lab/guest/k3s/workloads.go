@@ -22,7 +22,7 @@ type cluster struct {
 	nodes   []node
 	volumes []localVolume
 	coreDNS bool
-	// leasesStale means that the API has just come back, so a Node may only seem silent.
+	// leasesStale means that the API has just come back, so a Node may only seem unreachable.
 	leasesStale bool
 }
 
@@ -58,7 +58,7 @@ func filter[T any](all []T, wanted func(T) bool) []T {
 // reconcile does what Kubernetes' controllers, its scheduler and the kubelets would have done by now.
 func (w *workloads) reconcile(c cluster) {
 	w.deployCoreDNS(c)
-	w.runPods(c) // a lost pod counts even if its successor is Ready at once
+	w.runPods(c) // a lost pod counts even if its replacement is Ready at once
 
 	creators := map[string]bool{}
 	for _, d := range w.Deployments {

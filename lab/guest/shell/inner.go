@@ -194,7 +194,7 @@ func (r *run) inner(p Proc, name string, args []string) int {
 	return 2
 }
 
-// where is "command -v", "command -V" and "type".
+// where implements "command -v", "command -V" and "type".
 func (r *run) where(p Proc, name string, args []string) int {
 	code := 0
 	for _, a := range args {

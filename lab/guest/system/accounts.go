@@ -61,7 +61,7 @@ func (o *OS) addUser(want cloudinit.User) (shell.User, error) {
 }
 
 // primaryGroup finds a new user's group, or makes it with the number free. It fails where useradd does. cloud-init makes a
-// stated group first, but only for a user with further groups.
+// group that is set explicitly first, but only for a user with further groups.
 func (o *OS) primaryGroup(u cloudinit.User, free int) (int, error) {
 	groups, err := o.FS().ReadFile("/etc/group")
 	if err != nil {

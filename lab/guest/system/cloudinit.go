@@ -264,7 +264,7 @@ func (r *ciRun) once(stage, name string, fn func() error) {
 	r.check(stage, r.o.FS().Put(sem, nil, 0o644))
 }
 
-// init is what runs before sshd starts: files, hostname, users, host keys.
+// init runs the stage before sshd starts: files, hostname, users, host keys.
 func (r *ciRun) init(ctx context.Context) {
 	if r.none {
 		r.stage("init")
@@ -287,7 +287,7 @@ func (r *ciRun) init(ctx context.Context) {
 	r.once("init", "ssh", func() error { return r.o.hostKeys(r.cfg.HostKeys, r.cfg.DeleteHostKeys && r.fresh) })
 }
 
-// final is the rest: packages, then the commands. On Debian and Ubuntu the last stage
+// final runs the last stage: packages, then the commands. On Debian and Ubuntu the last stage
 // begins after multi-user.target, so when each service of the boot is up or has failed.
 func (r *ciRun) final(ctx context.Context, multiUser func()) {
 	r.stage("modules-config")
@@ -424,7 +424,7 @@ func (r *ciRun) users() error {
 }
 
 // hostKeys makes the SSH host keys: the given ones, or fresh ones when there
-// are none. RSA keys are left out, they take seconds of CPU.
+// are none. RSA keys are skipped, because they take seconds of CPU.
 func (o *OS) hostKeys(given map[string]string, delete bool) error {
 	v := o.FS()
 	if delete || len(given) > 0 {

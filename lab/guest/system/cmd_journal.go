@@ -170,7 +170,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 	return 0
 }
 
-// number is a count of lines; -1 stands for all.
+// number parses a count of lines; -1 stands for all.
 func number(s string) int {
 	n, err := strconv.Atoi(s)
 	switch {

@@ -19,7 +19,7 @@ const (
 	gateSilence = 100 * time.Millisecond
 )
 
-// gate is one listening port of the guest that can be closed or made silent while
+// gate is one listening port of the guest that can be closed or made unreachable while
 // the one who listens knows nothing of it.
 type gate struct {
 	o    *OS
@@ -175,7 +175,7 @@ func (g *gate) Accept() (net.Conn, error) {
 		g.mu.Unlock()
 
 		var c net.Conn
-		err := os.ErrDeadlineExceeded // as if it had just become silent
+		err := os.ErrDeadlineExceeded // as if it had just become unreachable
 		if take {
 			c, err = inner.Accept()
 			g.taken()
@@ -239,7 +239,7 @@ func (g *gate) Addr() net.Addr {
 	return a
 }
 
-// gateConn is a connection that stands still while its port is silent.
+// gateConn is a connection that stands still while its port is unreachable.
 type gateConn struct {
 	net.Conn
 	g    *gate
@@ -255,7 +255,7 @@ func (g *gate) wrap(c net.Conn) net.Conn {
 	return gc
 }
 
-// heard waits until the port is not silent, or the connection is closed on this side.
+// heard waits until the port is no longer unreachable, or the connection is closed on this side.
 func (c *gateConn) heard() {
 	for {
 		mode, changed := c.g.o.wire.mode(c.g.port)

@@ -81,7 +81,7 @@ func (o *OS) SetSharedAddress(a netip.Prefix) {
 	o.shared = a
 }
 
-// ipAddrDel is "ip addr del ADDRESS", for the shared address.
+// ipAddrDel is "ip addr del ADDRESS", for the virtual IP.
 func (o *OS) ipAddrDel(c *shell.Call, address string) int {
 	if o.SharedAddress().String() != address {
 		return c.Fail("ipv4: Address not found.")

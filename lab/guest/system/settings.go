@@ -29,13 +29,13 @@ type Settings struct {
 	// A guest that runs sees a change of both.
 	MirrorMs   int  `json:"mirrorMs"`
 	MirrorDown bool `json:"mirrorDown"`
-	// LearnerTickMs is how often a leader looks at learners; 15000 in life.
+	// LearnerTickMs is how often a leader checks learners; 15000 in life.
 	LearnerTickMs int `json:"learnerTickMs"`
 	// LearnerStallMs is after which time without progress a learner is removed;
 	// 300000 in life.
 	LearnerStallMs int `json:"learnerStallMs"`
 	HeartbeatMs    int `json:"heartbeatMs"` // of a node; 10000 in life
-	NodeGraceMs    int `json:"nodeGraceMs"` // until a silent node is NotReady; 40000 in life
+	NodeGraceMs    int `json:"nodeGraceMs"` // until an unreachable node is NotReady; 40000 in life
 	// RestartMs overrides RestartSec of units when it is not negative.
 	RestartMs int `json:"restartMs"`
 	// RetryMs is how often an agent asks its server again; 5000 in life.

@@ -181,7 +181,7 @@ func (us *units) kill(name string) error {
 
 func (us *units) log(name, text string) { us.o.journal.add(name, "systemd", 1, text) }
 
-// live is the life of a unit.
+// live runs a unit until it stops.
 func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
 	defer us.wg.Done()
 	defer close(run.done)

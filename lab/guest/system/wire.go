@@ -55,7 +55,7 @@ func ReadWire(file string) (map[int]string, error) {
 	return modes, nil
 }
 
-// wirePoll is how often a guest looks at its wire file.
+// wirePoll is how often a guest checks its wire file.
 const wirePoll = 100 * time.Millisecond
 
 // wire is how the guest's ports are reached at present.
@@ -63,7 +63,7 @@ type wire struct {
 	mu      sync.Mutex
 	modes   map[int]string
 	cut     Cut
-	far     bool          // the guest's host is cut off, so all its ports are silent
+	far     bool          // the guest's host is cut off, so all its ports are unreachable
 	lost    bool          // the guest has no routes until its next boot, with the same effect
 	changed chan struct{} // closed at the next change
 }
@@ -94,7 +94,7 @@ func (w *wire) set(modes map[int]string, cut Cut, host string) {
 	w.changed = make(chan struct{})
 }
 
-// lose makes all ports silent.
+// lose makes all ports unreachable.
 func (w *wire) lose() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

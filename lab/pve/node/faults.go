@@ -34,7 +34,7 @@ type Faults struct {
 	ClockSkew time.Duration `json:"clockSkew,omitempty"`
 }
 
-// hangPoll is how often a hung program looks whether it may go on.
+// hangPoll is how often a hung program checks whether it may go on.
 const hangPoll = 50 * time.Millisecond
 
 // failing is the refusal of a command that is to fail. All commands that change a VM

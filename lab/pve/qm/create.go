@@ -173,7 +173,7 @@ func checkKeys(p schema.Params) error {
 	return nil
 }
 
-// checkHookscript refuses a script that could not be run. qm create does not look.
+// checkHookscript refuses a script that could not be run. qm create does not check this.
 func (r *VMs) checkHookscript(p schema.Params) error {
 	hook := p["hookscript"]
 	if hook == "" {

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// pollStopped is how often a program looks whether a guest has ended.
+// pollStopped is how often a program checks whether a guest has ended.
 const pollStopped = 20 * time.Millisecond
 
 // stopOptions say how a VM is ended.

@@ -34,7 +34,7 @@ type Status struct {
 	Usage
 }
 
-// StatusOf looks at a storage; what is wrong with it is said on stderr.
+// StatusOf probes a storage; what is wrong with it is said on stderr.
 func (r *Storages) StatusOf(s *Storage) Status {
 	st := Status{Storage: s, enabled: !s.disabled() && s.OnNode(r.Config().NodeName)}
 	if !st.enabled {
