@@ -2,6 +2,7 @@ package packages
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -16,6 +17,9 @@ var (
 	aptKernel = regexp.MustCompile(`^(?:linux-image(?:-unsigned)?|proxmox-kernel|pve-kernel)-(\d+\.\d+\.\d+\S*?)(?:-signed|-unsigned|-dbg)?$`)
 )
 
+// releasePackages have the major version of the system. The library shows a new release if pve-manager is pinned.
+var releasePackages = []string{"pve-manager", "base-files", "libpve-common-perl"}
+
 // readApt reads the simulation of apt-get.
 func readApt(o output) (t transaction, known *homelabv1.Fact) {
 	text := o.text("apt")
@@ -23,12 +27,20 @@ func readApt(o output) (t transaction, known *homelabv1.Fact) {
 		return t, fact.No("apt cannot plan the update: " + firstError(text))
 	}
 	for _, m := range aptInstall.FindAllStringSubmatch(text, -1) {
-		u := update{name: m[1], from: m[2], to: m[3], marksRelease: m[1] == "pve-manager" || m[1] == "base-files"}
+		u := update{name: m[1], from: m[2], to: m[3], marksRelease: slices.Contains(releasePackages, m[1])}
 		if kernel := aptKernel.FindStringSubmatch(u.name); kernel != nil {
 			u.kernel = kernel[1]
 		}
 		t.installs = append(t.installs, u)
 	}
+
+	// The simulation omits a package on hold, but still installs the rest of its release.
+	if len(t.installs) > 0 {
+		for _, m := range aptCandidate.FindAllStringSubmatch(o.value("offers"), -1) {
+			t.candidates = append(t.candidates, update{name: m[1], from: m[2], to: m[3], marksRelease: true})
+		}
+	}
+
 	t.removals = removalsIn(text)
 	return t, fact.Yes("")
 }
@@ -42,8 +54,9 @@ func removalsIn(simulation string) (names []string) {
 
 var (
 	// An installed package in the output of apt-cache policy, and its versions.
-	aptPolicy = regexp.MustCompile(`(?m)^(\S+):\n +Installed: \d.*((?:\n .*)*)`)
-	aptSource = regexp.MustCompile(`(?m)^ +-?\d+ [a-z][a-z0-9+]*:`)
+	aptPolicy    = regexp.MustCompile(`(?m)^(\S+):\n +Installed: \d.*((?:\n .*)*)`)
+	aptCandidate = regexp.MustCompile(`(?m)^(\S+):\n +Installed: (\d\S*)\n +Candidate: (\d\S*)`)
+	aptSource    = regexp.MustCompile(`(?m)^ +-?\d+ [a-z][a-z0-9+]*:`)
 )
 
 // notOffered returns the installed packages that only dpkg knows.

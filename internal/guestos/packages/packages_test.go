@@ -238,3 +238,23 @@ unused/1: added`,
 		t.Error("Rebooting = true, want false")
 	}
 }
+
+func TestNewReleaseIsFoundWhilePveManagerIsHeld(t *testing.T) {
+	const library = "Inst libpve-rs-perl [0.9.4] (0.10.10 Proxmox [amd64])"
+	offers := func(candidate string) string {
+		return "pve-manager:\n  Installed: 8.4.1\n  Candidate: " + candidate + "\n  Version table:"
+	}
+
+	for name, c := range map[string]struct{ simulation, candidate, want string }{
+		"on hold":            {library, "9.0.3", "pve-manager 8.4.1 -> 9.0.3"},
+		"pinned":             {"Inst libpve-common-perl [8.3.1] (9.0.9 Proxmox [all])", "8.4.1", "libpve-common-perl 8.3.1 -> 9.0.9"},
+		"the same release":   {library, "8.4.14", ""},
+		"no candidate":       {library, "(none)", ""},
+		"nothing to install": {"", "9.0.3", ""},
+	} {
+		r := reading(t, sections{"apt": c.simulation, "offers": offers(c.candidate)})
+		if got := r.Packages.GetNewRelease(); got != c.want {
+			t.Errorf("%s: new release = %q, want %q", name, got, c.want)
+		}
+	}
+}

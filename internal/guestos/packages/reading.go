@@ -37,6 +37,8 @@ type Reading struct {
 type transaction struct {
 	installs []update
 	removals []string
+	// candidates are the offered versions of the packages that mark the release, even if they are on hold.
+	candidates []update
 }
 
 // update is one package that is installed or upgraded. from is empty for a new one, and where the simulation omits it.
@@ -115,7 +117,10 @@ func (t transaction) describe(p *homelabv1.Packages) {
 		if CompareKernels(u.kernel, p.GetKernel()) > 0 {
 			p.Kernel = u.kernel
 		}
-		// On Proxmox both change, and the text names pve-manager.
+	}
+
+	for _, u := range slices.Concat(t.installs, t.candidates) {
+		// On Proxmox several change, and the text names pve-manager.
 		isFirst := p.GetNewRelease() == "" || u.name == "pve-manager"
 		if u.isNewRelease() && isFirst {
 			p.NewRelease = fmt.Sprintf("%s %s -> %s", u.name, u.from, u.to)

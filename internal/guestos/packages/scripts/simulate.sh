@@ -4,12 +4,12 @@ several() { [ $# -gt 1 ]; }
 
 if has apt-get; then
 	section apt apt_upgrade --simulate
+	section offers apt-cache policy pve-manager base-files
 	if [ "$1" = space ]; then
 		section sizes sizes
 		section free-usr df -Pk /usr
 		section free-boot df -Pk /boot
 	else
-		section offers apt-cache policy pve-manager base-files
 		# apt protects a kernel now that it lets go after the update.
 		if several /boot/vmlinuz-*; then section unneeded apt-get --simulate -o APT::Protect-Kernels=false autoremove; fi
 	fi
