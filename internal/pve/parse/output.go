@@ -36,6 +36,8 @@ var noiseLines = []*regexp.Regexp{
 	regexp.MustCompile(`^WARNING: (You have not turned on protection|Set activation/thin_pool_autoextend|Sum of all thin volume sizes)`),
 	regexp.MustCompile(`^Logical volume \S+ (created|changed|successfully removed)\.$|^Rounding (up )?size to |^Wiping \S+ signature on `),
 	regexp.MustCompile(`^perl: warning:`),
+	// When a module cannot load, Perl prints the cause first, and then these lines for each module that uses it.
+	regexp.MustCompile(`^(BEGIN failed--compilation aborted|Compilation failed in require) at `),
 	regexp.MustCompile(`^\s+(LANGUAGE|LC_ALL|LANG) =`),
 	regexp.MustCompile(`^\s+are supported and installed`),
 	regexp.MustCompile(`^Task finished with \d+ warning`),

@@ -19,3 +19,16 @@ func TestTheReasonOfAFailedMigrationIsSaidOnce(t *testing.T) {
 		t.Errorf("Reason = %q, want %q", got, why)
 	}
 }
+
+func TestReasonKeepsTheCauseWhenPerlCannotLoad(t *testing.T) {
+	const cause = "Can't locate PVE/RS/SDN.pm in @INC (you may need to install the PVE::RS::SDN module) at /usr/share/perl5/PVE/Network.pm line 9."
+	stderr := cause + "\n"
+	for _, user := range []string{"/usr/share/perl5/PVE/Storage.pm", "/usr/share/perl5/PVE/QemuServer.pm", "/usr/share/perl5/PVE/CLI/qm.pm", "/usr/sbin/qm"} {
+		stderr += "Compilation failed in require at " + user + " line 6.\n"
+		stderr += "BEGIN failed--compilation aborted at " + user + " line 6.\n"
+	}
+
+	if got := parse.Reason("", stderr); got != cause {
+		t.Errorf("Reason = %q, want %q", got, cause)
+	}
+}
