@@ -72,6 +72,11 @@ func (cl *Client) LoadContext() (Context, error) {
 
 	var c Config
 	f, err := config.Read(path, &c)
+	if errors.Is(err, fs.ErrNotExist) && hasRootKey(filepath.Dir(path)) {
+		return Context{}, fmt.Errorf("there is no client configuration %s, but its folder has a root key\n"+
+			"  to connect this computer to your existing fleet: hlctl recover root@HOST\n"+
+			"  if you have a configuration elsewhere, name it with --config FILE", path)
+	}
 	if errors.Is(err, fs.ErrNotExist) && cl.Config == "" {
 		return Context{}, fmt.Errorf("nothing is installed yet from this computer\n"+
 			"  to begin: hlctl init\n"+
@@ -99,6 +104,14 @@ func (cl *Client) LoadContext() (Context, error) {
 		*file = BesideFile(path, *file)
 	}
 	return ctx, nil
+}
+
+// RootKeyFile is the name of the fleet's root key, next to the configuration.
+const RootKeyFile = "root-ca.key"
+
+func hasRootKey(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, RootKeyFile))
+	return err == nil
 }
 
 // Name returns the name of the context.

@@ -23,7 +23,7 @@ import (
 // Files that hlctl init creates beside hlctl's configuration. Flags can name other paths.
 const (
 	RootCertFile = "root-ca.pem"
-	RootKeyFile  = "root-ca.key"
+	RootKeyFile  = client.RootKeyFile
 	FleetKeyFile = "fleet.key"
 )
 
