@@ -68,6 +68,9 @@ func (sc statusScreen) show() {
 	if text, way := problem.PendingUpdates(resp); text != "" {
 		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
 	}
+	if text := problem.PendingReleases(resp); text != "" {
+		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". homelab does not install a new major release: make a backup, then upgrade manually.", 0))
+	}
 	for _, s := range problem.Specs(resp) {
 		sc.showWindow(s)
 		sc.showNewerPatch(s)

@@ -9,6 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // guestUpdates adds the problems of a guest that has failed its verify commands, or that needs a reboot.
@@ -63,13 +64,13 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Wa
 	var guests, hosts int
 	var packages int32
 	for _, g := range AllGuests(status) {
-		if n := g.GetLook().GetPackages().GetUpdates(); n > 0 {
+		if n := countInstallable(g.GetLook().GetPackages()); n > 0 {
 			guests++
 			packages += n
 		}
 	}
 	for _, h := range status.GetHosts() {
-		if n := h.GetObservation().GetPackages().GetUpdates(); n > 0 && Answers(h) && !h.GetSpare() {
+		if n := countInstallable(h.GetObservation().GetPackages()); n > 0 && Answers(h) && !h.GetSpare() {
 			hosts++
 			packages += n
 		}
@@ -92,4 +93,32 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Wa
 		return "", remediation.Way{}
 	}
 	return fmt.Sprintf("%s pending on %s", count(int(packages), "update"), strings.Join(machines, " and ")), way
+}
+
+// countInstallable returns the number of updates that hlctl update would install. It refuses a new major release.
+func countInstallable(pk *homelabv1.Packages) int32 {
+	if pk.GetNewRelease() != "" {
+		return 0
+	}
+	return pk.GetUpdates()
+}
+
+// PendingReleases names the machines whose repositories offer a new major release, or returns "".
+func PendingReleases(status *controllerv1.StatusResponse) string {
+	var names []string
+	for _, h := range status.GetHosts() {
+		if h.GetObservation().GetPackages().GetNewRelease() != "" && Answers(h) && !h.GetSpare() {
+			names = append(names, h.GetName())
+		}
+	}
+	for _, g := range AllGuests(status) {
+		if g.GetLook().GetPackages().GetNewRelease() != "" {
+			names = append(names, g.GetName())
+		}
+	}
+
+	if len(names) == 0 {
+		return ""
+	}
+	return count(len(names), "major upgrade") + " pending on " + human.Abbreviate(names, 3)
 }

@@ -103,6 +103,9 @@ func facts(r *report) []string {
 	if pending, _ := problem.PendingUpdates(r.StatusResponse); pending != "" {
 		all = append(all, pending)
 	}
+	if pending := problem.PendingReleases(r.StatusResponse); pending != "" {
+		all = append(all, pending)
+	}
 	return all
 }
 
