@@ -118,6 +118,12 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		m.vm.Hardware.Options = map[string]string{"cpu": "host"}
 		m.to.Processor = nil
 	}
+	releases := func(from, to string) func(*mover) {
+		return func(m *mover) {
+			m.from.PveVersion = from
+			m.to.PveVersion = to
+		}
+	}
 	option := func(key, value string) func(*mover) {
 		return func(m *mover) { m.vm.Hardware.Options = map[string]string{key: value} }
 	}
@@ -128,6 +134,10 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		want   string // the outcome, or a part of the refusal
 	}{
 		{"a full disk", func(*mover) {}, "live"},
+		{"to an older release", releases("9.0.3", "8.4.1"), "stopped"},
+		{"to a newer release", releases("9.2.11", "10.0.1"), "live"},
+		{"within a release", releases("9.2.11", "9.1.1"), "live"},
+		{"to an unknown release", releases("9.2.11", ""), "live"},
 		{"a linked clone in a file", func(m *mover) { m.vm.Drives[0].Volid = "local:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2" }, "live, unlinks scsi0"},
 		{"a linked clone on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone }, "stopped, unlinks scsi0"},
 		{"a linked clone on shared storage", func(m *mover) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -40,7 +41,7 @@ type Migration struct {
 // MigrationOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
 func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
 	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
-	stops := []string{otherCPU(g), r.checkDevices(), r.checkReplication()}
+	stops := []string{otherCPU(g), olderRelease(g), r.checkDevices(), r.checkReplication()}
 	r.checkSnippets(st.Desired.Fleet)
 	for _, d := range drivesOf(g) {
 		if r.isCopied(d) {
@@ -93,6 +94,23 @@ func otherCPU(g *Guest) string {
 		return fmt.Sprintf("the VM uses its host's CPU type (%s), and %s has a different CPU (%s)", from.GetModel(), g.Target.Name, to.GetModel())
 	}
 	return ""
+}
+
+// olderRelease says why the Target's QEMU cannot continue a running VM, or returns "". A VM gets the newest machine
+// version of the host on which it starts. If a release is unknown, Proxmox decides.
+func olderRelease(g *Guest) string {
+	from, fromKnown := majorRelease(g.Host.Obs)
+	to, toKnown := majorRelease(g.Target.Obs)
+	if !fromKnown || !toKnown || to >= from {
+		return ""
+	}
+	return fmt.Sprintf("live migration from Proxmox VE %d to Proxmox VE %d on %s is not supported", from, to, g.Target.Name)
+}
+
+func majorRelease(o *homelabv1.Observation) (major int, known bool) {
+	text, _, _ := strings.Cut(o.GetPveVersion(), ".")
+	major, err := strconv.Atoi(text)
+	return major, err == nil
 }
 
 // hostPort matches the settings that give a VM a port or memory of its host.
