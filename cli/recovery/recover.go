@@ -5,6 +5,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -82,7 +83,7 @@ If HOST has no host agent, name another host with --hosts, or your backups with 
 	f.StringSliceVar(&o.hosts, "hosts", nil, "IP addresses of further hosts to ask, separated by commas")
 	f.StringVar(&o.address, "address", "", "IP address of the new controller (default the one that you typed)")
 	f.StringVar(&o.controller, "controller", "", "name of the new controller (default that of its host)")
-	f.StringVar(&o.admin, "name", "admin", "your name, for a new certificate")
+	f.StringVar(&o.admin, "name", "", "your name, for a new certificate (default a unique name for this machine)")
 	f.BoolVar(&o.replace, "replace", false, "set up a new controller even if one is running")
 	f.BoolVar(&o.noBackup, "no-backup", false, "ignore existing backups")
 	f.BoolVar(&o.noSSH, "no-ssh", false, "only write the controller's folder, to install it by hand")
@@ -155,6 +156,8 @@ func (r *recovery) checkOptions(ctx context.Context) (err error) {
 	}
 	r.rootKey = cmp.Or(r.rootKey, filepath.Join(filepath.Dir(r.config), trust.RootKeyFile))
 	r.fleetKey = cmp.Or(r.fleetKey, filepath.Join(filepath.Dir(r.rootKey), trust.FleetKeyFile))
+	hostname, _ := os.Hostname() // the name is also unique without it
+	r.admin = cmp.Or(r.admin, newAdminName(hostname))
 
 	for _, name := range []string{r.controller, r.admin} {
 		if name != "" && (!spec.IsName(name) || name == "ca" || name == "root-ca") {
@@ -175,6 +178,17 @@ func (r *recovery) checkOptions(ctx context.Context) (err error) {
 		return fmt.Errorf("%s is not an IP address; set the address that the other hosts use for this host with --address IP", cmp.Or(r.address, t.Address))
 	}
 	return ctx.Err()
+}
+
+// newAdminName returns a name for this machine's certificate. Certificates are revoked by name, so two machines must not
+// share a name, even if their hostnames are equal.
+func newAdminName(hostname string) string {
+	label, _, _ := strings.Cut(strings.ToLower(hostname), ".")
+	suffix := strings.ToLower(rand.Text()[:4])
+	if !spec.IsName(label) {
+		return "admin-" + suffix
+	}
+	return fmt.Sprintf("admin-%.30s-%s", label, suffix)
 }
 
 // look asks all agents that can be found, and returns the addresses of the controllers that answer.
