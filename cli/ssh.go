@@ -85,7 +85,9 @@ func runSSH(ctx context.Context, env *command.Env, guest string, args []string) 
 		return fmt.Errorf("ssh is not installed on this machine; without it: hlctl exec %s -- CMD", guest)
 	case errors.As(err, &ended) && ended.Exited():
 		if ended.ExitCode() == sshFailed {
-			fmt.Fprintf(env.ErrOut, "If ssh did not find your key, name it: hlctl ssh %s -i KEYFILE\nWithout a key: hlctl exec %[1]s -- CMD\n", guest)
+			fmt.Fprintf(env.ErrOut, "If ssh did not find your key, name it: hlctl ssh %s -i KEYFILE\n"+
+				"If the guest refused your key, add the public key to sshKeys in the Spec, then run: hlctl apply\n"+
+				"Without a key: hlctl exec %[1]s -- CMD\n", guest)
 		}
 		return &exit.Error{Code: ended.ExitCode()}
 	}

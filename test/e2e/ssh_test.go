@@ -26,4 +26,5 @@ func realSSHLogsIn(l *lab) {
 	r := l.hlctl("ssh", "k3s-1", "-o", "PubkeyAuthentication=no", "-o", "BatchMode=yes")
 	r.wantExit(t, 255)
 	r.wantStderr(t, "hlctl ssh k3s-1 -i KEYFILE")
+	r.wantStderr(t, "add the public key to sshKeys")
 }
