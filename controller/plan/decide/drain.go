@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // drainHost stops the guests of a host, or moves them away.
@@ -49,6 +51,7 @@ func drainHost(p *planner, op assess.Operation) {
 	warnOfOtherVMs(p, h, "keep running until the host shuts down")
 
 	for _, g := range move {
+		warnOfSharedHost(p, g)
 		migrate(p, g, HostDrained, h.Name+" is being drained", restartNeed{})
 	}
 	stopWithHost(p, h, stop, h.Name+" is being drained", outage.pausesCluster())
@@ -179,7 +182,7 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Migration, moved *asse
 	return chosen.Migration, chosen.guest, ""
 }
 
-// compareDestinations prefers a live migration, and then the host with more free memory.
+// compareDestinations prefers a live migration, then for a server the host with fewer servers, and then more free memory.
 func (p *planner) compareDestinations(a, b destination) int {
 	switch {
 	case a.live() && !b.live():
@@ -187,7 +190,36 @@ func (p *planner) compareDestinations(a, b destination) int {
 	case b.live() && !a.live():
 		return -1
 	}
-	return cmp.Compare(p.capacity.UncommittedMemory(a.guest.Target), p.capacity.UncommittedMemory(b.guest.Target))
+
+	return cmp.Or(
+		cmp.Compare(len(serversBeside(p, b.guest)), len(serversBeside(p, a.guest))),
+		cmp.Compare(p.capacity.UncommittedMemory(a.guest.Target), p.capacity.UncommittedMemory(b.guest.Target)),
+	)
+}
+
+// serversBeside returns the servers on the Target of a moving server. It returns none for any other guest.
+func serversBeside(p *planner, moving *assess.Guest) (names []string) {
+	if !moving.Want.IsServer() {
+		return nil
+	}
+
+	for _, g := range p.Servers {
+		if g.Host == moving.Target && !g.Want.Standby() {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+// warnOfSharedHost warns if a server migrates to the host of another server.
+func warnOfSharedHost(p *planner, moving *assess.Guest) {
+	others := serversBeside(p, moving)
+	if len(others) == 0 {
+		return
+	}
+
+	text := fmt.Sprintf("%s already runs %s, so a failure of that host would stop %d servers", moving.Target.Name, human.Enumerate(others), len(others)+1)
+	p.note(moving, blocker.Warning(text))
 }
 
 func namesOf(guests []*assess.Guest) (names []string) {
