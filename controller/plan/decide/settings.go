@@ -165,6 +165,11 @@ func noteAtRecreation(p *planner, g *assess.Guest, changes []*homelabv1.Change) 
 	reason := blocker.Info("not applied until the VM is recreated: " + strings.Join(change.RecreateTexts(changes), ", "))
 	reason.Cause = homelabv1.Cause_CAUSE_STANDING
 
+	keepsOldDNS := g.Record.Inside[change.DNS] != "" && len(change.Resolvers(p.Spec, g.Want)) == 0
+	if keepsOldDNS && len(g.Want.NICs) > 0 {
+		key := "networks." + g.Want.NICs[0].Network + ".dns"
+		reason.Offer(remediation.Edit(key, "", "to change the DNS servers without recreating the VM, set "+key).Then(remediation.Apply))
+	}
 	reason.Offer(remediation.Recreate.To("to replace its system disk after this apply", g.Name))
 	if g.SettingsKnown() {
 		reason.Offer(remediation.Renew.To("or, for all such guests"))
