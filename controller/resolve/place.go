@@ -233,6 +233,9 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	if len(r.result.Surplus) > 0 {
 		ways = append(ways, remediation.Apply.To("the guests that this plan deletes still use resources; to try again afterwards"))
 	}
+	if unlisted := r.unlistedHostsFor(g); len(unlisted) > 0 {
+		ways = append(ways, remediation.Edit("hosts", "", "to use "+human.Abbreviate(unlisted, most)+", extend the hosts section of the Spec").Then(remediation.Plan))
+	}
 	key := "guests." + g.entryKey(r)
 	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.at("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
 	why.Text = strings.Join(lines, "\n")
@@ -244,6 +247,19 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	return why
 }
 
+// unlistedHostsFor returns the hosts of the fleet that a guest could use if the Spec listed them under hosts.
+func (r *resolver) unlistedHostsFor(g *guest) (names []string) {
+	for name := range r.Hosts {
+		listed := r.open.AllHosts || r.Spec.Hosts[name] != nil
+		if !listed && !r.Removed[name] && g.mayStayOn(name) {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+	return names
+}
+
 // put places a guest on a host, and takes what it needs there.
 func (r *resolver) put(g *guest, h *host) {
 	if g.Host == "" {
@@ -251,6 +267,12 @@ func (r *resolver) put(g *guest, h *host) {
 	}
 	if !r.fillGaps(g, h) {
 		return
+	}
+
+	wasListed := r.Written.Hosts[h.Name] != nil
+	if wasListed && !h.listed {
+		way := remediation.Edit("defaults.hosts", "", "to move the guest, list only the other hosts in defaults.hosts").Then(remediation.Plan)
+		r.note(g.Name, blocker.Info("the guest remains on "+h.Name+", although the Spec no longer lists that host under hosts").With(way))
 	}
 
 	g.host = h

@@ -433,3 +433,22 @@ func TestRenamedGuestInheritsNothingFromADeletedGuest(t *testing.T) {
 		expect.None(t, name+"new choices", r.New)
 	}
 }
+
+func TestGuestsThatRemainOnAnUnlistedHostAreNotedOnce(t *testing.T) {
+	const web = "guests:\n  web: {count: 2}\n"
+	f := newFleet(t, 2)
+	f.apply(head + lan + "hosts: {pve1: {}, pve2: {}}\n" + web)
+
+	f.addHost()
+	swapped := head + lan + "hosts: {pve1: {}, pve3: {}}\n" + web
+	expect.Contains(t, said(f.apply(swapped)), "web-2: the guest remains on pve2", "defaults.hosts")
+	wantSettled(t, f.apply(swapped))
+}
+
+func TestGuestThatFitsNowhereNamesTheUnlistedHosts(t *testing.T) {
+	f := newFleet(t, 3)
+	f.Hosts["pve1"].CPUs = 2
+
+	_, result := f.resolve(head + lan + "hosts: {pve1: {}}\nguests:\n  web: {cpus: 4}\n")
+	expect.Contains(t, said(result), "to use pve2 and pve3, extend the hosts section of the Spec")
+}
