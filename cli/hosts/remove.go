@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/cli/trust"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -24,6 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -47,6 +49,7 @@ type removal struct {
 	controller, address string
 	dropped             string // the configuration file from which address was removed
 	last                bool   // no other host and no other controller is left
+	snapshots           string // a warning about the etcd snapshots on the host, or empty
 	doc                 removalDoc
 	wait                readiness
 }
@@ -204,6 +207,9 @@ func (r *removal) look(ctx context.Context) error {
 	if r.controller, err = r.controllerOn(ctx, valid); err != nil {
 		return err
 	}
+	if !r.last && problem.Answers(r.was) {
+		r.snapshots = describeSnapshots(ctx, c, r.name)
+	}
 
 	for _, subject := range []string{pki.RoleAgent + "@" + r.name, pki.RoleController + "@" + r.controller} {
 		if valid[subject] && !r.last {
@@ -211,6 +217,22 @@ func (r *removal) look(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// describeSnapshots warns that the etcd snapshots on a host leave the fleet with it. It returns "" if the host has none.
+func describeSnapshots(ctx context.Context, c controllerv1.ControllerServiceClient, host string) string {
+	resp, err := client.Ask(ctx, c.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
+	if err != nil {
+		return "cannot check whether " + host + " stores etcd snapshots: " + client.Cause(err)
+	}
+
+	elsewhere := func(s *homelabv1.Snapshot) bool { return s.GetHost() != host }
+	stored := slices.DeleteFunc(resp.GetSnapshots(), elsewhere)
+	if len(stored) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s stores %s, which will no longer be available from that host. %s",
+		host, terminal.Plural(len(stored), "etcd snapshot", "etcd snapshots"), remediation.Snapshots.To("To check for other copies"))
 }
 
 // subjectsOf returns all subjects of certificates, and those with a certificate that is not revoked.
@@ -399,6 +421,9 @@ func (r *removal) plan() (p command.OwnPlan) {
 	for _, vm := range r.doc.Left {
 		p.Warn(fmt.Sprintf("%s (VM %d) stays on %s, and is no longer managed", vm.name, vm.VMID, r.name))
 	}
+	if r.snapshots != "" {
+		p.Warn(r.snapshots)
+	}
 	return p
 }
 
@@ -420,6 +445,9 @@ func (r *removal) announce() {
 	}
 	if len(r.subjects) > 0 {
 		r.say("  revoke the certificates of %s", human.Enumerate(r.subjects))
+	}
+	if r.snapshots != "" {
+		r.say("%s", r.env.After("  ", r.snapshots))
 	}
 
 	if len(r.doc.Left) > 0 {

@@ -311,3 +311,13 @@ func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
 		r.TakenBack = nil
 	}
 }
+
+func TestRemoveWarnsOfTheSnapshotsOnTheHost(t *testing.T) {
+	r, hosts := leaving(t)
+	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{
+		{Name: "new", Host: "pve1"}, {Name: "new", Host: "pve2"}, {Name: "old", Host: "pve2"},
+	}}
+
+	clitest.Wants(t, r.remove(hosts[1], "--dry-run", "-o", "json"), 2, "pve2 stores 2 etcd snapshots")
+	clitest.Succeeds(t, r.remove(hosts[1], "--yes"), "pve2 stores 2 etcd snapshots")
+}
