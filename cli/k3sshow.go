@@ -102,7 +102,7 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 
 	term.Printf("\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
-		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), human.Enumerate(c.GetLastSnapshotOn()))
+		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), cmp.Or(human.Enumerate(c.GetLastSnapshotOn()), "a removed host"))
 		term.Println(term.Wrap(text, 0))
 	}
 }

@@ -115,7 +115,7 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 		return
 	}
 	s.LastSnapshot = Stamp(last.At)
-	s.LastSnapshotOn = last.Hosts
+	s.LastSnapshotOn = slices.DeleteFunc(slices.Clone(last.Hosts), func(host string) bool { return st.Desired.Removed[host] })
 	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() {
 		return
 	}

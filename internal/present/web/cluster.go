@@ -57,7 +57,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 
 	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(r), Snapshot: "There is no etcd snapshot yet."}
 	if at := timeOf(c.GetLastSnapshot()); !at.IsZero() {
-		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), human.Abbreviate(c.GetLastSnapshotOn(), 3))
+		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), cmp.Or(human.Abbreviate(c.GetLastSnapshotOn(), 3), "a removed host"))
 	}
 	if k3s.UsesSQLite(c) {
 		v.Snapshot = k3s.SQLiteLimits
