@@ -32,7 +32,7 @@ type guidePart struct {
 func guideParts(t *testing.T) (parts []guidePart) {
 	t.Helper()
 	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(readGuidePage(t, "README.md"), -1)
-	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-3 { // takeover.md and volumes.md have tests of their own
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-4 { // planned-changes.md, takeover.md and volumes.md have tests of their own
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
 	for _, page := range listed {
