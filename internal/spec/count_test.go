@@ -2,6 +2,7 @@ package spec
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/test/expect"
@@ -55,6 +56,22 @@ func TestTheMembersOfACountAreAsIfEachWereWrittenOut(t *testing.T) {
 		t.Fatalf("Resolved: %v", err)
 	}
 	expect.DeepEqual(t, "guests", counted.Guests, mustParse(t, text).Guests)
+}
+
+func TestAResolvedPoolStillPassesChangesToItsMembers(t *testing.T) {
+	counted, faults := completeCounted(t, func(map[string]GuestChoice) {})
+	if err := faults.Err(); err != nil {
+		t.Fatal(err)
+	}
+	text, err := counted.Resolved([]byte(countedGuests), nil)
+	if err != nil {
+		t.Fatalf("Resolved: %v", err)
+	}
+
+	for _, ofPool := range []string{"size: small", "role: agent", "was:"} {
+		expect.Equal(t, "occurrences of "+ofPool, strings.Count(string(text), ofPool), 1)
+	}
+	expect.Equal(t, "host of worker-2", mustParse(t, text).Guests["worker-2"].Host, "pve2")
 }
 
 func TestAFaultOfOneMemberIsNotCopiedOrLost(t *testing.T) {

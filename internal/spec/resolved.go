@@ -18,7 +18,8 @@ type Assigned struct {
 }
 
 // Resolved returns the text from which a complete Spec was made, with all automatically assigned values written in. Aliases
-// are expanded, and keys are spelt as in the reference. The guests of a pool get entries beside that of the pool.
+// are expanded, and keys are spelt as in the reference. The guests of a pool get entries beside that of the pool,
+// with only the values that were assigned to them.
 func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, error) {
 	root, _, faults := document(s.File, written)
 	if err := faults.Err(); err != nil {
@@ -33,7 +34,12 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 	guests := inner(complete, "guests")
 	for i := 0; i < len(guests.Content); i += 2 {
 		name := guests.Content[i].Value
-		guests.Content[i+1] = s.resolvedGuest(name, guests.Content[i+1], assigned[name])
+		entry := s.resolvedGuest(name, guests.Content[i+1], assigned[name])
+		if pool, _, ok := Numbered(name); ok && below(root, "guests."+pool+".count") != nil {
+			// Each member derives its "was" from the pool's.
+			entry = dropInherited(without(entry, "was"), below(root, "guests."+pool))
+		}
+		guests.Content[i+1] = entry
 	}
 
 	frame.Content[0] = filled(root, complete)
@@ -54,6 +60,26 @@ func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.No
 		put(entry, "networks", completeItems(nics, "mac", macs))
 	}
 	return entry
+}
+
+// dropInherited returns a member's entry without the values that it inherits from its pool. A copy would override later
+// changes of the pool. A list that differs stays whole, because lists are not merged.
+func dropInherited(member, pool *yaml.Node) *yaml.Node {
+	if member.Kind != yaml.MappingNode || pool.Kind != yaml.MappingNode {
+		return member
+	}
+
+	own := mappingAt(member)
+	for _, e := range entries(member) {
+		_, inherited := child(pool, e.key.Value)
+		switch {
+		case inherited == nil:
+			own.Content = append(own.Content, e.key, e.value)
+		case !sameNode(inherited, e.value):
+			own.Content = append(own.Content, e.key, dropInherited(e.value, inherited))
+		}
+	}
+	return own
 }
 
 // filled returns a written node with the values of a complete one, which may be nil. The keys of a mapping keep their order
