@@ -70,12 +70,17 @@ func (c *clusterChecker) warnOfDisabled(disabled []string) {
 // warnOfRivals warns of add-ons that conflict with a component of k3s.
 func (c *clusterChecker) warnOfRivals(disabled []string) {
 	for _, component := range sortedKeys(c.rivals) {
-		if !slices.Contains(disabled, component) {
-			disabled = append(disabled, component)
-			c.warnOfCluster("k3s.manifests", "%s conflicts with %s, which k3s installs; write k3s: {config: {disable: [%s]}}. "+
-				"In a running cluster, take an etcd snapshot first: k3s uninstalls the component, which can delete its CRDs and their objects",
-				c.rivals[component], component, strings.Join(disabled, ", "))
+		if slices.Contains(disabled, component) {
+			continue
 		}
+
+		risk := ""
+		if component == "traefik" { // k3s keeps the CRDs of gateway-api-crd, and the other components have none
+			risk = ". In a running cluster, take an etcd snapshot first: k3s uninstalls the component, which can delete its CRDs and their objects"
+		}
+		disabled = append(disabled, component)
+		c.warnOfCluster("k3s.manifests", "%s conflicts with %s, which k3s installs; write k3s: {config: {disable: [%s]}}%s",
+			c.rivals[component], component, strings.Join(disabled, ", "), risk)
 	}
 }
 

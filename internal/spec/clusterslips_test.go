@@ -32,7 +32,7 @@ k3s: `
 		{k3s: withoutLB + pool("192.0.2.80-192.0.2.89")},
 		{k3s: withoutLB + pool("192.0.2.10-192.0.2.29"), want: "addresses: [192.0.2.10-192.0.2.19, 192.0.2.21-192.0.2.29]"},
 		{k3s: withoutLB + "endpoint: {vip: 192.0.2.80}, " + pool("192.0.2.80/30"), want: "192.0.2.80 (the virtual IP)"},
-		{k3s: withoutLB + object("HelmChart", "traefik", ""), want: "disable: [servicelb, traefik]"},
+		{k3s: withoutLB + object("HelmChart", "traefik", ""), want: "disable: [servicelb, traefik]}}. In a running cluster, take an etcd snapshot"},
 		{k3s: object("HelmChartConfig", "traefik", "")},
 		{k3s: object("CustomResourceDefinition", "gateways.gateway.networking.k8s.io", ""), want: "disable: [gateway-api-crd]"},
 	} {
@@ -42,5 +42,8 @@ k3s: `
 		}
 		got := slices.DeleteFunc(s.Warnings, func(w Fault) bool { return !strings.HasPrefix(w.Path, "k3s") }).String()
 		wantMessage(t, c.k3s, got, c.want)
+		if strings.Contains(got, "snapshot") && !strings.Contains(c.want, "snapshot") {
+			t.Errorf("%s: warning = %q, want no advice to take a snapshot", c.k3s, got)
+		}
 	}
 }
