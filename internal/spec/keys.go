@@ -77,7 +77,7 @@ var Keys = []Key{
 	{
 		Path: "networks.*.subnet", Form: text("subnet", "192.0.2.0/24", subnetForm),
 		What:   "subnet in CIDR notation. By default, [detected from the hosts](assigned-values.md#what-comes-from-the-hosts)",
-		Change: Recreate,
+		Change: Restart, How: "guests with an assigned address get a new one in the new subnet",
 	},
 	{
 		Path:   "networks.*.range",
