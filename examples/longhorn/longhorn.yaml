@@ -4,7 +4,7 @@ metadata: {name: longhorn, namespace: kube-system}
 spec:
   repo: https://charts.longhorn.io
   chart: longhorn
-  version: 1.10.1
+  version: 1.12.1
   targetNamespace: longhorn-system
   createNamespace: true
   # By default, k3s uninstalls and reinstalls a chart whose upgrade has failed.
