@@ -28,13 +28,20 @@ such as SSH keys and manifests, so apply needs nothing else. -o json adds who ap
 it, and when.
 
 --resolved adds the values that were assigned automatically: hosts, VMIDs, IP and MAC
-addresses, bridges, storages and versions. You can commit the result as a lock file.
-Applying it changes no guest.`,
+addresses, bridges, storages and versions. You can use the result as a lock file.
+Applying it changes no guest.
+
+The output can contain secrets, such as the Secrets in manifest files and passwords in
+cloudInit. Check the output before you commit or share it.`,
 		Example: "  hlctl spec > homelab.yaml\n  hlctl spec --resolved",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			resp, err := command.Ask(cmd.Context(), env, client.Controller.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
 			if err != nil {
 				return err
+			}
+
+			if resolved {
+				fmt.Fprintln(env.ErrOut, env.Wrap("warning: the output can contain secrets from manifest files and cloudInit. Check it before you commit or share it.", 0))
 			}
 
 			doc := appliedSpecDoc{resp.GetFile(), resp.GetBy(), terminal.TimestampOrNull(resp.GetAt()), string(resp.GetText())}

@@ -85,7 +85,7 @@ func aRemovedKeyKeepsItsValue(l *lab) {
 }
 
 func theResolvedSpecChangesNoGuest(l *lab) {
-	resolved := l.mustSay(l.hlctl("spec", "--resolved"), 0, "# outside DHCP", "range:", "count: 2", "hosts: [pve1]", "vmid: 200", "mac:")
+	resolved := l.mustSay(l.hlctl("spec", "--resolved"), 0, "# outside DHCP", "range:", "count: 2", "hosts: [pve1]", "vmid: 200", "mac:", "can contain secrets")
 	l.mustChangeNothing(l.specFile(resolved.stdout))
 	if again := l.hlctl("spec", "--resolved").stdout; again != resolved.stdout {
 		l.t.Errorf("resolving it again gives:\n%s\nwant:\n%s", again, resolved.stdout)
