@@ -390,6 +390,11 @@ func TestCommandsOfTheContract(t *testing.T) {
 	}
 }
 
+func TestConflictingFlagsAreNamed(t *testing.T) {
+	got := newRig(t).Run("hosts", "remove", "pve1", "--purge", "--no-ssh")
+	clitest.Wants(t, got, 1, "--no-ssh and --purge cannot be used together")
+}
+
 func TestCompletion(t *testing.T) {
 	r := newRig(t)
 	for _, shell := range []string{"bash", "zsh", "fish"} {

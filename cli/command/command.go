@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,7 +83,7 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 
 	if err != nil {
 		if text := env.message(cmd, err); text != "" {
-			fmt.Fprintln(env.ErrOut, text)
+			fmt.Fprintln(env.ErrOut, env.WrapLongLines(text))
 		}
 	}
 	var e *exit.Error
@@ -92,15 +93,21 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 	return exit.Code(err)
 }
 
+// conflictingFlags matches cobra's error for mutually exclusive flags, which has no type.
+var conflictingFlags = regexp.MustCompile(`^if any flags in the group .*; \[(\S+) (\S+)\] were all set$`)
+
 // message returns the text to print for an error, or "" if the command has printed everything.
 func (env *Env) message(cmd *cobra.Command, err error) string {
 	var faults *faultsError
 	text := strings.TrimSpace(remediation.ForSpec(err, env.Spec).Error())
+	conflict := conflictingFlags.FindStringSubmatch(text)
 	switch {
 	case errors.As(err, &faults):
 		return faults.Error()
 	case text == "":
 		return ""
+	case conflict != nil:
+		return env.Guesses.misuse(cmd, "--"+conflict[1]+" and --"+conflict[2]+" cannot be used together")
 	// cobra checks required flags after PersistentPreRunE.
 	case !env.started, strings.HasPrefix(text, "required flag(s)"):
 		return env.Guesses.misuse(cmd, text)

@@ -110,3 +110,20 @@ func commandEnd(words []string, start int) int {
 	}
 	return len(words)
 }
+
+// WrapLongLines breaks between words the lines that the terminal would break inside a word. Each line keeps its indentation.
+// Without a terminal the text is unchanged, so that a log has each message on one line.
+func (t *Terminal) WrapLongLines(text string) string {
+	if !t.OutIsTerm {
+		return text
+	}
+
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if len([]rune(line)) > t.Columns {
+			indent := len(line) - len(strings.TrimLeft(line, " "))
+			lines[i] = line[:indent] + t.Wrap(line, indent+2)
+		}
+	}
+	return strings.Join(lines, "\n")
+}

@@ -28,3 +28,12 @@ func TestACommandThatIsTooLongIsNotBroken(t *testing.T) {
 		}
 	}
 }
+
+func TestLongLinesAreWrappedOnlyOnATerminal(t *testing.T) {
+	const text = "error: short\n  the controller does not respond within the timeout"
+	for isTerm, want := range map[bool]string{false: text, true: "error: short\n  the controller does not respond\n    within the timeout"} {
+		if got := (&Terminal{Columns: 40, OutIsTerm: isTerm}).WrapLongLines(text); got != want {
+			t.Errorf("terminal = %t: got %q, want %q", isTerm, got, want)
+		}
+	}
+}
