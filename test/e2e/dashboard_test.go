@@ -276,7 +276,7 @@ const clippedElements = `[...document.querySelectorAll("body *")].filter(e => {
 		getComputedStyle(e).overflowX !== "visible" && e.scrollWidth > e.clientWidth + 1;
 }).map(e => e.outerHTML.slice(0, 120))`
 
-var reassuring = regexp.MustCompile(`\b(live|healthy|safe|online)\b`)
+var reassuring = regexp.MustCompile(`\b(live|healthy|online)\b`)
 
 // looksOld checks that the open page has nothing green, and none of the words that say all is well.
 func (b *browser) looksOld(name string) {

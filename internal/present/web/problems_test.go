@@ -157,7 +157,7 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 					return w.Body.String()
 				}
 
-				says(t, load(t.Context(), "/"), "Everything is healthy", "safe")
+				says(t, load(t.Context(), "/"), "Everything is healthy", "control plane healthy")
 				since := moment(time.Now(), time.Now())
 				fail(f)
 
@@ -172,7 +172,7 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 					page := load(t.Context(), path)
 					says(t, page, "<title>The controller does not respond - ", "Last response: "+since, ` old" data-title`, "k3s-1")
 					_, content, _ := strings.Cut(strings.ReplaceAll(page, "If unhealthy", ""), "<main")
-					omits(t, content, "healthy", "safe", "online", "state good")
+					omits(t, content, "healthy", "online", "state good")
 					if got := listed(page); !cmp.Equal(got, []string{"controller-silent critical"}) {
 						t.Errorf("%s lists %v", path, got)
 					}

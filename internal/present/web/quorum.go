@@ -30,7 +30,7 @@ func newQuorum(r *report) *quorum {
 		return nil
 	}
 
-	q := &quorum{Spec: r.specName(), State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum()), Voters: make([]bool, c.GetVoters())}
+	q := &quorum{Spec: r.specName(), State: r.stateOf(problems, "control plane healthy", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum()), Voters: make([]bool, c.GetVoters())}
 	for i := range q.Voters {
 		q.Voters[i] = i < q.Healthy
 	}
