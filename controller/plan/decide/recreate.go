@@ -409,7 +409,9 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	case g.Policy() == spec.PolicyReport:
 		keeps = "onUnhealthy is report"
 	case isOnlyServer(p, g):
-		keeps = "Kubernetes stops without its only server"
+		return cluster.Removal{}, blocker.Refused("the only server must be confirmed by name\n" +
+			"Kubernetes pauses while the VM is recreated. The cluster's data is saved in an etcd snapshot, and restored on the new VM.").With(
+			destroying(remediation.Renew.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
 	case oneOfTwo(p, g):
 		keeps = "this is one of only two servers"
 	case o.Role() != nil:
