@@ -388,3 +388,12 @@ func TestProcessorsAreComparedByWhatTheyCanDo(t *testing.T) {
 		t.Errorf("digest without flags = %q, want none", got)
 	}
 }
+
+func TestMissingVirtualizationIsObserved(t *testing.T) {
+	for flags, want := range map[string]bool{"aes vmx": false, "aes svm": false, "aes": true, "": false} {
+		h := lay(t, "-- proc/cpuinfo --\nflags\t: "+flags+"\n")
+		if got := h.Observe(now).GetProcessor().GetLacksVirtualization(); got != want {
+			t.Errorf("flags %q: lacks virtualization = %t, want %t", flags, got, want)
+		}
+	}
+}

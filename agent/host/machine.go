@@ -52,7 +52,10 @@ func (h *Host) processor() *homelabv1.Processor {
 	slices.Sort(flags)
 	features := append(flags, info["vendor_id"], info["cpu family"], info["model"])
 	sum := sha256.Sum256([]byte(strings.Join(features, " ")))
-	return &homelabv1.Processor{Model: info["model name"], Features: hex.EncodeToString(sum[:]), Level: hardware.LevelOfFlags(flags)}
+	return &homelabv1.Processor{
+		Model: info["model name"], Features: hex.EncodeToString(sum[:]), Level: hardware.LevelOfFlags(flags),
+		LacksVirtualization: !slices.Contains(flags, "vmx") && !slices.Contains(flags, "svm"),
+	}
 }
 
 // uptime returns the seconds since boot, or 0 if the boot time cannot be read.

@@ -1441,9 +1441,11 @@ type Processor struct {
 	// SHA-256 in hex of its vendor, family, model and flags.
 	Features string `protobuf:"bytes,2,opt,name=features,proto3" json:"features,omitempty"`
 	// The N of the highest x86-64-vN that it supports, up to 3; 0 when not known.
-	Level         int32 `protobuf:"varint,170,opt,name=level,proto3" json:"level,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Level int32 `protobuf:"varint,170,opt,name=level,proto3" json:"level,omitempty"`
+	// Whether it offers neither VT-x nor AMD-V. False from older agents.
+	LacksVirtualization bool `protobuf:"varint,171,opt,name=lacks_virtualization,json=lacksVirtualization,proto3" json:"lacks_virtualization,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Processor) Reset() {
@@ -1495,6 +1497,13 @@ func (x *Processor) GetLevel() int32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *Processor) GetLacksVirtualization() bool {
+	if x != nil {
+		return x.LacksVirtualization
+	}
+	return false
 }
 
 // MemoryUse is how a host uses its memory now. All sizes are in bytes.
@@ -2855,11 +2864,12 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"done_bytes\x18\x05 \x01(\x03R\tdoneBytes\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06active\x18\a \x01(\bR\x06active\x12)\n" +
-	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"T\n" +
+	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"\x88\x01\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\tR\bfeatures\x12\x15\n" +
-	"\x05level\x18\xaa\x01 \x01(\x05R\x05level\"\x9b\x01\n" +
+	"\x05level\x18\xaa\x01 \x01(\x05R\x05level\x122\n" +
+	"\x14lacks_virtualization\x18\xab\x01 \x01(\bR\x13lacksVirtualization\"\x9b\x01\n" +
 	"\tMemoryUse\x12'\n" +
 	"\x0favailable_bytes\x18\x01 \x01(\x03R\x0eavailableBytes\x12\x1d\n" +
 	"\n" +

@@ -137,12 +137,16 @@ func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
 	return nil
 }
 
-// hostSettings adds a wrong clock and a closed firewall.
+// hostSettings adds the problems of a host's clock, CPU, QEMU and firewall.
 func (j *judge) hostSettings(h *homelabv1.HostStatus) {
 	name := h.GetName()
 	if off := (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs(); off > k3s.MaxClockOffset {
 		p := j.add(ClockWrong, hostSubject(h), onHost(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
 		p.Detail = fmt.Sprintf("it is off by %.1f s", off.Seconds())
+	}
+	if h.GetObservation().GetProcessor().GetLacksVirtualization() {
+		fix := remediation.Manual("enable VT-x or AMD-V in the host's firmware").Then(remediation.Status)
+		j.add(NoKVM, hostSubject(h), fix, "%s has no hardware virtualization", name)
 	}
 	if h.GetObservation().GetCorruptsVxlan() && len(j.status.GetHosts()) > 1 {
 		fix := remediation.Update.To("update the host, and then stop and start its VMs", name)

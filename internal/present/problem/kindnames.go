@@ -36,6 +36,7 @@ const (
 	ClockWrong      Kind = "clock-wrong"
 	PortsClosed     Kind = "ports-closed"
 	VXLANAtRisk     Kind = "vxlan-at-risk"
+	NoKVM           Kind = "no-kvm"
 	BridgeDown      Kind = "bridge-down"
 	RootFull        Kind = "root-full"
 	StorageInactive Kind = "storage-inactive"

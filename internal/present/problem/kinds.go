@@ -176,6 +176,11 @@ var Kinds = []KindInfo{
 		WayOut:  "`hlctl update HOST`, then `hlctl guests restart` for its nodes",
 	},
 	{
+		Kind: NoKVM, Check: CheckHosts, Severity: Warning,
+		Meaning: "A host has no hardware virtualization, so its VMs cannot start",
+		WayOut:  "enable VT-x or AMD-V in the host's firmware",
+	},
+	{
 		Kind: BridgeDown, Check: CheckHosts, Severity: Critical, Delay: shortly,
 		Meaning: "A bridge that a guest uses is down", WayOut: "on the host: `ifup BRIDGE`",
 	},

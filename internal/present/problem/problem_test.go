@@ -65,6 +65,11 @@ var states = slices.Concat(outageStates, storageStates, otherStates)
 var otherStates = []state{
 	{name: "healthy", cause: func(*fleet) {}, headline: "Everything is healthy", want: nil},
 	{
+		name:  "a host has no hardware virtualization",
+		cause: func(f *fleet) { f.Host(4).GetObservation().Processor = &homelabv1.Processor{LacksVirtualization: true} },
+		want:  []string{"no-kvm:pve4 warning: hlctl status"},
+	},
+	{
 		name: "a bridge is down",
 		cause: func(f *fleet) {
 			f.Host(4).GetObservation().GetBridges()[0].Up = fact.Nof("")
