@@ -83,6 +83,14 @@ y  on pve1
   - skipped     locked
 
 2 to start, 4 skipped.`},
+		"if they are only awaited": {&homelabv1.Plan{
+			Steps:     []*homelabv1.Step{stepFor("a", join, "until Ready"), stepFor("b", join, "until Ready")},
+			Decisions: []*homelabv1.Decision{{Guest: "a", Action: join, AwaitsNode: true}, {Guest: "b", Action: join, AwaitsNode: true}},
+		}, `
+a on pve-a, b on pve-b
+  ~ wait        until Ready
+
+2 guests to wait for.`},
 		"unless something is destroyed": {&homelabv1.Plan{Steps: []*homelabv1.Step{free("a"), free("b")}}, `
 a  on pve-a
   ! free        expired   destroys VM 299

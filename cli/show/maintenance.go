@@ -116,7 +116,7 @@ func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 	m.printer.ShowWarnings(m.whole)
 	m.printer.showRemarks(remarks)
 	m.printer.reportGuests(m.whole)
-	m.printer.showRunNotes(m.whole)
+	m.printer.showNotes(m.whole.runNotes)
 }
 
 func (m *Maintenance) wordResults() {

@@ -83,7 +83,7 @@ func groups(p *homelabv1.Plan) []*group {
 		g := of(s)
 		g.steps = append(g.steps, s)
 	}
-	for _, n := range p.GetNotes() {
+	for _, n := range generalizeNotes(p.GetNotes()) {
 		if n.GetCause() == homelabv1.Cause_CAUSE_OTHER_CLUSTER {
 			continue // it stands above the plan
 		}
@@ -92,6 +92,12 @@ func groups(p *homelabv1.Plan) []*group {
 	}
 
 	effects := words.Of(p)
+	for _, d := range p.GetDecisions() {
+		if d.GetAwaitsNode() && effects[d.GetGuest()] == joining {
+			effects[d.GetGuest()] = awaiting
+		}
+	}
+
 	for _, g := range order {
 		g.takeChanges()
 		if len(g.steps) > 0 {
@@ -233,7 +239,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 
 // effectSums counts the groups by their effect, for the summary of a plan.
 func effectSums(all []*group) (sum []string) {
-	for _, d := range append(slices.Clone(words.All), words.Rename, words.TakeBack) {
+	for _, d := range append(slices.Clone(words.All), words.Rename, words.TakeBack, awaiting) {
 		switch d {
 		case changing:
 			continue
@@ -371,7 +377,7 @@ func loss(s *homelabv1.Step) string {
 
 // CountNotes counts the notes of a plan by kind.
 func CountNotes(p *homelabv1.Plan) Counts {
-	var c Counts
+	c := Counts{alsoBlocked: countBlockedUnchanged(p.GetNotes())}
 	for _, n := range p.GetNotes() {
 		switch n.GetKind() {
 		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED:
@@ -388,8 +394,12 @@ func CountNotes(p *homelabv1.Plan) Counts {
 }
 
 // Counts are the numbers of a plan's notes.
-type Counts struct{ Unchanged, Waiting, Skipped, Refused int }
+type Counts struct {
+	Unchanged, Waiting, Skipped, Refused int
+
+	alsoBlocked int // of the unchanged guests
+}
 
 func (c Counts) sums() []string {
-	return FormatCounts(LabelledCount{c.Unchanged, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
+	return FormatCounts(LabelledCount{c.Unchanged - c.alsoBlocked, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
 }

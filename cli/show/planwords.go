@@ -30,6 +30,9 @@ var (
 	joining    = words.OfAction(homelabv1.Action_ACTION_JOIN)
 )
 
+// awaiting replaces joining in the plan of a guest that is in the cluster already.
+var awaiting = &words.Effect{Needs: joining.Needs, Mark: "~", Word: "wait", Sum: "%s to wait for"}
+
 func of(actions ...homelabv1.Action) []homelabv1.Action { return actions }
 
 // colourOf returns the colour for an effect's mark.

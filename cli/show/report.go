@@ -1,7 +1,6 @@
 package show
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -29,7 +28,7 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
-		pr.showRunNotes(s)
+		pr.showNotes(s.runNotes)
 		if s.Named {
 			pr.ShowUnchanged(s)
 			pr.Printf("%sNothing to do.  (%.1f s)\n", s.specLabel(), took.Seconds())
@@ -44,7 +43,7 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 		pr.showInfoNotes(s)
 	}
 	pr.reportGuests(s)
-	pr.showRunNotes(s)
+	pr.showNotes(s.runNotes)
 	if sum.GetContinues() && sum.GetFailed() > 0 {
 		return // the next repair follows, and its run has the totals
 	}
@@ -88,21 +87,14 @@ func (pr Printer) showRemarks(sum *homelabv1.Summary) {
 
 // ShowWarnings prints the warnings that the plan on the screen lacks.
 func (pr Printer) ShowWarnings(s *RunState) {
-	for _, n := range s.warnings {
-		if !hasNote(s.Shown.GetNotes(), n) {
-			pr.printWarning(pr.Out, n.GetGuest(), n.GetText())
-		}
+	unseen := slices.DeleteFunc(slices.Clone(s.warnings), func(n *homelabv1.Note) bool { return hasNote(s.Shown.GetNotes(), n) })
+	for _, text := range mergeNotes(unseen, (*homelabv1.Note).GetGuest) {
+		pr.printWarning(pr.Out, "", text)
 	}
 }
 
 func (pr Printer) printWarning(w io.Writer, guest, text string) {
 	fmt.Fprintf(w, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(human.Join(": ", guest, text), 2))
-}
-
-func (pr Printer) showRunNotes(s *RunState) {
-	for _, text := range s.runNotes {
-		pr.Println(pr.Wrap(text, 2))
-	}
 }
 
 // hasNote reports whether a list has a note. The age of something in its text may differ.
@@ -115,21 +107,14 @@ func hasNote(notes []*homelabv1.Note, n *homelabv1.Note) bool {
 // showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who
 // changed the Spec would otherwise only read that all is well.
 func (pr Printer) showInfoNotes(s *RunState) {
-	for _, n := range s.unchanged {
-		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_INFO {
-			pr.Println(pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
-		}
-	}
+	isNoInfo := func(n *homelabv1.Note) bool { return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_INFO }
+	pr.showNotes(slices.DeleteFunc(slices.Clone(s.unchanged), isNoInfo))
 }
 
 // ShowUnchanged prints the plan's notes about guests that need nothing.
 func (pr Printer) ShowUnchanged(s *RunState) {
-	for _, n := range s.unchanged {
-		if oldtext.NoteCause(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO {
-			continue // the summary says so
-		}
-		pr.Println(pr.Wrap(human.Join(": ", cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()), 2))
-	}
+	isInSummary := func(n *homelabv1.Note) bool { return oldtext.NoteCause(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO }
+	pr.showNotes(slices.DeleteFunc(slices.Clone(s.unchanged), isInSummary))
 }
 
 // minTextWidth is the minimum width of a column of sentences.
@@ -231,8 +216,16 @@ func (s *RunState) tally(sum *homelabv1.Summary) []string {
 		}
 	}
 
+	unchanged := int(sum.GetUnchanged())
+	for _, note := range s.unchanged {
+		g := s.guests[note.GetGuest()]
+		if note.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED && g != nil && g.note != "" {
+			unchanged-- // counted above
+		}
+	}
+
 	list := FormatCounts(
-		LabelledCount{n["done"], "done"}, LabelledCount{int(sum.GetUnchanged()), "unchanged"}, LabelledCount{n["waiting"], "waiting"}, LabelledCount{n["skipped"], "skipped"},
+		LabelledCount{n["done"], "done"}, LabelledCount{unchanged, "unchanged"}, LabelledCount{n["waiting"], "waiting"}, LabelledCount{n["skipped"], "skipped"},
 		LabelledCount{n["refused"], "refused"}, LabelledCount{n["failed"], "failed"},
 	)
 	if len(list) == 0 {

@@ -36,7 +36,7 @@ type RunState struct {
 	warnings  []*homelabv1.Note
 	impacts   []*homelabv1.Impact
 	unchanged []*homelabv1.Note // the plan's notes about guests that need nothing
-	runNotes  []string          // the notes that steps have sent during the run
+	runNotes  []*homelabv1.Note // the notes that steps have sent during the run
 	// planNotesLeft is how many notes of the plan the run has yet to repeat.
 	planNotesLeft int
 	Named         bool      // the run is an operation, not an apply
@@ -562,10 +562,10 @@ func (p *Progress) outcome() (word, colour, text string) {
 func (s *RunState) addNote(e *homelabv1.Event) {
 	switch {
 	case e.GetStep() != "":
-		s.runNotes = append(s.runNotes, e.GetText())
+		s.runNotes = append(s.runNotes, &homelabv1.Note{Text: e.GetText()})
 	case s.planNotesLeft > 0:
 		s.planNotesLeft--
 	case e.GetNote() != "info":
-		s.runNotes = append(s.runNotes, human.Join(": ", e.GetGuest(), e.GetText()))
+		s.runNotes = append(s.runNotes, &homelabv1.Note{Guest: e.GetGuest(), Text: e.GetText()})
 	}
 }

@@ -90,7 +90,10 @@ func TestAWarningOfTheRunItselfIsReported(t *testing.T) {
 	s.addNote(&homelabv1.Event{Note: "warning", Text: "of the plan"})
 	s.addNote(&homelabv1.Event{Note: "info", Text: "a remark"})
 	s.addNote(&homelabv1.Event{Note: "warning", Guest: "k3s-1", Text: "its Node may still be cordoned"})
-	if want := []string{"k3s-1: its Node may still be cordoned"}; !slices.Equal(s.runNotes, want) {
-		t.Errorf("runNotes = %q, want %q", s.runNotes, want)
+	s.addNote(&homelabv1.Event{Note: "warning", Guest: "k3s-2", Text: "its Node may still be cordoned"})
+
+	got := mergeNotes(s.runNotes, guestOrHost)
+	if want := []string{"k3s-1 and k3s-2: its Node may still be cordoned"}; !slices.Equal(got, want) {
+		t.Errorf("runNotes = %q, want %q", got, want)
 	}
 }

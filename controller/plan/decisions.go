@@ -64,6 +64,9 @@ func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
 	if d.Kind == decide.Create {
 		sum.NewGuest = d.Creation.New
 	}
+	if d.Kind == decide.AwaitReady {
+		sum.AwaitsNode = true
+	}
 	if d.Instead.Exists() {
 		sum.Instead = remediation.Messages([]remediation.Way{d.Instead})
 	}

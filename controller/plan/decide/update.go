@@ -87,7 +87,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 			continue
 		}
 		pk := p.Packages(g)
-		if reason := lacksRepository(g.Name, pk); reason.Blocks() {
+		if reason := lacksRepository(anyGuest, pk); reason.Blocks() {
 			p.note(g, reason)
 		}
 
@@ -165,7 +165,7 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case !assess.HasUpdates(pk) && pk.GetRebootNeeded() != "" && op.Reboot() != nil:
 		return blocker.Info("no updates; the guest needs a reboot, and will reboot with its host")
 	case !assess.HasUpdates(pk) && !needsRestart:
-		return upToDate(g.Name, pk, remediation.Update.To("to restart it", g.Name))
+		return upToDate(anyGuest, pk, remediation.Update.To("to restart it", g.Name))
 	case unconfirmed:
 		return blocker.Info("this guest's updates were not in the confirmed plan").With(remediation.Update.To("to install them", g.Name))
 	case op.InWindow() && protectionOf(p, g).Blocks():
@@ -233,6 +233,9 @@ func checkPackageInstall(pk *homelabv1.Packages) blocker.Reason {
 	}
 	return blocker.Reason{}
 }
+
+// anyGuest stands for a guest's name in a note, so that a screen can print the note once for several guests.
+const anyGuest = "the guest"
 
 // lacksRepository warns of a machine that cannot know its updates. apt reports no error for that.
 func lacksRepository(name string, pk *homelabv1.Packages) blocker.Reason {

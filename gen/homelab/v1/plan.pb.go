@@ -1517,7 +1517,9 @@ type Decision struct {
 	Instead []*WayOut `protobuf:"bytes,4,rep,name=instead,proto3" json:"instead,omitempty"`
 	// The guest that is created from nothing. Unset if the steps have more to say, such as disks that come back or an
 	// older image, and from older controllers.
-	NewGuest      *NewGuest `protobuf:"bytes,5,opt,name=new_guest,json=newGuest,proto3" json:"new_guest,omitempty"`
+	NewGuest *NewGuest `protobuf:"bytes,5,opt,name=new_guest,json=newGuest,proto3" json:"new_guest,omitempty"`
+	// Whether the guest is in the cluster already, so that its join step only waits for its Node. False from older controllers.
+	AwaitsNode    bool `protobuf:"varint,6,opt,name=awaits_node,json=awaitsNode,proto3" json:"awaits_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1585,6 +1587,13 @@ func (x *Decision) GetNewGuest() *NewGuest {
 		return x.NewGuest
 	}
 	return nil
+}
+
+func (x *Decision) GetAwaitsNode() bool {
+	if x != nil {
+		return x.AwaitsNode
+	}
+	return false
 }
 
 // NewGuest describes a guest that a plan creates. Its create step has the host, the VMID and the image.
@@ -2296,13 +2305,15 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12'\n" +
 	"\x05cause\x18\x06 \x01(\x0e2\x11.homelab.v1.CauseR\x05cause\x12-\n" +
-	"\bways_out\x18\a \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xdb\x01\n" +
+	"\bways_out\x18\a \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xfc\x01\n" +
 	"\bDecision\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.homelab.v1.DecisionKindR\x04kind\x12*\n" +
 	"\x06action\x18\x03 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12,\n" +
 	"\ainstead\x18\x04 \x03(\v2\x12.homelab.v1.WayOutR\ainstead\x121\n" +
-	"\tnew_guest\x18\x05 \x01(\v2\x14.homelab.v1.NewGuestR\bnewGuest\"\xdd\x01\n" +
+	"\tnew_guest\x18\x05 \x01(\v2\x14.homelab.v1.NewGuestR\bnewGuest\x12\x1f\n" +
+	"\vawaits_node\x18\x06 \x01(\bR\n" +
+	"awaitsNode\"\xdd\x01\n" +
 	"\bNewGuest\x12$\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x1f\n" +
 	"\vk3s_version\x18\x02 \x01(\tR\n" +

@@ -38,7 +38,7 @@ var (
 		Mark:  "~", Word: "undo", Sum: "%s to roll back to the old system disk", Did: "old system disk restored", Chain: true,
 	}
 	Rename   = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
-	TakeBack = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "take back", Sum: "access to %s to restore", Did: "access restored"}
+	TakeBack = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "take back", Sum: "%s whose access will be restored", Did: "access restored"}
 	Rejoin   = &Effect{Needs: needs(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", Chain: true}
 	Restart  = &Effect{Needs: needs(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", Did: "restarted"}
 	// hostUpgrade is about a host.

@@ -1,0 +1,101 @@
+package show
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// generalizeNotes gives the same text to remarks that differ only in the guest that their commands name, so that they are
+// printed once. A note that blocks a guest keeps its commands, because the user needs to copy them.
+func generalizeNotes(notes []*homelabv1.Note) []*homelabv1.Note {
+	count := map[string]int{}
+	for _, n := range notes {
+		count[generalText(n)]++
+	}
+
+	general := slices.Clone(notes)
+	for i, n := range notes {
+		if text := generalText(n); count[text] > 1 && !blocksGuest(n) {
+			general[i] = proto.CloneOf(n)
+			general[i].Text = text
+		}
+	}
+	return general
+}
+
+// generalText returns the text of a note, with GUEST in place of its guest in the commands.
+func generalText(n *homelabv1.Note) string {
+	text := n.GetText()
+	for _, way := range remediation.Of(n.GetWaysOut()) {
+		if i := slices.Index(way.Args, n.GetGuest()); i >= 0 {
+			general := way
+			general.Args = slices.Clone(way.Args)
+			general.Args[i] = "GUEST"
+			text = strings.ReplaceAll(text, way.String(), general.String())
+		}
+	}
+	return text
+}
+
+// blocksGuest reports whether a note says why something is left undone.
+func blocksGuest(n *homelabv1.Note) bool {
+	switch n.GetKind() {
+	case homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO, homelabv1.NoteKind_NOTE_KIND_WARNING:
+		return false
+	}
+	return true
+}
+
+// mergeNotes returns each different text of the notes once, after the names of its subjects.
+func mergeNotes(notes []*homelabv1.Note, subjectOf func(*homelabv1.Note) string) (merged []string) {
+	var texts []string
+	subjects := map[string][]string{}
+	for _, n := range generalizeNotes(notes) {
+		text := n.GetText()
+		if !slices.Contains(texts, text) {
+			texts = append(texts, text)
+		}
+		if name := subjectOf(n); name != "" && !slices.Contains(subjects[text], name) {
+			subjects[text] = append(subjects[text], name)
+		}
+	}
+
+	for _, text := range texts {
+		merged = append(merged, human.Join(": ", human.Enumerate(subjects[text]), text))
+	}
+	return merged
+}
+
+func guestOrHost(n *homelabv1.Note) string { return cmp.Or(n.GetGuest(), n.GetHost()) }
+
+// showNotes prints the notes of a run.
+func (pr Printer) showNotes(notes []*homelabv1.Note) {
+	for _, text := range mergeNotes(notes, guestOrHost) {
+		pr.Println(pr.Wrap(text, 2))
+	}
+}
+
+// countBlockedUnchanged counts the guests that are noted as unchanged, and that another note blocks. A summary counts
+// them only as blocked.
+func countBlockedUnchanged(notes []*homelabv1.Note) (count int) {
+	blocked := map[string]bool{}
+	for _, n := range notes {
+		if n.GetGuest() != "" && blocksGuest(n) {
+			blocked[n.GetGuest()] = true
+		}
+	}
+
+	for _, n := range notes {
+		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED && blocked[n.GetGuest()] {
+			count++
+		}
+	}
+	return count
+}
