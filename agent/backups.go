@@ -41,7 +41,7 @@ func (s *Service) backupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
 	}
 
 	marker := filepath.Join(p.GetFolder(), folderMarker)
-	_, err := stall.Call(filepath.Dir(marker), stall.Patience, func() (os.FileInfo, error) { return os.Lstat(marker) })
+	_, err := stall.Call(filepath.Dir(marker), stall.LongTimeout, func() (os.FileInfo, error) { return os.Lstat(marker) })
 	if os.IsNotExist(err) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the folder is not mounted, or not marked for backups; to mark it: touch %s", sh.Typed([]string{marker}))
 	}

@@ -23,7 +23,7 @@ func (h *Host) RootSpace() (used, all int64, ok bool) {
 // tell.
 func (h *Host) OnRoot(path string) bool {
 	var root, at unix.Stat_t
-	err := stall.Do(h.Path(path), stall.Glance, func() error { return unix.Stat(h.Path(path), &at) })
+	err := stall.Do(h.Path(path), stall.ShortTimeout, func() error { return unix.Stat(h.Path(path), &at) })
 	if errors.Is(err, stall.ErrHangs) {
 		return false // the root file system answers
 	}

@@ -33,7 +33,7 @@ func (h *Host) readFolders(storages []parse.StorageConfig, node string) []storag
 			continue
 		}
 		all.Go(func() {
-			folder, err := stall.Call(h.Path(s.Path), stall.Glance, func() (storageFolder, error) { return h.readFolder(s), nil })
+			folder, err := stall.Call(h.Path(s.Path), stall.ShortTimeout, func() (storageFolder, error) { return h.readFolder(s), nil })
 			folder.hangs = err != nil
 			folders[i] = folder
 		})

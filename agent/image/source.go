@@ -20,7 +20,7 @@ type Roots []string
 // Open opens a regular file below one of the roots. It returns ErrRefused for a symlink that leaves
 // the root. The path is not relative to a simulated host's root.
 func (r Roots) Open(name string) (*os.File, error) {
-	return stall.Call(filepath.Dir(name), stall.Patience, func() (*os.File, error) { return r.open(name) })
+	return stall.Call(filepath.Dir(name), stall.LongTimeout, func() (*os.File, error) { return r.open(name) })
 }
 
 func (r Roots) open(name string) (*os.File, error) {

@@ -25,7 +25,7 @@ func (s *Images) AddTo(o *homelabv1.Observation) {
 		}
 		folder := []image.Folder{s.folderOn(st)}
 		parts := s.parts(folder[0].Local, folder)
-		images, err := stall.Call(s.Host.Path(st.GetPath()), stall.Glance, func() ([]*homelabv1.ImageCopy, error) { return image.List(folder), nil })
+		images, err := stall.Call(s.Host.Path(st.GetPath()), stall.ShortTimeout, func() ([]*homelabv1.ImageCopy, error) { return image.List(folder), nil })
 		if err != nil {
 			st.Hangs = true
 			st.Active = fact.Nof("its folder %s does not respond", st.GetPath())
@@ -42,7 +42,7 @@ func (s *Images) AddTo(o *homelabv1.Observation) {
 // parts lists the partial downloads below a path, or none if that takes long. It says nothing about the storage, because
 // it needs a lock that a step on another storage may hold.
 func (s *Images) parts(path string, folders []image.Folder) []*homelabv1.ImagePart {
-	parts, _ := stall.Call(path, stall.Glance/2, func() ([]*homelabv1.ImagePart, error) { return s.Store.Parts(folders), nil })
+	parts, _ := stall.Call(path, stall.ShortTimeout/2, func() ([]*homelabv1.ImagePart, error) { return s.Store.Parts(folders), nil })
 	return parts
 }
 

@@ -163,7 +163,7 @@ func TestImportCompletesTheEntryOfAVMThatWasOff(t *testing.T) {
 	again := importInto(t, file, running)
 
 	g := again.Spec.Guests["vm101"]
-	got := []any{len(again.Imported().Guests), g.IsMember(), g.Image, g.DataDisks[0].Mount, g.Packages.Names}
+	got := []any{len(again.Imported().Guests), g.IsK3sNode(), g.Image, g.DataDisks[0].Mount, g.Packages.Names}
 	expect.DeepEqual(t, "the Spec", fmt.Sprint(got), "[2 true debian-12 /srv/a [htop]]")
 	expect.Contains(t, string(again.Text), "size: 9GiB", "# has the photos", "# fixed", "# for debugging")
 }

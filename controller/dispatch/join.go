@@ -103,7 +103,7 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 func (j *joiner) fillRejoinCheck(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
 	sp := j.run.sp
 	g := sp.Guests[s.GetGuest()]
-	memberHere := g != nil && g.IsMember() && g.Host == s.GetHost()
+	memberHere := g != nil && g.IsK3sNode() && g.Host == s.GetHost()
 	if j.run.Recreates(s.GetGuest()) && sp.K3s != nil && memberHere {
 		req.K3S, err = fleet.K3sWant(sp, g, nil)
 		req.Reinstalls = true

@@ -66,7 +66,7 @@ func (u *updater) fillSoak(s *homelabv1.Step, req *agentv1.RunRequest) (err erro
 	}
 
 	req.Soak = durationpb.New(g.Timeouts.Soak)
-	if !g.IsMember() || sp.K3s == nil {
+	if !g.IsK3sNode() || sp.K3s == nil {
 		return nil
 	}
 

@@ -118,7 +118,7 @@ func NodesOfStages(st *assess.State, stages []Stage) (nodes []string) {
 		drains := func(s Stage) bool {
 			return s.Op.Is(assess.OpHostTurn) && s.Op.Reboot() != nil && s.Op.Host == g.Want.Host
 		}
-		if g.Want.IsMember() && slices.ContainsFunc(stages, drains) {
+		if g.Want.IsK3sNode() && slices.ContainsFunc(stages, drains) {
 			nodes = append(nodes, g.Want.NodeName())
 		}
 	}

@@ -118,7 +118,7 @@ func (k *operator) checkGate(s *homelabv1.Step) {
 	k.shuts[s.GetGuest()] = true
 	for name := range k.Failed {
 		if name == plantest.ClusterCheck {
-			if ofGuest && g.Want.IsMember() && !g.Record.ClusterUnverified {
+			if ofGuest && g.Want.IsK3sNode() && !g.Record.ClusterUnverified {
 				k.fail(s.GetId() + " runs although k3s.verify has failed")
 			}
 			continue

@@ -186,7 +186,7 @@ func changesSettings(w *plantest.World, p *homelabv1.Plan, s *homelabv1.Step) bo
 
 // mayHaveWorked is false for a node's VM without k3s, and for any other that is on record since its creation and was never ready.
 func mayHaveWorked(w *plantest.World, vm *plantest.VM) bool {
-	if g := w.Spec.Guests[vm.Guest]; g.IsMember() {
+	if g := w.Spec.Guests[vm.Guest]; g.IsK3sNode() {
 		return vm.Data
 	}
 	r := w.Memory[vm.Guest]

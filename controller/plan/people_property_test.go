@@ -72,7 +72,7 @@ func (w *people) act() string {
 func (w *people) servers() int {
 	n := 0
 	for _, g := range w.Spec.Guests {
-		if g.IsServer() && g.IsMember() {
+		if g.IsServer() && g.IsK3sNode() {
 			n++
 		}
 	}
@@ -133,7 +133,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 			if g.OnUnhealthy == spec.PolicyReport { // nothing is done with it by itself
 				g.OnUnhealthy = spec.PolicyRestart
 			}
-			if g.IsMember() && rapid.IntRange(0, 2).Draw(t, "volumes") == 0 {
+			if g.IsK3sNode() && rapid.IntRange(0, 2).Draw(t, "volumes") == 0 {
 				w.vm(name).Claims = []string{"default/db-" + name}
 			}
 		}

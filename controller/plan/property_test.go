@@ -299,7 +299,7 @@ func TestPlansAreWellFormed(t *testing.T) {
 		}
 
 		for _, s := range p.GetNext().GetPreview().GetSteps() {
-			if g := w.Spec.Guests[s.GetGuest()]; s.GetDestroys() && (g.OnUnhealthy != spec.PolicyRepair || !g.IsMember() || len(p.GetNext().GetPreview().GetByName()) > 0) {
+			if g := w.Spec.Guests[s.GetGuest()]; s.GetDestroys() && (g.OnUnhealthy != spec.PolicyRepair || !g.IsK3sNode() || len(p.GetNext().GetPreview().GetByName()) > 0) {
 				t.Fatalf("the last resort destroys what only a name may:\n%s", render(p))
 			}
 		}

@@ -118,7 +118,7 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []remediation.Way) {
 	recreate := remediation.Recreate.To("to recreate it", g.Name)
 
 	life := g.Record.Lifecycle()
-	leftInRun := g.Want.IsMember() && life.Stop == records.StoppedForRestart && life.Membership == records.NotMember
+	leftInRun := g.Want.IsK3sNode() && life.Stop == records.StoppedForRestart && life.Membership == records.NotMember
 
 	switch {
 	case g.Off() && (g.Record.Recreating || leftInRun): // it may have left the cluster, and a start does not join it

@@ -78,7 +78,7 @@ func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 		w.GiveUpCluster(first, snap)
 		second := w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })
 		for _, s := range first.GetSteps() {
-			if s.GetAction() == homelabv1.Action_ACTION_CLEAN && w.Spec.Guests[s.GetGuest()].IsMember() {
+			if s.GetAction() == homelabv1.Action_ACTION_CLEAN && w.Spec.Guests[s.GetGuest()].IsK3sNode() {
 				w.checkRecovery(second, s.GetGuest())
 			}
 		}

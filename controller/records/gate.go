@@ -37,7 +37,7 @@ func (r *Run) verifiesAfterReboot(s *homelabv1.Step, known Lookup) bool {
 		return false
 	}
 	rec, _ := known(g.Name)
-	atWork := !rec.ReadyAt.IsZero() && (rec.Lifecycle().Membership == Member || !g.IsMember())
+	atWork := !rec.ReadyAt.IsZero() && (rec.Lifecycle().Membership == Member || !g.IsK3sNode())
 	return atWork && len(g.Verify) > 0
 }
 
@@ -83,7 +83,7 @@ func (r Guest) FailedVerify(g *spec.Guest) bool { return r.VerifyFailure != "" &
 // AwaitsClusterVerify reports whether the commands of k3s.verify are due for the guest.
 func (r Guest) AwaitsClusterVerify(sp *spec.Spec, g *spec.Guest) bool {
 	due := r.ClusterUnverified || r.ClusterVerifyFailure != ""
-	return due && g.IsMember() && sp.K3s != nil && len(sp.K3s.Verify) > 0
+	return due && g.IsK3sNode() && sp.K3s != nil && len(sp.K3s.Verify) > 0
 }
 
 // GateFailure says why commands that the Spec still has for the guest have failed, or returns "".

@@ -156,7 +156,7 @@ func (r *Run) worked(s *homelabv1.Step, old Guest, res Result) Write {
 		if action.Of(s.GetAction()).Joins && rec.Lifecycle().Membership != Member && g != nil {
 			rec.firstJoin(r.sp, g, res.Withheld)
 		}
-		rec.learn(s.GetAction(), res.Learned, g != nil && g.IsMember(), res.Now)
+		rec.learn(s.GetAction(), res.Learned, g != nil && g.IsK3sNode(), res.Now)
 		r.effect(rec, s, res.Started)
 	})
 }

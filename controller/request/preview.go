@@ -199,7 +199,7 @@ func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan
 		if g == nil || outdated[g.Name] {
 			continue
 		}
-		if !g.IsMember() || goal.NeedsApproval(s) || len(s.GetChanges()) > 0 || action.VariantOf(s).Renames() {
+		if !g.IsK3sNode() || goal.NeedsApproval(s) || len(s.GetChanges()) > 0 || action.VariantOf(s).Renames() {
 			shown[g.Name] = true
 		}
 	}

@@ -266,7 +266,7 @@ func (r *resolver) chooseVersion() {
 // keepVersion keeps the version of the last Spec, unless that is stale, and the members have another one.
 func (r *resolver) keepVersion(last string) {
 	r.result.Choices.K3sVersion = last
-	stale := slices.ContainsFunc(r.guests, func(g *guest) bool { return g.earlier.stale && g.IsMember() })
+	stale := slices.ContainsFunc(r.guests, func(g *guest) bool { return g.earlier.stale && g.IsK3sNode() })
 	if !stale || !r.lookedInside() {
 		return
 	}

@@ -60,7 +60,7 @@ func (v *view) hasLostNode() bool {
 	for name, g := range v.spec.Complete.Guests {
 		host := v.state.Guests[name].Host
 		_, drained := v.state.Drained[host]
-		if g.IsMember() && !drained && v.state.Hosts[host].State == homelabv1.HostState_HOST_STATE_SILENT {
+		if g.IsK3sNode() && !drained && v.state.Hosts[host].State == homelabv1.HostState_HOST_STATE_SILENT {
 			return true
 		}
 	}

@@ -13,12 +13,12 @@ type Share string
 
 // List implements Source.
 func (d Share) List(ctx context.Context) ([]File, error) {
-	return stall.Call(string(d), stall.Patience, func() ([]File, error) { return Folder(d).List(ctx) })
+	return stall.Call(string(d), stall.LongTimeout, func() ([]File, error) { return Folder(d).List(ctx) })
 }
 
 // Get implements Source.
 func (d Share) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	file, err := stall.Call(string(d), stall.Patience, func() (io.ReadCloser, error) { return Folder(d).Get(ctx, name) })
+	file, err := stall.Call(string(d), stall.LongTimeout, func() (io.ReadCloser, error) { return Folder(d).Get(ctx, name) })
 	if err != nil {
 		return nil, err
 	}
@@ -36,5 +36,5 @@ func (d Share) Put(ctx context.Context, f File, from io.Reader) error {
 
 // Delete implements Place.
 func (d Share) Delete(ctx context.Context, name string) error {
-	return stall.Do(string(d), stall.Patience, func() error { return Folder(d).Delete(ctx, name) })
+	return stall.Do(string(d), stall.LongTimeout, func() error { return Folder(d).Delete(ctx, name) })
 }

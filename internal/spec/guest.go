@@ -200,8 +200,8 @@ func (g *Guest) NodeName() string {
 	return cmp.Or(g.Hostname, g.Name)
 }
 
-// IsMember reports whether the guest should be in the cluster. A standby should not.
-func (g *Guest) IsMember() bool { return g.K3s != nil && !g.Standby() }
+// IsK3sNode reports whether the guest should be in the cluster. A standby should not.
+func (g *Guest) IsK3sNode() bool { return g.K3s != nil && !g.Standby() }
 
 // IsServer reports whether the guest's role is server, even if it is a standby.
 func (g *Guest) IsServer() bool { return g.K3s != nil && g.K3s.Role == RoleServer }

@@ -66,7 +66,7 @@ func TestTheExampleIsReadWhole(t *testing.T) {
 	pve := s.Guests["k3s-vm-pve"]
 	expect.DeepEqual(t, "Standby", pve.Standby(), true)
 	expect.DeepEqual(t, "IsServer", pve.IsServer(), true)
-	expect.DeepEqual(t, "IsMember", pve.IsMember(), false)
+	expect.DeepEqual(t, "IsK3sNode", pve.IsK3sNode(), false)
 	expect.DeepEqual(t, "OnBoot", pve.OnBoot, false)
 	expect.DeepEqual(t, "Memory", pve.Memory, Memory{Percent: 30})
 

@@ -65,7 +65,7 @@ func (s *session) blank(slot string, before []string) error {
 	}
 
 	device := s.d.host.Path("dev", st.VG, parse.VolumeName(d.Volid))
-	return stall.Do(device, stall.Patience, func() error { return zeroEnds(device) })
+	return stall.Do(device, stall.LongTimeout, func() error { return zeroEnds(device) })
 }
 
 func zeroEnds(device string) error {

@@ -165,7 +165,7 @@ func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []parse.St
 		}
 
 		vmid := req.GetIdentity().GetVmid()
-		all, err := stall.Call(d.host.Path(path), stall.Patience, func() ([]parse.ListedVolume, error) { return d.host.Visible(s, vmid) })
+		all, err := stall.Call(d.host.Path(path), stall.LongTimeout, func() ([]parse.ListedVolume, error) { return d.host.Visible(s, vmid) })
 		if err != nil {
 			return fmt.Sprintf("storage %s cannot be checked: %v", s.Name, err)
 		}

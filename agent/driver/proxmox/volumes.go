@@ -62,7 +62,7 @@ func (d *Driver) volumesOn(ctx context.Context, s parse.StorageConfig, vmid int3
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s does not respond", s.Name, s.Path)
 	}
 	if s.Type == "dir" && s.MountPoint == "" {
-		return stall.Call(d.host.Path(s.Path), stall.Patience, func() ([]parse.ListedVolume, error) { return d.filesOn(s, vmid) })
+		return stall.Call(d.host.Path(s.Path), stall.LongTimeout, func() ([]parse.ListedVolume, error) { return d.filesOn(s, vmid) })
 	}
 
 	out, err := d.programs.Run(ctx, args.Volumes(s.Name, vmid), nil, report)

@@ -88,7 +88,7 @@ func BridgeWarnings(st *State, g *Guest) (warnings []string) {
 		case !bridge.Isolated(b) || i > 0:
 		case fact.IsNo(b.GetRouted()):
 			text = "has no port, and the host has no address on it\nthe host agent can reach the guest only through a router"
-		case g.Want.IsMember() && spansHosts(st, g):
+		case g.Want.IsK3sNode() && spansHosts(st, g):
 			text = "has no port\nnodes on other hosts need a route to this node, without NAT"
 		}
 
@@ -111,5 +111,5 @@ func hostsVLAN(b *homelabv1.Bridge, n *spec.Network) int32 {
 
 // spansHosts reports whether the cluster may have a node on another host than the guest's.
 func spansHosts(st *State, g *Guest) bool {
-	return st.JoinsExisting() || slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Want.IsMember() && other.Want.Host != g.Host.Name })
+	return st.JoinsExisting() || slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Want.IsK3sNode() && other.Want.Host != g.Host.Name })
 }

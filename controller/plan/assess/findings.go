@@ -215,7 +215,7 @@ func (f *finder) nodes() {
 		if s := g.Condition.Signal; s == SignalOldData || s == SignalOtherData {
 			why := blocker.Refused(g.Condition.Reason).With(f.UnusableData(g).Ways(g.Name)...)
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", remediation.Text{Words: why.Line(), Ways: why.Ways()})
-		} else if g.Want.IsMember() && onEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
+		} else if g.Want.IsK3sNode() && onEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "the guest is not a node of the cluster; %s", remediation.Join.To("to join it", g.Name))
 		}
 	}

@@ -175,7 +175,7 @@ func (g *Guest) NeverJoined() bool {
 
 // AwaitsSetup reports whether the VM is known not to be at work yet. A lost or recovered record does not prove that.
 func (g *Guest) AwaitsSetup() bool {
-	if !g.Want.IsMember() {
+	if !g.Want.IsK3sNode() {
 		return g.NeverJoined()
 	}
 	return !g.Record.Joined && (g.FullyRecorded() || g.Record.Recreating || !mayHaveK3s(g))

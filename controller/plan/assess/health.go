@@ -263,7 +263,7 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 // heardByCluster says which part of the cluster still hears from a guest that its host cannot reach, or
 // returns "". Then only the network between host and guest is broken. lag is how old that evidence may be.
 func heardByCluster(st *State, g *Guest) (who string, lag time.Duration) {
-	if !g.Want.IsMember() || st.Spec.K3s == nil || st.Cluster.Split != "" {
+	if !g.Want.IsK3sNode() || st.Spec.K3s == nil || st.Cluster.Split != "" {
 		return "", 0
 	}
 	if g.Want.IsServer() && fact.IsYes(st.Cluster.Etcd) && fact.IsYes(st.EtcdMember(g).GetHealthy()) {
@@ -353,7 +353,7 @@ func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
 	if doubt.Blocks() && st.LateOnce(g) {
 		doubt = doubt.As(blocker.Info)
 	}
-	if !g.Want.IsMember() {
+	if !g.Want.IsK3sNode() {
 		return Condition{Health: Healthy, Warning: doubt}
 	}
 

@@ -13,7 +13,7 @@ import (
 func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 	for _, name := range st.Spec.GuestNames() {
 		g := st.Guest(name)
-		if !g.Want.IsMember() {
+		if !g.Want.IsK3sNode() {
 			continue
 		}
 

@@ -75,7 +75,7 @@ func clusterExists(st *State) bool {
 	}
 
 	g := st.byName[r.GetFirstGuest()]
-	if g == nil || !g.Want.IsMember() {
+	if g == nil || !g.Want.IsK3sNode() {
 		return true
 	}
 	state, _ := st.Membership(g)
@@ -206,7 +206,7 @@ func (st *State) OwnCordon(g *Guest) bool {
 
 // CordonedByOthers reports whether a person or another program has cordoned the guest's Node.
 func (st *State) CordonedByOthers(g *Guest) bool {
-	return g.Want.IsMember() && st.Node(g).GetCordoned() && !st.OwnCordon(g)
+	return g.Want.IsK3sNode() && st.Node(g).GetCordoned() && !st.OwnCordon(g)
 }
 
 // OldToken reports whether a node's k3s starts with a token from before k3s token rotate.
@@ -217,7 +217,7 @@ func (st *State) OldToken(g *Guest) bool {
 // LeftWithData reports whether a stopped server was removed from the cluster and still has its data. If it started, it
 // could join again by itself, or create a second cluster.
 func (st *State) LeftWithData(g *Guest) bool {
-	stoppedServer := g.Situation == Stopped && g.Want.IsServer() && g.Want.IsMember()
+	stoppedServer := g.Situation == Stopped && g.Want.IsServer() && g.Want.IsK3sNode()
 	if !stoppedServer || !st.ClusterExists || g.Record.ReadyAt.IsZero() {
 		return false
 	}

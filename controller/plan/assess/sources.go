@@ -38,7 +38,7 @@ func CheckManifests(st *State, g *Guest) blocker.Reason {
 
 // CheckK3sFiles refuses files of k3s.source that the agent of the node's host may not read, or cannot fetch.
 func CheckK3sFiles(st *State, g *Guest, f *blocker.Reasons) {
-	if st.Spec.K3s == nil || !g.Want.IsMember() {
+	if st.Spec.K3s == nil || !g.Want.IsK3sNode() {
 		return
 	}
 	f.Add(CheckManifests(st, g))

@@ -113,7 +113,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		if g.Stated.K3s != nil {
 			st.byNode[g.Want.NodeName()] = g
 		}
-		if g.Want.IsServer() && g.Want.IsMember() {
+		if g.Want.IsServer() && g.Want.IsK3sNode() {
 			st.Servers = append(st.Servers, g)
 		}
 	}

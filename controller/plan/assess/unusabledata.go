@@ -88,7 +88,7 @@ func markOld(want Desired, answers []cluster.Answer) {
 func (st *State) UnusableData(g *Guest) UnusableData {
 	c := st.Cluster
 	k := g.Look.GetK3S()
-	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsMember() || c.Split != "" {
+	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsK3sNode() || c.Split != "" {
 		return UnusableData{}
 	}
 

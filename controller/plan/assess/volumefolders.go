@@ -74,7 +74,7 @@ func withoutClaims(folders, bound []cluster.Volume) []cluster.Volume {
 // cluster says so now, because a person may delete them.
 func (st *State) Unclaimed(g *Guest) []cluster.Volume {
 	folders := st.volumeFolders(g)
-	if len(folders) == 0 || g.VM == nil || !g.Want.IsMember() || !st.Cluster.ListsVolumes() {
+	if len(folders) == 0 || g.VM == nil || !g.Want.IsK3sNode() || !st.Cluster.ListsVolumes() {
 		return nil
 	}
 	bound, _ := st.Cluster.LocalVolumes(g.Want.NodeName())

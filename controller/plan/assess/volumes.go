@@ -82,7 +82,7 @@ func (s Symptom) volumes() (all []cluster.Volume) {
 // volumesSymptom stores the guest's local volumes, for times when the cluster does not answer.
 func volumesSymptom(st *State, g *Guest) (s Symptom, ok bool) {
 	volumes, known := st.Cluster.LocalVolumes(g.Want.NodeName())
-	if !known || !g.Want.IsMember() {
+	if !known || !g.Want.IsK3sNode() {
 		return g.History.of(SignalVolumes, g.VM.GetUuid())
 	}
 	return listSymptom(st, g, SignalVolumes, volumes), true

@@ -99,7 +99,7 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 		note := blocker.Info("the restored VM is stopped, and is put into service after the adoption")
 		note.Cause = homelabv1.Cause_CAUSE_RESTORED
 		p.note(g, note)
-	} else if g.Want.IsMember() {
+	} else if g.Want.IsK3sNode() {
 		p.note(g, blocker.Info("adoption alone does not put the guest back into service").With(remediation.Apply.To("afterwards")))
 	}
 	takeBack(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,

@@ -248,7 +248,7 @@ func checkStartOver(p *planner) blocker.Reason {
 	can := false
 	for _, g := range p.guests {
 		f.Add(checkServerWipe(p, g).After("server " + g.Name + " would keep its data: "))
-		if !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {
+		if !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {
 			continue
 		}
 		assess.CheckK3sFiles(p.State, g, &f)
@@ -292,7 +292,7 @@ func giveUpCluster(p *planner) {
 	p.confirm(p.Spec.Name)
 
 	for _, g := range p.guests {
-		if g.Want.IsMember() && g.Situation == assess.Booted && !givenUp(p, g) && !checkChangeable(p, g).Blocks() {
+		if g.Want.IsK3sNode() && g.Situation == assess.Booted && !givenUp(p, g) && !checkChangeable(p, g).Blocks() {
 			addReinstallCheck(p, g)
 		}
 		if g.VM == nil || g.Want.K3s == nil {
@@ -325,7 +325,7 @@ func nothingToWipe(g *assess.Guest) bool {
 func checkServerWipe(p *planner, g *assess.Guest) blocker.Reason {
 	data := g.Look.GetK3S().GetServerData()
 	hasData := fact.IsYes(data) && slices.Contains(p.Cluster.Found, g.Name)
-	mayHaveData := g.VM != nil && g.Want.IsMember() && g.Want.IsServer() && g.HostInService() && !fact.IsNo(data)
+	mayHaveData := g.VM != nil && g.Want.IsK3sNode() && g.Want.IsServer() && g.HostInService() && !fact.IsNo(data)
 	switch {
 	case hasData && g.Want.K3s == nil:
 		return blocker.Refused("the Spec gives it no role").With(p.Edit("guests."+g.Name, "add k3s: {role: server} to that guest"))
@@ -414,7 +414,7 @@ func warnOfDroppedClaims(p *planner, snap *homelabv1.Snapshot) {
 func knownClaims(p *planner) (all []droppedClaim) {
 	placed := map[string]bool{}
 	for _, g := range p.guests {
-		if !g.Want.IsMember() || g.Situation == assess.Absent {
+		if !g.Want.IsK3sNode() || g.Situation == assess.Absent {
 			continue
 		}
 		for _, v := range p.VolumesOn(g) {

@@ -90,7 +90,7 @@ func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 	if nics := g.Want.NICs; len(nics) > 0 && nics[0].Address.IsValid() {
 		n.Address = nics[0].Address.Addr().String()
 	}
-	if g.Want.IsMember() && p.Spec.K3s != nil {
+	if g.Want.IsK3sNode() && p.Spec.K3s != nil {
 		n.K3SVersion = p.Spec.K3s.Version
 	}
 	return n
@@ -138,13 +138,13 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 
 	f.Add(addressOfDropped(p, g))
 	checkNewAddresses(p, g, &f)
-	if g.Want.IsMember() && !p.ClusterExists {
+	if g.Want.IsK3sNode() && !p.ClusterExists {
 		f.Add(refuseClusterAddresses(p))
 	}
 
 	f.Add(g.NoVMID)
 	f.Add(nameTaken(p, g))
-	if g.Want.IsMember() && p.Spec.K3s != nil {
+	if g.Want.IsK3sNode() && p.Spec.K3s != nil {
 		if state, why := p.Membership(g); state == cluster.Stale {
 			_, reason := checkStaleRemoval(p, g, why)
 			f.Add(reason)

@@ -142,7 +142,7 @@ func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
 	}
 	missing := missingMembers(p)
 	return slices.DeleteFunc(slices.Clone(guests), func(g *assess.Guest) bool {
-		if len(missing) == 0 || !g.Want.IsMember() || !fact.IsYes(p.Node(g).GetReady()) || onlyShrinks(p, g) {
+		if len(missing) == 0 || !g.Want.IsK3sNode() || !fact.IsYes(p.Node(g).GetReady()) || onlyShrinks(p, g) {
 			return false
 		}
 		p.block(g, Delete, blocker.Skipped(fmt.Sprintf("not deleted yet (%s), because %s cannot join the cluster", whyDeleted(p, g), blocker.JoinFirst(missing, 3))).With(
@@ -155,13 +155,13 @@ func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
 // the address of a guest that the plan deletes.
 func missingMembers(p *planner) (names []string) {
 	for _, g := range p.Spec.Unplaced {
-		if g.IsMember() && !g.Standby() {
+		if g.IsK3sNode() && !g.Standby() {
 			names = append(names, g.Name)
 		}
 	}
 
 	for _, g := range p.guests {
-		wanted := g.Want.IsMember() && !g.Want.Standby() && g.Situation != assess.HostDisabled
+		wanted := g.Want.IsK3sNode() && !g.Want.Standby() && g.Situation != assess.HostDisabled
 		isNew := (!g.Record.Joined || g.Record.Lifecycle().VM == records.VMDeleted) && !p.AwaitsRename(g) && !fact.IsYes(p.Node(g).GetReady())
 		inherits := slices.ContainsFunc(g.Want.NICs, func(nic spec.NIC) bool {
 			owner := p.DroppedAt(nic.Address.Addr().String())
@@ -180,7 +180,7 @@ func missingMembers(p *planner) (names []string) {
 func onlyShrinks(p *planner, g *assess.Guest) bool {
 	_, surplus := p.Desired.Delete[g.Name]
 	return surplus && slices.ContainsFunc(p.guests, func(other *assess.Guest) bool {
-		return other.Want.IsMember() && other.Want.IsServer() == g.Want.IsServer() && fact.IsYes(p.Node(other).GetReady())
+		return other.Want.IsK3sNode() && other.Want.IsServer() == g.Want.IsServer() && fact.IsYes(p.Node(other).GetReady())
 	})
 }
 

@@ -59,7 +59,7 @@ func checkDestruction(p *planner, g *assess.Guest, what purpose, named bool) (cl
 	}
 	if now && p.InCluster(g) {
 		next := cmp.Or(g.Stated, g.Want)
-		rejoinsAsServer := what == forRecreation && next.IsServer() && next.IsMember()
+		rejoinsAsServer := what == forRecreation && next.IsServer() && next.IsK3sNode()
 		l = checkDeparture(p, g, rejoinsAsServer, &f)
 		if what == forDeletion && l.Votes() {
 			f.Add(refuseOldToken(p, g))

@@ -439,7 +439,7 @@ func bringBack(p *planner, g *assess.Guest) bool {
 		return true
 	case g.Situation == assess.Booted: // an interrupted run has started it
 		mayBeOld := p.Desired.Operation.Reboot() != nil // a Node is still Ready after a quick reboot
-		return g.Want.IsMember() && (mayBeOld || !fact.IsYes(p.Node(g).GetReady()))
+		return g.Want.IsK3sNode() && (mayBeOld || !fact.IsYes(p.Node(g).GetReady()))
 	case g.Situation != assess.Stopped:
 	case len(absentNAS(p, g).missing) > 0:
 		nas := absentNAS(p, g).missing[0]

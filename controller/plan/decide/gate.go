@@ -34,7 +34,7 @@ const (
 
 func doubtOf(p *planner, g *assess.Guest) FailureRisk {
 	switch {
-	case g.Condition.Health == assess.Unhealthy && g.Want.IsMember():
+	case g.Condition.Health == assess.Unhealthy && g.Want.IsK3sNode():
 		return Broken
 	case !isUnverified(p, g):
 		return NoDoubt
@@ -237,7 +237,7 @@ func verifyCluster(p *planner, g *assess.Guest, cause Cause) {
 }
 
 func verifiesCluster(p *planner, g *assess.Guest) bool {
-	return g.Want.IsMember() && p.Spec.K3s != nil && len(p.Spec.K3s.Verify) > 0
+	return g.Want.IsK3sNode() && p.Spec.K3s != nil && len(p.Spec.K3s.Verify) > 0
 }
 
 // clusterVerifier returns the server that runs k3s.verify for a node. It returns nil if the Spec has no such commands.
@@ -357,7 +357,7 @@ func stopsUndrained(p *planner, d *Decision) bool {
 }
 
 func awaitWorkloads(p *planner, g *assess.Guest, cause Cause) {
-	if (g.Want.IsMember() || p.updatesK3s(g)) && !p.has(g, AwaitWorkloads) {
+	if (g.Want.IsK3sNode() || p.updatesK3s(g)) && !p.has(g, AwaitWorkloads) {
 		p.add(Decision{Guest: g, Kind: AwaitWorkloads, Cause: cause})
 	}
 }

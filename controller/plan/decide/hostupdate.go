@@ -262,7 +262,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 		}
 
 		uncordon(p, g, FinishRestart)
-		if hasNoK3s := g.Want.IsMember() && !g.Record.Joined; hasNoK3s || neverEntered(g) {
+		if hasNoK3s := g.Want.IsK3sNode() && !g.Record.Joined; hasNoK3s || neverEntered(g) {
 			continue
 		}
 		awaitSoak(p, g, Reboot)
@@ -270,7 +270,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 		if len(g.Want.Verify) > 0 {
 			verify(p, g, HostDrained)
 		}
-		if g.Want.IsMember() {
+		if g.Want.IsK3sNode() {
 			member = g
 		}
 	}

@@ -18,7 +18,7 @@ import (
 
 // joinMembers creates the cluster if there is none, and joins the guests that have not joined yet.
 func joinMembers(p *planner, needs needs) {
-	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled })
+	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
 	if len(members) == 0 || p.Spec.K3s == nil {
 		return
 	}
@@ -311,7 +311,7 @@ func checkK3sInstall(p *planner, g *assess.Guest) blocker.Reason {
 // joinGuest joins a guest to the cluster, or makes its k3s use its present address.
 func joinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
-	case !g.Want.IsMember() || p.Spec.K3s == nil:
+	case !g.Want.IsK3sNode() || p.Spec.K3s == nil:
 		return blocker.Refused("the guest is not a cluster node in the Spec")
 	case !p.ClusterExists:
 		return noCluster()
@@ -340,7 +340,7 @@ func checkJoin(p *planner, g *assess.Guest) blocker.Reason {
 // checkDatastore returns why the cluster's datastore does not let a guest join in the role that the Spec gives it.
 func checkDatastore(p *planner, g *assess.Guest) blocker.Reason {
 	switch next := cmp.Or(g.Stated, g.Want); {
-	case !next.IsMember():
+	case !next.IsK3sNode():
 		return blocker.Reason{}
 	case next.IsServer():
 		return p.Cluster.CheckEtcd("joining a server")
@@ -365,7 +365,7 @@ func refuseDeadStranger(p *planner, g *assess.Guest) blocker.Reason {
 // answer shows whether that cluster can take nodes.
 func checkJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
-	case !g.Want.IsMember() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
+	case !g.Want.IsK3sNode() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
 	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Joined }):
 		return blocker.Skipped("not created until the server in k3s.existing responds" + blocker.Because(p.Cluster.API))
 	}
@@ -436,7 +436,7 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 // cluster-cidr counts, which decides the addresses of its Node.
 func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 	next := g.Stated
-	if next == nil || !next.IsMember() {
+	if next == nil || !next.IsK3sNode() {
 		return blocker.Reason{}
 	}
 

@@ -181,7 +181,7 @@ func upgrade(p *planner, op assess.Operation) {
 	}
 
 	for _, g := range p.guests {
-		if !p.acts(g) && !p.leftAlone(g) && g.Want.IsMember() {
+		if !p.acts(g) && !p.leftAlone(g) && g.Want.IsK3sNode() {
 			p.block(g, Nothing, versionAfterUpgrade(p, g))
 		}
 	}

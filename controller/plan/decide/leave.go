@@ -221,7 +221,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Removal) {
 	warnOfTolerance(p, g, l)
-	if g.Want.IsMember() && g.Stated != nil {
+	if g.Want.IsK3sNode() && g.Stated != nil {
 		p.note(g, blocker.Warning("the next apply joins the node again, because it is still in the Spec").With(
 			remediation.Edit("guests."+g.Name+".k3s", "", "remove guests."+g.Name+".k3s, or set state: stopped")))
 	}
@@ -266,7 +266,7 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case g.Situation != assess.Booted:
 		f.Refuse("the guest is unreachable%s", blocker.Because(g.Look.GetBooted())).Offer(ToWake("to start it", g), remediation.Recreate.To("or, to recreate it", g.Name))
-	case !g.Want.IsMember():
+	case !g.Want.IsK3sNode():
 		f.Refuse("the Spec says state: stopped, so the guest is not in the cluster")
 	}
 	f.Add(g.Host.ClockOff())

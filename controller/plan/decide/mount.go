@@ -78,7 +78,7 @@ func mountNow(p *planner, g *assess.Guest) {
 
 // leaveMounts says why mounts are not changed. A new node does not join without them.
 func leaveMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
-	if g.Want.IsMember() && !g.Record.Joined {
+	if g.Want.IsK3sNode() && !g.Record.Joined {
 		p.block(g, Mount, reason)
 	} else {
 		p.note(g, reason)
@@ -238,7 +238,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 	}
 	if d.Disrupts != NoDisruption {
 		users := "services that use the directory are"
-		if g.Want.IsMember() {
+		if g.Want.IsK3sNode() {
 			users = "k3s and the pods and " + users
 		}
 		texts = append(texts, users+" stopped during the move")

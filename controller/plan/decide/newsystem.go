@@ -99,7 +99,7 @@ func warnOfNewSystem(p *planner, g, next *assess.Guest) {
 func warnOfInterfaceNames(p *planner, g *assess.Guest) {
 	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Owner.Generation) != ""
 	getsOurs := p.Desired.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
-	if g.VM == nil || !g.Want.IsMember() || hasOurs {
+	if g.VM == nil || !g.Want.IsK3sNode() || hasOurs {
 		return
 	}
 

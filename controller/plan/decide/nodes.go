@@ -138,7 +138,7 @@ func labelNodes(p *planner) {
 func labelArrivals(p *planner) {
 	for _, g := range p.guests {
 		m := g.Stated
-		if m == nil || !m.IsMember() {
+		if m == nil || !m.IsK3sNode() {
 			continue
 		}
 		if newZone := m.K3s.Zoned && p.has(g, Migrate); newZone || getsNewNode(p, g) {
@@ -150,7 +150,7 @@ func labelArrivals(p *planner) {
 func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	// A guest whose move is refused still gets its labels.
 	leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
-	member := p.Spec.K3s != nil && g.Stated.IsMember() && g.Host != nil
+	member := p.Spec.K3s != nil && g.Stated.IsK3sNode() && g.Host != nil
 	if !member || p.Cluster.Full() || leftAlone || p.policy.omits(cause) {
 		return
 	}
@@ -252,7 +252,7 @@ func noteNodeSettings(p *planner) {
 // Node takes no pods.
 func finishJoins(p *planner) {
 	for _, g := range p.guests {
-		healthyMember := g.Want.IsMember() && g.Condition.Health == assess.Healthy
+		healthyMember := g.Want.IsK3sNode() && g.Condition.Health == assess.Healthy
 		if !healthyMember || !g.Record.NodeLacksSettings(p.Node(g)) {
 			continue
 		}

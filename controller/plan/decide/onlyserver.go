@@ -19,7 +19,7 @@ import (
 // isOnlyServer reports whether the guest alone has the data of its cluster, and is to stay a server.
 func isOnlyServer(p *planner, g *assess.Guest) bool {
 	voters := p.Quorum.Voters
-	switch staysServer := g.Stated != nil && g.Stated.IsServer() && g.Stated.IsMember(); {
+	switch staysServer := g.Stated != nil && g.Stated.IsServer() && g.Stated.IsK3sNode(); {
 	case !staysServer || p.JoinsExisting():
 		return false
 	case p.AwaitsRestore(g):
@@ -208,7 +208,7 @@ func warnOfOutage(p *planner, g *assess.Guest) blocker.Reason {
 func awaitAgents(p *planner, restore *Decision) {
 	for _, g := range p.guests {
 		works := g.HasJoined() && g.Situation == assess.Booted && g.Condition.Health != assess.Unhealthy
-		if !g.Want.IsAgent() || !g.Want.IsMember() || !works || checkChangeable(p, g).Blocks() {
+		if !g.Want.IsAgent() || !g.Want.IsK3sNode() || !works || checkChangeable(p, g).Blocks() {
 			continue
 		}
 		reason := "the worker keeps running; wait for it to connect to the new server"

@@ -36,7 +36,7 @@ func wake(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *D
 // whose machine-id and SSH host keys were never read, so for such a guest it records a blocked Boot.
 func decideBoot(p *planner, g *assess.Guest) bool {
 	neverEntered := g.Record.UUID == g.VM.GetUuid() && g.Record.MachineID == "" && len(g.Record.HostKeys) == 0
-	if !neverEntered || !g.Adopted() || g.Want.IsMember() {
+	if !neverEntered || !g.Adopted() || g.Want.IsK3sNode() {
 		return true
 	}
 	p.block(g, Boot, blocker.Info("homelab cannot run commands in this guest, and can only start and stop it").With(
@@ -84,7 +84,7 @@ const readyAgain = "wait for the node to become Ready again"
 // rejoinReason returns readyAgain if the plan should wait for a node that it starts, and otherwise "". Without a
 // quorum the Node cannot become Ready, so it notes which servers are missing instead. It cannot while etcd is full either.
 func rejoinReason(p *planner, g *assess.Guest) string {
-	if !g.Want.IsMember() || !p.ClusterExists || !g.Record.Joined || p.Cluster.Full() {
+	if !g.Want.IsK3sNode() || !p.ClusterExists || !g.Record.Joined || p.Cluster.Full() {
 		return ""
 	}
 	missing := p.Quorum.Missing(p.revives)
@@ -199,7 +199,7 @@ func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 		stop = slices.DeleteFunc(slices.Clone(stop), func(other *assess.Guest) bool { return other == g })
 	}
 
-	if i := slices.IndexFunc(protected, func(g *assess.Guest) bool { return g.Want.IsMember() }); i >= 0 {
+	if i := slices.IndexFunc(protected, func(g *assess.Guest) bool { return g.Want.IsK3sNode() }); i >= 0 {
 		for _, g := range stop {
 			if g.Want.IsServer() {
 				keep(g, protected[i].Name+" keeps running and needs the cluster")

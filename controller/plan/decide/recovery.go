@@ -21,7 +21,7 @@ func awaitsRejoin(st *assess.State, g *assess.Guest) bool {
 	return wasNode(g) && (lostCluster || st.Desired.Operation.Is(assess.OpRejoin))
 }
 
-func wasNode(g *assess.Guest) bool { return g.Want.IsMember() && g.VM != nil && !g.NeverJoined() }
+func wasNode(g *assess.Guest) bool { return g.Want.IsK3sNode() && g.VM != nil && !g.NeverJoined() }
 
 // untilRejoined is the note about a change that is left to the next apply.
 func untilRejoined(what string) blocker.Reason {

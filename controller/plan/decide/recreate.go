@@ -99,7 +99,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Gu
 		d.Starts = true
 		d.Boots = decideBoot(p, next)
 	}
-	if next.Want.IsMember() && p.ClusterExists {
+	if next.Want.IsK3sNode() && p.ClusterExists {
 		d.Rejoin = "as worker"
 		if next.Want.IsServer() {
 			d.Rejoin = "as server, with a new etcd member"
@@ -148,7 +148,7 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	c := p.Cluster
 	answers := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == ""
-	silent := g.Want.IsMember() && p.Spec.K3s != nil && !answers
+	silent := g.Want.IsK3sNode() && p.Spec.K3s != nil && !answers
 	switch {
 	case !g.Off(), reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, silent, p.Desired.Destroy[g.Name]:
 		return false
@@ -416,7 +416,7 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 		keeps = "this is one of only two servers"
 	case o.Role() != nil:
 		keeps = "the k3s role would change"
-	case g.Policy() == spec.PolicyRecreate && !g.Want.IsMember():
+	case g.Policy() == spec.PolicyRecreate && !g.Want.IsK3sNode():
 		keeps = "" // its own entry in the Spec allows the recreation
 	}
 

@@ -60,7 +60,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return repair{kind: Recreate}
 	case failedFirstBoot(p, g):
 		return repair{blocked: refuseFailedBoot(p, g)}
-	case c.Signal == "", g.Situation == assess.StillBooting && g.Want.IsMember() && p.Spec.K3s != nil && !p.ClusterExists:
+	case c.Signal == "", g.Situation == assess.StillBooting && g.Want.IsK3sNode() && p.Spec.K3s != nil && !p.ClusterExists:
 		return repair{} // its boot is awaited
 	}
 
@@ -76,7 +76,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		}
 	}
 
-	wasMember := g.Want.IsMember() && (g.Record.Joined || g.WasHealthy())
+	wasMember := g.Want.IsK3sNode() && (g.Record.Joined || g.WasHealthy())
 	if missed := g.Off() || (g.Hangs() && g.HoldsCluster()); missed && wasMember && p.Quorum.TooFewRun {
 		r := nextAttempt(p, g, "the cluster needs this node", "the cluster needs this node: "+p.Quorum.Text(nil))
 		if r.kind != Reset || g.HoldsCluster() { // only a vote is worth a reset
@@ -96,7 +96,7 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
 	recreates := g.Policy() == spec.PolicyRecreate && !g.Condition.OfK3s() && !g.ShutDown()
 	switch {
-	case recreates && (keeps == "" || !g.Want.IsMember()):
+	case recreates && (keeps == "" || !g.Want.IsK3sNode()):
 		return repair{kind: Recreate}
 	case keeps == "":
 		return nextAttempt(p, g, "", "")
@@ -114,7 +114,7 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 // count, or they would wait for each other.
 func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
 	for _, other := range p.Guests {
-		if other == g || !other.Want.IsMember() || !other.MayHaveBooted() {
+		if other == g || !other.Want.IsK3sNode() || !other.MayHaveBooted() {
 			continue
 		}
 		down := other.Off() || other.Condition.Signal == assess.SignalSilent
@@ -280,7 +280,7 @@ func removedFromCluster(p *planner, g *assess.Guest) blocker.Reason {
 
 // awaitsCluster reports whether a guest is to be a node of a cluster that is seen not to exist.
 func awaitsCluster(p *planner, g *assess.Guest) bool {
-	staysMember := g.Want.IsMember() && (g.Stated == nil || g.Stated.K3s != nil)
+	staysMember := g.Want.IsK3sNode() && (g.Stated == nil || g.Stated.K3s != nil)
 	return staysMember && p.Spec.K3s != nil && !p.ClusterExists && len(p.Fleet.Unseen) == 0
 }
 
@@ -298,7 +298,7 @@ func whyOnlyInPlace(p *planner, g *assess.Guest) string {
 func whyKeepDisk(p *planner, g *assess.Guest) string {
 	inSpec := g.Stated
 	switch {
-	case !g.Want.IsMember() || p.Spec.K3s == nil:
+	case !g.Want.IsK3sNode() || p.Spec.K3s == nil:
 		return "the guest is not a cluster node"
 	case inSpec != nil && inSpec.K3s == nil: // the guest is still a node of the cluster
 		return "the guest is not a cluster node in the Spec"

@@ -20,7 +20,7 @@ import (
 // restore gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
 func restore(p *planner, op assess.Operation) {
 	snap := op.Snapshot
-	outside := func(g *assess.Guest) bool { return g.Want.IsMember() && !g.Record.Joined }
+	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Joined }
 	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
 	ofRecreation := p.InRecreation != nil && p.UnfinishedRestore() == snap.GetName()
 	if p.Desired.GivenUpFor == "" && (inSecondPart || ofRecreation) {

@@ -46,7 +46,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 		}
 	}
 
-	if g.Want.IsMember() && p.InCluster(g) && g.Situation == assess.Booted {
+	if g.Want.IsK3sNode() && p.InCluster(g) && g.Situation == assess.Booted {
 		addReinstallCheck(p, g)
 	}
 	d := p.add(Decision{Guest: g, Kind: Undo, Cause: Requested, Disrupts: StopsVM, Reason: "to swap the system disk", Details: Details{

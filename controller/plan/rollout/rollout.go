@@ -142,7 +142,7 @@ func (q *queue) awaitPrerequisites(t *Task) {
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(q.last)) {
-			if q.last[name].Guest.Want.IsMember() && q.last[name].Kind != decide.Protect {
+			if q.last[name].Guest.Want.IsK3sNode() && q.last[name].Kind != decide.Protect {
 				t.await(q.last[name], Done)
 			}
 		}

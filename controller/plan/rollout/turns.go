@@ -64,7 +64,7 @@ func (tu *turns) note(t *Task) {
 // enterMove lets a move go on after an earlier one has failed, unless that one may have left another node stopped.
 func (tu *turns) enterMove(t *Task) {
 	for _, earlier := range tu.moves {
-		if earlier.Disrupts != decide.StopsVM || !earlier.Guest.Want.IsMember() || !t.Guest.Want.IsMember() {
+		if earlier.Disrupts != decide.StopsVM || !earlier.Guest.Want.IsK3sNode() || !t.Guest.Want.IsK3sNode() {
 			t.Despite = append(t.Despite, earlier.Decision)
 		}
 	}

@@ -229,7 +229,7 @@ func (g *guest) membership(look *homelabv1.GuestLook) {
 		return
 	}
 	role := runningRole(look)
-	mayBeMember := g.asCreated.IsMember() || rec.Stale
+	mayBeMember := g.asCreated.IsK3sNode() || rec.Stale
 	works := role != "" && mayBeMember && fact.IsYes(g.cluster.Node(g.asCreated.NodeName()).GetReady())
 	if works && rec.Lifecycle().Membership != records.Member {
 		rec.Joined = true

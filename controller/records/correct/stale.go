@@ -121,7 +121,7 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 	switch {
 	case !sameSizes || !sameAddresses || !sameDisks:
 		return false
-	case g.rec.Lifecycle().Membership != records.Member && (want.Standby() || !want.IsMember()):
+	case g.rec.Lifecycle().Membership != records.Member && (want.Standby() || !want.IsK3sNode()):
 		return look != nil || want.Standby()
 	}
 	node := g.cluster.Node(g.asCreated.NodeName())

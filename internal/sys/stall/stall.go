@@ -14,11 +14,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Glance is how long a probe of a storage's folder may take. Proxmox allows the same.
-const Glance = 2 * time.Second
+// ShortTimeout is how long a probe of a storage's folder may take. Proxmox allows the same.
+const ShortTimeout = 2 * time.Second
 
-// Patience is the limit for an access that may have to wake a disk.
-const Patience = 20 * time.Second
+// LongTimeout is the limit for an access that may have to wake a disk.
+const LongTimeout = 20 * time.Second
 
 // ErrHangs ends the error of a call that did not return in time. That error is also ErrUnavailable.
 var ErrHangs = errors.New("does not respond")
@@ -99,7 +99,7 @@ func Reach(folder string) error {
 	return err
 }
 
-// Reader limits each access to a file in the folder to Patience.
+// Reader limits each access to a file in the folder to LongTimeout.
 func Reader(folder string, file io.ReadCloser) io.ReadCloser { return &reader{folder, file} }
 
 type reader struct {
@@ -109,8 +109,8 @@ type reader struct {
 
 func (r *reader) Read(p []byte) (int, error) {
 	own := make([]byte, len(p)) // a late read must not write to p
-	n, err := Call(r.folder, Patience, func() (int, error) { return r.file.Read(own) })
+	n, err := Call(r.folder, LongTimeout, func() (int, error) { return r.file.Read(own) })
 	return copy(p, own[:n]), err
 }
 
-func (r *reader) Close() error { return Do(r.folder, Patience, r.file.Close) }
+func (r *reader) Close() error { return Do(r.folder, LongTimeout, r.file.Close) }

@@ -129,7 +129,7 @@ func (r *Storages) activate(s *Storage) error {
 		return fail.NotSimulated("storages of type %s", s.Type)
 	case s.Type == "dir" && m != "" && !slices.Contains(r.Config().Mounts, m):
 		return notMounted(s)
-	case s.Files() && stall.Hangs(r.Path(s.base()), stall.Glance):
+	case s.Files() && stall.Hangs(r.Path(s.base()), stall.ShortTimeout):
 		return unreachable(s)
 	case s.Type == "lvmthin" && !r.hasDevices(s):
 		return noThinPool(s)

@@ -55,12 +55,12 @@ func Folder(s parse.StorageConfig) (path string, nested bool) {
 
 // Hangs reports whether a storage has a folder that does not answer.
 func (h *Host) Hangs(s parse.StorageConfig) bool {
-	return s.Path != "" && stall.Hangs(h.Path(s.Path), stall.Glance)
+	return s.Path != "" && stall.Hangs(h.Path(s.Path), stall.ShortTimeout)
 }
 
 // Stat returns the metadata of a file on a storage.
 func (h *Host) Stat(s parse.StorageConfig, content, name string) (os.FileInfo, error) {
-	return stall.Call(h.Path(s.Path), stall.Patience, func() (os.FileInfo, error) { return os.Stat(h.Path(s.Folder(content), name)) })
+	return stall.Call(h.Path(s.Path), stall.LongTimeout, func() (os.FileInfo, error) { return os.Stat(h.Path(s.Folder(content), name)) })
 }
 
 // Visible lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.
@@ -128,7 +128,7 @@ func (h *Host) visibleIn(s parse.StorageConfig, path, prefix string, vmid int32)
 // ImageSize returns the virtual size of a disk image: the size in the header of a qcow2 or vmdk
 // file, otherwise the file size.
 func ImageSize(path string) (int64, error) {
-	return stall.Call(filepath.Dir(path), stall.Patience, func() (int64, error) { return imageSize(path) })
+	return stall.Call(filepath.Dir(path), stall.LongTimeout, func() (int64, error) { return imageSize(path) })
 }
 
 func imageSize(path string) (int64, error) {

@@ -324,7 +324,7 @@ func failure(call args.Call, out Output) error {
 // also after a failure. Such a program cannot be killed while it waits for a disk, so no second one starts while it hangs.
 func (r *Runner) Query(program string, argv ...string) (string, error) {
 	path := r.host.Path("usr/sbin", program)
-	return stall.Call(path, stall.Patience, func() (string, error) {
+	return stall.Call(path, stall.LongTimeout, func() (string, error) {
 		cmd := exec.Command(path, argv...)
 		cmd.Env = environment
 		cmd.Dir = "/"
