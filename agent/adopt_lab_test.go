@@ -11,9 +11,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestAnAgentThatWasLockedOutGetsInThroughTheGuestAgent runs the script of an adoption in
+// TestLockedOutAgentRegainsAccessThroughGuestAgent runs the script of an adoption in
 // a guest that has forgotten this agent's key.
-func TestAnAgentThatWasLockedOutGetsInThroughTheGuestAgent(t *testing.T) {
+func TestLockedOutAgentRegainsAccessThroughGuestAgent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	svc, want := l.agents[0], l.guest(1)

@@ -16,10 +16,10 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestAnAdoptionWritesTheMarkAndLetsTheAgentIn: and nothing else is changed.
-func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
+// TestAdoptWritesMarkAndAuthorizesAgent: and nothing else is changed.
+func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	w := newWorld(t)
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.Mark = ""
 	vm.Digest = "abc"
 	vm.GuestAgent = fact.Yes("")
@@ -27,7 +27,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	vm.Macs = []string{"BC:24:11:00:00:09"}
 	w.hyp.vms[201] = vm
 
-	srv := w.guestOS(func(c sshtest.Command) int { return 0 })
+	srv := w.startGuestSSH(func(c sshtest.Command) int { return 0 })
 	srv.Lock()
 	mine := srv.Authorized
 	srv.Authorized = nil

@@ -61,12 +61,12 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		return err
 	}
 	service.trust = trust
-	others := &agents{credentials: creds, log: a.log}
+	others := &peerClient{credentials: creds, log: a.log}
 	service.images.Pull = others.Pull
 	service.cluster.Snapshots.Pull = others.PullSnapshot
 
 	address := net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.Port))
-	server, err := rpc.Listen(ctx, rpc.ServerConfig{Address: address, Credentials: creds, Allow: allow(), Audit: journal(a.log), Log: a.log},
+	server, err := rpc.Listen(ctx, rpc.ServerConfig{Address: address, Credentials: creds, Allow: accessRules(), Audit: newAuditor(a.log), Log: a.log},
 		func(r grpc.ServiceRegistrar) {
 			agentv1.RegisterAgentServiceServer(r, service)
 			agentv1.RegisterPeerServiceServer(r, &peerService{service: service})
@@ -80,7 +80,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		_ = server.Close()
 		return err
 	}
-	scrapes, err := metrics.Listen(ctx, a.cfg.Metrics, creds, a.log, count(a.cfg.Metrics, service)...)
+	scrapes, err := metrics.Listen(ctx, a.cfg.Metrics, creds, a.log, attachCounters(a.cfg.Metrics, service)...)
 	if err != nil {
 		_ = server.Close()
 		return err
@@ -94,7 +94,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		_ = scrapes.Close()
 		return err
 	}
-	trust.setRing(peers.SetKeys)
+	trust.setKeyringUpdater(peers.SetKeys)
 	service.neighbours = neighbours{net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.GossipPort)), peers.Peers}
 
 	life := daemon.RecordStart(a.cfg.State, a.log)
@@ -127,8 +127,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	g.Go(func() error { return service.updater.Watch(ctx) })
 	g.Go(func() error { return peers.Run(base) })
 	g.Go(func() error { return scrapes.Run(base) })
-	g.Go(func() error { return trust.follow(base, peers) })
-	g.Go(func() error { return trust.keepAsking(base) })
+	g.Go(func() error { return trust.watchGossip(base, peers) })
+	g.Go(func() error { return trust.poll(base) })
 	renewal := &rpc.Renewal{Credentials: creds, Renew: trust.renew, Wake: trust.roots, Log: a.log}
 	g.Go(func() error { return renewal.Run(base) })
 	g.Go(func() error {

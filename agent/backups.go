@@ -24,14 +24,14 @@ const folderMarker = ".homelab-backups"
 // maxCredentials is the largest credentials file, in bytes.
 const maxCredentials = 64 << 10
 
-// backupPlace opens an off-site place, or the agent's own folder if p is nil. It returns ErrRefused if this host is
+// openBackupPlace opens an off-site place, or the agent's own folder if p is nil. It returns ErrRefused if this host is
 // not set up for the place.
-func (s *Service) backupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
+func (s *Service) openBackupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
 	switch {
 	case p == nil:
 		return s.backups, nil
 	case p.GetS3Url() != "":
-		creds, err := s.s3Credentials(p.GetS3Credentials())
+		creds, err := s.readS3Credentials(p.GetS3Credentials())
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", err)
 		}
@@ -48,7 +48,7 @@ func (s *Service) backupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
 	return backup.Share(filepath.Dir(marker)), err
 }
 
-func (s *Service) s3Credentials(path string) (backup.Credentials, error) {
+func (s *Service) readS3Credentials(path string) (backup.Credentials, error) {
 	f, err := s.files.Open(path)
 	if err != nil {
 		return backup.Credentials{}, err
@@ -75,7 +75,7 @@ func (s *Service) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error
 		return err
 	}
 
-	place, err := s.backupPlace(head.GetPlace())
+	place, err := s.openBackupPlace(head.GetPlace())
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsReque
 		return nil, err
 	}
 
-	place, err := s.backupPlace(req.GetPlace())
+	place, err := s.openBackupPlace(req.GetPlace())
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream agentv1.AgentS
 	if err := checkFields(req); err != nil {
 		return err
 	}
-	place, err := s.backupPlace(req.GetPlace())
+	place, err := s.openBackupPlace(req.GetPlace())
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ type headOnly[Q, R any] struct {
 
 func (s headOnly[Q, R]) Recv() (*Q, error) { return s.head, nil }
 
-func TestASnapshotWithoutItsTokenIsNotGivenToABackup(t *testing.T) {
+func TestBackupRejectsSnapshotWithoutToken(t *testing.T) {
 	w := newWorld(t)
 	newCluster(t, w, 1)
 	req := w.request(snapshotStep)
@@ -51,13 +51,13 @@ func TestASnapshotWithoutItsTokenIsNotGivenToABackup(t *testing.T) {
 	}
 }
 
-func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
+func TestBackupsAreStoredOnlyWhereHostAllows(t *testing.T) {
 	w := newWorld(t)
 	fleet := newFleet(t)
 	ctx := t.Context()
 	conn, err := rpc.Dial(rpc.Target{
-		Address: w.listen(fleet.of(pki.RoleAgent, "pve1")), Role: pki.RoleAgent, Name: "pve1",
-		Credentials: fleet.of(pki.RoleController, "c1"), Log: slog.New(slog.DiscardHandler),
+		Address: w.listen(fleet.credentialsFor(pki.RoleAgent, "pve1")), Role: pki.RoleAgent, Name: "pve1",
+		Credentials: fleet.credentialsFor(pki.RoleController, "c1"), Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -24,14 +24,14 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 			return req
 		},
 		"member that comes back": func(t *testing.T, w *world) *agentv1.RunRequest {
-			g, req := wasMember(t, w)
+			g, req := newFormerNode(t, w)
 			g.unit = "activating"
 			return req
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			w.hyp.vms[201] = running(w)
+			w.hyp.vms[201] = newRunningVM(w)
 			w.svc.guests.SSHPort = 1 // nothing listens there
 			req := request(t, w)
 

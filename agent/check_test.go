@@ -17,10 +17,10 @@ import (
 
 func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	free := "9000000"
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script != k3s.DiskSpaceScript("") {
 			return in.answer(c)
 		}
@@ -30,7 +30,7 @@ func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 		return 0
 	})
 
-	w.put("../files/install.sh", "#!/bin/sh\n")
+	w.writeFile("../files/install.sh", "#!/bin/sh\n")
 	req := func() *agentv1.RunRequest { return w.joinRequest(homelabv1.Action_ACTION_CHECK) }
 	lacks := func(name string, r *agentv1.RunRequest, want ...string) {
 		t.Helper()
@@ -51,9 +51,9 @@ func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 
 	binary := req().K3S.Binary
 	lacks("no binary", req(), "host pve1: ", "does not exist", "(k3s.source.binary)", "scp "+binary+" root@pve1:"+binary)
-	w.put("../files/k3s", "v1.34.1+k3s1")
+	w.writeFile("../files/k3s", "v1.34.1+k3s1")
 	lacks("that of another version", req(), binary+" on host pve1 is not k3s "+release)
-	w.put("../files/k3s", strings.Repeat("x", 1<<20-3)+release) // over the edge of what is read at once
+	w.writeFile("../files/k3s", strings.Repeat("x", 1<<20-3)+release) // over the edge of what is read at once
 	lacks("all is there", req())
 
 	free = "900000"

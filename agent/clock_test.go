@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-func TestTheHostsClockIsOffByWhatItsFileSays(t *testing.T) {
+func TestClockAppliesOffsetFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "clock")
-	now := clock(file)
+	now := newOffsetClock(file)
 	ahead := func() time.Duration { return time.Until(now()).Round(time.Minute) }
 	if d := ahead(); d != 0 {
 		t.Errorf("without a file it is %v ahead", d)
@@ -22,7 +22,7 @@ func TestTheHostsClockIsOffByWhatItsFileSays(t *testing.T) {
 			t.Errorf("%q: it is %v ahead, want %v", text, d, want)
 		}
 	}
-	if d := time.Until(clock("")()).Round(time.Minute); d != 0 {
+	if d := time.Until(newOffsetClock("")()).Round(time.Minute); d != 0 {
 		t.Errorf("without the key it is %v ahead", d)
 	}
 }

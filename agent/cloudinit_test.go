@@ -11,7 +11,7 @@ import (
 
 func TestUserDataIncludesCustomCloudInit(t *testing.T) {
 	w := newWorld(t)
-	w.must(fetchStep)
+	w.mustRun(fetchStep)
 	req := w.request(createStep)
 	req.Want.CloudInit = "ssh_keys: {ed25519_private: mine}\n"
 	s, err := w.do(req)

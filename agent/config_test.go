@@ -23,8 +23,8 @@ gossipKeys: gossip.keys
 state: state
 `
 
-// load reads a configuration from a file of its own, and gives its folder too.
-func load(t *testing.T, text string) (Config, string, error) {
+// loadConfigText reads a configuration from a file of its own, and gives its folder too.
+func loadConfigText(t *testing.T, text string) (Config, string, error) {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "agent.yaml")
@@ -36,7 +36,7 @@ func load(t *testing.T, text string) (Config, string, error) {
 }
 
 func TestConfig(t *testing.T) {
-	got, dir, err := load(t, goodConfig)
+	got, dir, err := loadConfigText(t, goodConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,12 +64,12 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-func TestConfigFaultsComeTogether(t *testing.T) {
-	_, _, err := load(t, "name: pve1\nadvertise: pve1.lan\nport: 99999\nsshPort: 0\nseeds: [pve2]\ndriver: ../x\n")
+func TestConfigReportsAllErrorsAtOnce(t *testing.T) {
+	_, _, err := loadConfigText(t, "name: pve1\nadvertise: pve1.lan\nport: 99999\nsshPort: 0\nseeds: [pve2]\ndriver: ../x\n")
 	for _, want := range []string{"ca is missing", "key is missing", `advertise: "pve1.lan"`, "yaml:3: port: 99999", "yaml:4: sshPort: 0", `seeds: "pve2"`, `driver: "../x"`} {
 		expect.ErrorText(t, "load", err, want)
 	}
 
-	_, _, err = load(t, goodConfig+"stat: x\n")
+	_, _, err = loadConfigText(t, goodConfig+"stat: x\n")
 	expect.ErrorText(t, "unknown key", err, "agent.yaml:10: unknown key stat")
 }

@@ -15,9 +15,9 @@ type counters struct {
 	images *prometheus.CounterVec
 }
 
-// count attaches counters to s and returns them. If no metrics listener is configured, it counts
+// attachCounters attaches counters to s and returns them. If no metrics listener is configured, it counts
 // nothing and returns nil.
-func count(cfg config.Metrics, s *Service) []prometheus.Collector {
+func attachCounters(cfg config.Metrics, s *Service) []prometheus.Collector {
 	if cfg.Listen == "" {
 		return nil
 	}
@@ -34,8 +34,8 @@ func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 		c.images.WithLabelValues(source)
 	}
 
-	s.running.called = c.called
-	s.images.Store.Received = c.received
+	s.running.called = c.countCall
+	s.images.Store.Received = c.countReceivedBytes
 	return []prometheus.Collector{c.calls, c.images}
 }
 
@@ -43,7 +43,7 @@ func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 // calls. A third-party driver may report any name, which is counted as "other".
 var programs = []string{"qm", "pvesm", "pvesh", "image", "snippet", "guest", "host", "etcd", "node"}
 
-func (c *counters) called(call *homelabv1.Call) {
+func (c *counters) countCall(call *homelabv1.Call) {
 	program := call.GetProgram()
 	result := "ok"
 	if !slices.Contains(programs, program) {
@@ -61,7 +61,7 @@ const (
 	fromHost   = "host"
 )
 
-func (c *counters) received(bytes int, origin bool) {
+func (c *counters) countReceivedBytes(bytes int, origin bool) {
 	source := fromHost
 	if origin {
 		source = fromOrigin

@@ -13,12 +13,12 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 )
 
-func TestCallsAndImagesAreCountedWhenSomebodyCanReadIt(t *testing.T) {
+func TestCallsAndImagesAreCountedIfMetricsAreEnabled(t *testing.T) {
 	service := func() *Service {
 		return &Service{running: newRunningSteps("pve1", slog.New(slog.DiscardHandler)), images: &vm.Images{Store: image.New(nil)}}
 	}
 	off := service()
-	list := count(config.Metrics{}, off)
+	list := attachCounters(config.Metrics{}, off)
 	if list != nil {
 		t.Errorf("without an address: collectors = %v, want none", list)
 	}
@@ -31,7 +31,7 @@ func TestCallsAndImagesAreCountedWhenSomebodyCanReadIt(t *testing.T) {
 
 	s := service()
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(count(config.Metrics{Listen: "127.0.0.1:1"}, s)...)
+	registry.MustRegister(attachCounters(config.Metrics{Listen: "127.0.0.1:1"}, s)...)
 	for _, c := range []*homelabv1.Call{
 		{Program: "qm"}, {Program: "qm"}, {Program: "qm", Exit: 255}, {Program: "guest", Error: "timeout"},
 		{Program: "a driver of others may name anything"},

@@ -24,9 +24,9 @@ const (
 	bootStep     = homelabv1.Action_ACTION_BOOT
 )
 
-func TestFetchCreateStartAndTheSameAgain(t *testing.T) {
+func TestFetchCreateAndStartAreIdempotent(t *testing.T) {
 	w := newWorld(t)
-	s := w.must(fetchStep)
+	s := w.mustRun(fetchStep)
 	if got, want := s.calls(), []string{"image fetch"}; !slices.Equal(got, want) {
 		t.Errorf("fetch: calls = %q, want %q", got, want)
 	}
@@ -37,7 +37,7 @@ func TestFetchCreateStartAndTheSameAgain(t *testing.T) {
 		t.Error("fetch: image sha256 is missing")
 	}
 
-	s = w.must(createStep)
+	s = w.mustRun(createStep)
 	if got, want := s.calls(), []string{"snippet write", "qm create"}; !slices.Equal(got, want) {
 		t.Errorf("create: calls = %q, want %q", got, want)
 	}
@@ -68,7 +68,7 @@ func TestFetchCreateStartAndTheSameAgain(t *testing.T) {
 		t.Error("the intent is still open")
 	}
 
-	s = w.must(startStep)
+	s = w.mustRun(startStep)
 	if got, want := s.calls(), []string{"qm start"}; !slices.Equal(got, want) {
 		t.Errorf("start: calls = %q, want %q", got, want)
 	}
@@ -111,14 +111,14 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 		turn func(*world, *homelabv1.GuestWant)
 	}{
 		{"no such bridge", "bridge vmbr25gbe does not exist; the host has vmbr0 (up)", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Bridge = "vmbr25gbe" }},
-		{"bridge down", "bridge vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.put("sys/class/net/vmbr0/operstate", "down\n") }},
+		{"bridge down", "bridge vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.writeFile("sys/class/net/vmbr0/operstate", "down\n") }},
 		{"trunks", "bridge vmbr0 is not VLAN-aware", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Options = map[string]string{"trunks": "30"} }},
 		{"MTU", `bridge vmbr0 has MTU 1500, but network "lan" needs 9000`, func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Mtu = 9000 }},
 		{"memory", "memory: 20 GiB needed, the host has 16 GiB", func(_ *world, want *homelabv1.GuestWant) { want.Hardware.MemoryBytes = 20 << 30 }},
 		{"CPUs", "CPUs: 3 needed, the host has 2", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Cpus = 3 }},
 		{"no such storage", "storage tank does not exist; the host has local", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.SystemDisk.Storage = "tank" }},
 		{"content", "storage local does not allow the content type snippets", func(w *world, _ *homelabv1.GuestWant) {
-			w.put("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images\n")
+			w.writeFile("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images\n")
 		}},
 		{"PCI", "PCI device 0000:b3:00.0 does not exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Pci = []string{"0000:b3:00.0,pcie=1"} }},
 		{"image", "image other is not on storage local", func(_ *world, g *homelabv1.GuestWant) { g.Image.Name = "other" }},
@@ -136,12 +136,12 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 		}},
 		{"VMs that cannot be listed", "cannot be listed", func(w *world, _ *homelabv1.GuestWant) { w.hyp.unseen = true }},
 		{"no quorum", "no quorum", func(w *world, _ *homelabv1.GuestWant) {
-			w.put("etc/pve/.members", `{"nodename":"pve1","cluster":{"name":"home","quorate":0},"nodelist":{}}`)
+			w.writeFile("etc/pve/.members", `{"nodename":"pve1","cluster":{"name":"home","quorate":0},"nodelist":{}}`)
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
-			w.must(fetchStep)
+			w.mustRun(fetchStep)
 			req := w.request(createStep)
 			tc.turn(w, req.GetWant())
 
@@ -162,19 +162,19 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 
 var errKilled = errdefs.Errorf(errdefs.ErrUnavailable, "the driver exited during the call")
 
-// killed tells whether a step ended by that. What it left half-built has no kind.
-func killed(err error) bool { return err != nil && strings.Contains(err.Error(), errKilled.Error()) }
+// wasKilled tells whether a step ended by that. What it left half-built has no kind.
+func wasKilled(err error) bool { return err != nil && strings.Contains(err.Error(), errKilled.Error()) }
 
-// TestACreateThatIsCutOffConverges cuts a create off at each of its boundaries,
+// TestInterruptedCreateConverges cuts a create off at each of its boundaries,
 // with a foreign volume of that VMID lying there, kills the agent, and does what
 // the planner would do next.
-func TestACreateThatIsCutOffConverges(t *testing.T) {
+func TestInterruptedCreateConverges(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-9.raw"
 	for _, where := range []string{"before create", "half-built", "created"} {
 		t.Run(where, func(t *testing.T) {
 			w := newWorld(t)
 			w.hyp.volumes[201] = []string{foreign}
-			w.must(fetchStep)
+			w.mustRun(fetchStep)
 			w.hyp.at = func(at string) error {
 				if at == where {
 					return errKilled
@@ -184,7 +184,7 @@ func TestACreateThatIsCutOffConverges(t *testing.T) {
 
 			// What is half-built is not tried again before it is rolled back.
 			_, err := w.do(w.request(createStep))
-			if !killed(err) {
+			if !wasKilled(err) {
 				t.Fatalf("create: got %v, want the kill", err)
 			}
 			if errors.Is(err, errdefs.ErrUnavailable) == (where == "half-built") {
@@ -213,7 +213,7 @@ func TestACreateThatIsCutOffConverges(t *testing.T) {
 			}
 
 			if vm := w.hyp.vms[201]; vm == nil || vm.GetHalfBuilt() {
-				w.must(rollbackStep)
+				w.mustRun(rollbackStep)
 				if want := []string{foreign}; !slices.Equal(w.hyp.volumes[201], want) {
 					t.Errorf("after the rollback: volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 				}
@@ -222,7 +222,7 @@ func TestACreateThatIsCutOffConverges(t *testing.T) {
 				}
 			}
 
-			w.must(createStep)
+			w.mustRun(createStep)
 			vm := w.hyp.vms[201]
 			if vm.GetHalfBuilt() {
 				t.Error("in the end: half built = true, want false")
@@ -266,9 +266,9 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 	}
 }
 
-func TestARefusedCreateLeavesNothingOfItsOwn(t *testing.T) {
+func TestRefusedCreateLeavesNothingBehind(t *testing.T) {
 	w := newWorld(t)
-	w.must(fetchStep)
+	w.mustRun(fetchStep)
 	w.hyp.at = func(string) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "storage local: 10 GiB needed, 1 GiB available")
 	}
@@ -283,19 +283,19 @@ func TestARefusedCreateLeavesNothingOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestABrokenIntentKeepsTheAgentFromStarting(t *testing.T) {
+func TestDamagedIntentPreventsAgentStart(t *testing.T) {
 	w := newWorld(t)
 	w.stop()
-	w.put("../state/intents/201.json", "{")
+	w.writeFile("../state/intents/201.json", "{")
 	if _, err := step.OpenIntents(filepath.Join(w.cfg.State, "intents")); err == nil {
 		t.Error("a proof of ownership was dropped without a message")
 	}
 }
 
-// TestARollbackFreesNothingThatItDidNotSeeHalfBuilt: a person cleared the
+// TestRollbackFreesOnlyWhatItSawHalfBuilt: a person cleared the
 // half-built VM away and used the VMID since; what lies there now is not ours,
 // although it was not there when the create began.
-func TestARollbackFreesNothingThatItDidNotSeeHalfBuilt(t *testing.T) {
+func TestRollbackFreesOnlyWhatItSawHalfBuilt(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-0.raw"
 	w := newWorld(t)
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1"}); err != nil {
@@ -303,7 +303,7 @@ func TestARollbackFreesNothingThatItDidNotSeeHalfBuilt(t *testing.T) {
 	}
 	w.hyp.volumes[201] = []string{foreign}
 
-	s := w.must(rollbackStep)
+	s := w.mustRun(rollbackStep)
 	if want := []string{foreign}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}
@@ -315,8 +315,8 @@ func TestARollbackFreesNothingThatItDidNotSeeHalfBuilt(t *testing.T) {
 	expect.None(t, "intents", w.svc.intents.List())
 }
 
-// TestARollbackThatIsCutOffGoesOn: between the VM's end and its volumes'.
-func TestARollbackThatIsCutOffGoesOn(t *testing.T) {
+// TestInterruptedRollbackResumes: between the VM's end and its volumes'.
+func TestInterruptedRollbackResumes(t *testing.T) {
 	w := newWorld(t)
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{"before"}}); err != nil {
 		t.Fatal(err)
@@ -340,7 +340,7 @@ func TestARollbackThatIsCutOffGoesOn(t *testing.T) {
 
 	w.hyp.at = func(string) error { return nil }
 	w.relaunch()
-	w.must(rollbackStep)
+	w.mustRun(rollbackStep)
 	if want := []string{"before"}; !slices.Equal(w.hyp.volumes[201], want) {
 		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
 	}

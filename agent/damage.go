@@ -59,8 +59,8 @@ func checkSSHKey(_ string, data []byte) error {
 	return err
 }
 
-// healState sets aside the damaged files that the agent can do without, and logs each one.
-func healState(state string, log *slog.Logger) error {
+// setAsideDamagedFiles sets aside the damaged files that the agent can do without, and logs each one.
+func setAsideDamagedFiles(state string, log *slog.Logger) error {
 	for _, kind := range dispensable {
 		names, _ := fs.Glob(os.DirFS(state), kind.pattern) // the patterns are valid
 		for _, name := range names {
@@ -91,7 +91,7 @@ func openState(ctx context.Context, cfg Config, log *slog.Logger) (*trust, error
 	for _, file := range []string{cfg.CA, cfg.Cert, cfg.Key, filepath.Join(cfg.State, revocationsFile)} {
 		if data, err := textfile.ReadRaw(file); err == nil { // the loaders below report a missing file
 			if err := checkPEM(data); err != nil {
-				return nil, cfg.needsEnrolment(file, err)
+				return nil, cfg.damagedTrustError(file, err)
 			}
 		}
 	}
@@ -108,22 +108,22 @@ func openState(ctx context.Context, cfg Config, log *slog.Logger) (*trust, error
 	if err := os.MkdirAll(filepath.Join(cfg.State, "driver"), 0o700); err != nil {
 		return nil, err
 	}
-	if err := healState(cfg.State, log); err != nil {
+	if err := setAsideDamagedFiles(cfg.State, log); err != nil {
 		return nil, err
 	}
 
 	t, err := openTrust(cfg, creds, log)
 	if err != nil {
-		return nil, cfg.needsEnrolment(filepath.Join(cfg.State, revocationsFile), err)
+		return nil, cfg.damagedTrustError(filepath.Join(cfg.State, revocationsFile), err)
 	}
-	t.begin(ctx) // a controller's answer replaces damaged gossip keys
+	t.refreshAtStartup(ctx) // a controller's answer replaces damaged gossip keys
 	if _, err := gossip.ReadKeys(cfg.GossipKeys); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
-		return nil, cfg.needsEnrolment(cfg.GossipKeys, errors.New("the file has no valid key, and no controller sent one"))
+		return nil, cfg.damagedTrustError(cfg.GossipKeys, errors.New("the file has no valid key, and no controller sent one"))
 	}
 	return t, nil
 }
 
-func (c Config) needsEnrolment(file string, damage error) error {
+func (c Config) damagedTrustError(file string, damage error) error {
 	return errdefs.Errorf(errdefs.ErrInvalid, "%s is damaged: %v\n  %v",
 		file, damage, remediation.AddHost.To("to replace the file, run on your workstation", "root@"+c.Advertise, "--replace"))
 }

@@ -19,9 +19,9 @@ import (
 )
 
 // Each damaged file of the agent heals with one line in the log, or gives one message with a command that repairs it.
-func TestADamagedFileHealsOrNamesItsRepair(t *testing.T) {
+func TestDamagedFileHealsOrNamesItsFix(t *testing.T) {
 	p := newFleet(t)
-	at := p.enrols(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.list(5, "abc")})
+	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
 	const heals, reenrol, newSnapshot = "", "hlctl hosts add root@127.0.0.1 --replace", "hlctl k3s snapshot"
 	files := map[string]string{
 		"fence.json": heals, "controllers.json": heals, "ssh_key": heals, "hostkeys/home_k3s-1_1": heals, "intents/201.json": heals,
@@ -45,7 +45,7 @@ func TestADamagedFileHealsOrNamesItsRepair(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				a.write(name, string(damage(data)))
+				a.writeStateFile(name, string(damage(data)))
 
 				said, err := a.start()
 				if repair == reenrol != errors.Is(err, errdefs.ErrInvalid) {
@@ -118,7 +118,7 @@ func newEnrolled(t *testing.T, controller, token string) *enrolled {
 		"driver/calls/qm-1-1.run": `{"pid":1}`, "snapshots/one.json": `{"name":"one","bytes":"544"}`, "snapshots/one.db": string(page) + string(sum[:]),
 		"snapshots/one.token": "K10" + strings.Repeat("a", 64) + "::server:secret\n",
 	} {
-		a.write(name, text)
+		a.writeStateFile(name, text)
 	}
 
 	said, err := a.start()
@@ -141,7 +141,7 @@ func (a *enrolled) enrol() {
 	}
 }
 
-func (a *enrolled) write(name, text string) {
+func (a *enrolled) writeStateFile(name, text string) {
 	a.t.Helper()
 	file := filepath.Join(a.cfg.State, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {

@@ -20,15 +20,15 @@ func (l *lab) volumeFile(vmid int32, slot string) string {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	volid := slotOf(r.GetVm(), slot)
+	volid := volumeInSlot(r.GetVm(), slot)
 	if volid == "" {
 		l.t.Fatalf("VM %d has no %s: %v", vmid, slot, r)
 	}
 	return filepath.Join(l.dir, "hosts/pve1/root/var/lib/vz/images", strings.TrimPrefix(volid, "local:"))
 }
 
-// TestAGuestIsMadeAgainWithItsData by the real driver on a simulated host.
-func TestAGuestIsMadeAgainWithItsData(t *testing.T) {
+// TestRecreateKeepsGuestData by the real driver on a simulated host.
+func TestRecreateKeepsGuestData(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	disks := []*homelabv1.Disk{{Slot: "scsi1", Storage: "local", SizeBytes: 1 << 30}}

@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// withoutData takes the data disk away from guest k3s-1's VM, as a detach has.
-func (w *world) withoutData() {
+// removeDataDisk takes the data disk away from guest k3s-1's VM, as a detach has.
+func (w *world) removeDataDisk() {
 	vm := w.hyp.vms[201]
 	w.hyp.release(201, vm.GetVolumes()[1].GetVolid())
 	vm.Volumes = slices.Delete(vm.GetVolumes(), 1, 2)
@@ -64,7 +64,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 		{
 			name: "no room", want: "storage local: ", purge: false,
 			turn: func(w *world, _ *agentv1.RunRequest) {
-				w.put("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:99999999000\n", time.Now().Unix()))
+				w.writeFile("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:99999999000\n", time.Now().Unix()))
 			},
 		},
 		{
@@ -111,8 +111,8 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			for _, purge := range []bool{false, true} {
 				w := newDataWorld(t)
-				w.withoutData()
-				req := w.recreate(destroyStep)
+				w.removeDataDisk()
+				req := w.recreateRequest(destroyStep)
 				req.Purge = purge
 				tc.turn(w, req)
 				vm := proto.CloneOf(w.hyp.vms[201])
@@ -142,24 +142,24 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 	}
 }
 
-// TestMemoryOfTheVMThatGoesIsItsSuccessors: one that starts with its host is counted
+// TestMemoryOfDestroyedVMIsAvailableToReplacement: one that starts with its host is counted
 // although it is stopped.
-func TestMemoryOfTheVMThatGoesIsItsSuccessors(t *testing.T) {
+func TestMemoryOfDestroyedVMIsAvailableToReplacement(t *testing.T) {
 	w := newDataWorld(t)
-	w.withoutData()
+	w.removeDataDisk()
 	w.hyp.guests = 12 << 30
 	w.hyp.vms[201].Onboot = true
 	w.hyp.vms[201].MemoryBytes = 4 << 30
-	if _, err := w.do(w.recreate(destroyStep)); err != nil {
+	if _, err := w.do(w.recreateRequest(destroyStep)); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	w := newDataWorld(t)
-	w.withoutData()
-	w.put("var/lib/vz/snippets/hl-home-k3s-1-1.yaml", "host key")
-	w.put("var/lib/vz/snippets/hl-home-k3s-1-2.yaml", "the next one's")
+	w.removeDataDisk()
+	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-1.yaml", "host key")
+	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-2.yaml", "the next one's")
 
 	w.hyp.at = func(where string) error {
 		if where == "destroying" {
@@ -167,7 +167,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 		}
 		return nil
 	}
-	_, err := w.do(w.recreate(destroyStep))
+	_, err := w.do(w.recreateRequest(destroyStep))
 	if !errors.Is(err, errKilled) {
 		t.Fatalf("destroy: got %v, want errKilled", err)
 	}
@@ -190,11 +190,11 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	if got, want := open[0].GetVolumesBefore(), []string{foreignVolume}; !slices.Equal(got, want) {
 		t.Fatalf("open[0] volumes before = %q, want %q", got, want)
 	}
-	_, err = w.do(w.recreate(createStep))
+	_, err = w.do(w.recreateRequest(createStep))
 	expect.ErrorOf(t, "a create over what is left", err, errdefs.ErrRefused, "leftovers of the interrupted deletion")
 
 	// The step itself goes on, as a rollback would.
-	s, err := w.do(w.recreate(destroyStep))
+	s, err := w.do(w.recreateRequest(destroyStep))
 	if err != nil {
 		t.Fatalf("destroy: %v", err)
 	}
@@ -214,9 +214,9 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	}
 }
 
-// TestARollbackOfADestructionNeverDestroysAVM: neither the one that is whole after
+// TestRollbackOfDestroyNeverDestroysVM: neither the one that is whole after
 // all, nor what came to its VMID since.
-func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
+func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 	begun := func(t *testing.T) *world {
 		w := newDataWorld(t)
 		if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "destroy/pve1/k3s-1", Destroying: true}); err != nil {
@@ -227,11 +227,11 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 
 	w := begun(t)
 	volumes := slices.Clone(w.hyp.volumes[201])
-	_, err := w.do(w.recreate(rollbackStep))
+	_, err := w.do(w.recreateRequest(rollbackStep))
 	expect.ErrorOf(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
 
 	// It runs again: the intent is of no use any more, and would be wrong later.
-	start := w.recreate(startStep)
+	start := w.recreateRequest(startStep)
 	start.Want.Identity = w.want().GetIdentity()
 	_, err = w.do(start)
 	if err != nil {
@@ -255,7 +255,7 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 	} {
 		w := begun(t)
 		turn(w)
-		s, err := w.do(w.recreate(rollbackStep))
+		s, err := w.do(w.recreateRequest(rollbackStep))
 		if err != nil {
 			t.Fatalf("%s: rollback: %v", name, err)
 		}
@@ -277,7 +277,7 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 	w = begun(t)
 	delete(w.hyp.vms, 201)
 	w.hyp.unseen = true
-	_, err = w.do(w.recreate(rollbackStep))
+	_, err = w.do(w.recreateRequest(rollbackStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("unseen: got %v, want ErrUnavailable", err)
 	}
@@ -286,17 +286,17 @@ func TestARollbackOfADestructionNeverDestroysAVM(t *testing.T) {
 	}
 }
 
-func TestADestructionOfAVMThatWentElsewhereIsRefused(t *testing.T) {
+func TestDestroyRefusesVMThatMovedAway(t *testing.T) {
 	for _, a := range []homelabv1.Action{destroyStep, stopStep} {
 		w := newDataWorld(t)
 		delete(w.hyp.vms, 201)
 		w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2"}}
-		_, err := w.do(w.recreate(a))
+		_, err := w.do(w.recreateRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "in use on host pve2")
 	}
 }
 
-func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
+func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 	placeholderVM := func(w *world, slots ...string) *homelabv1.VirtualMachine {
 		h := &homelabv1.VirtualMachine{Vmid: 290, Name: "hl-holder-k3s-1", Uuid: w.placeholder().GetUuid(), Mark: w.placeholder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 		for _, slot := range slots {
@@ -332,7 +332,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newDataWorld(t)
-			req := w.recreate(detachStep)
+			req := w.recreateRequest(detachStep)
 			tc.turn(w, req)
 			s, err := w.do(req)
 			expect.ErrorText(t, "detach", err, tc.want)
@@ -344,10 +344,10 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 
 	t.Run("a holder with more stays", func(t *testing.T) {
 		w := newDataWorld(t)
-		w.withoutData()
-		w.hyp.vms[201].Mark = w.reborn().GetMark()
+		w.removeDataDisk()
+		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w, "scsi1", "unused0")
-		s, err := w.do(w.recreate(attachStep))
+		s, err := w.do(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
@@ -355,7 +355,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 			t.Error("VM 290 is missing")
 		}
 		expect.Contains(t, s.result.GetText(), "placeholder VM 290 was not removed, because it has local:290/vm-290-disk-1.raw")
-		if slotOf(w.hyp.vms[201], "scsi1") == "" {
+		if volumeInSlot(w.hyp.vms[201], "scsi1") == "" {
 			t.Error("disk scsi1 of VM 201 is missing")
 		}
 		if slices.Contains(w.hyp.calls, "destroy") {
@@ -365,10 +365,10 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 
 	t.Run("a holder with an unlisted volume stays", func(t *testing.T) {
 		w := newDataWorld(t)
-		w.hyp.vms[201].Mark = w.reborn().GetMark()
+		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w)
 		w.hyp.allocate(290)
-		_, err := w.do(w.recreate(attachStep))
+		_, err := w.do(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
@@ -379,10 +379,10 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 
 	t.Run("an attach without its disk", func(t *testing.T) {
 		w := newDataWorld(t)
-		w.withoutData()
-		w.hyp.vms[201].Mark = w.reborn().GetMark()
+		w.removeDataDisk()
+		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w)
-		_, err := w.do(w.recreate(attachStep))
+		_, err := w.do(w.recreateRequest(attachStep))
 		if !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("attach: got %v, want ErrRefused", err)
 		}
@@ -457,9 +457,9 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 	}
 }
 
-// TestLeftoversThatWereNamedAreFreed: a person cleared a half-built VM away, and
+// TestNamedLeftoversAreFreed: a person cleared a half-built VM away, and
 // then asked for what was left of it to go.
-func TestLeftoversThatWereNamedAreFreed(t *testing.T) {
+func TestNamedLeftoversAreFreed(t *testing.T) {
 	w := newWorld(t)
 	write := func() {
 		if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{foreignVolume}}); err != nil {
@@ -507,11 +507,11 @@ func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
 			w.hyp.vms[290] = vm
 		}
 
-		_, err := w.do(w.recreate(detachStep))
+		_, err := w.do(w.recreateRequest(detachStep))
 		if err != nil {
 			t.Fatalf("detach: %v", err)
 		}
-		if got := w.hyp.data[slotOf(w.hyp.vms[290], "scsi1")]; got != precious {
+		if got := w.hyp.data[volumeInSlot(w.hyp.vms[290], "scsi1")]; got != precious {
 			t.Errorf("content of the data disk = %v, want %v", got, precious)
 		}
 		expect.None(t, "intents", w.svc.intents.List())

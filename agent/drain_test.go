@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
+func TestDrainBeforeDiskLossIsRefusedIfPodsRemainOnLiveNode(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
 	c.nodes["k3s-2"] = "uid-k3s-2"
@@ -34,7 +34,7 @@ func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 	} {
 		c.cordonedBy = tc.before
 		c.ran = nil
-		req := w.through(drainStep, 2, c)
+		req := w.requestThroughServer(drainStep, 2, c)
 		req.Step.Restarts = tc.restarts
 		req.Step.IgnoresBudgets = tc.ignores
 		req.DrainTimeout = durationpb.New(time.Nanosecond)
@@ -55,7 +55,7 @@ func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 	}
 }
 
-func TestOnlyOurOwnCordonIsLifted(t *testing.T) {
+func TestUncordonLiftsOnlyOurOwnCordon(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
 	c.nodes["k3s-2"] = "uid-k3s-2"
@@ -71,7 +71,7 @@ func TestOnlyOurOwnCordonIsLifted(t *testing.T) {
 		{"kubectl", false, false}, // the controller remembers that an older agent set it
 	} {
 		c.cordonedBy = tc.by
-		req := w.through(homelabv1.Action_ACTION_UNCORDON, 2, c)
+		req := w.requestThroughServer(homelabv1.Action_ACTION_UNCORDON, 2, c)
 		req.OwnCordonOnly = tc.ownOnly
 		_, err := w.do(req)
 		if err != nil {

@@ -36,14 +36,14 @@ func Enrol(ctx context.Context, q enrol.Request) error {
 			return address, err
 		},
 		ExtraConfig: func() string { return "" }, ConfigMode: 0o600,
-		Finish: prime,
+		Finish: storeInitialTrust,
 	}
 	return role.Enrol(ctx, q)
 }
 
-// prime stores the revocation list and the controller's address in the agent's state, so that the
+// storeInitialTrust stores the revocation list and the controller's address in the agent's state, so that the
 // agent has them at its first start.
-func prime(d config.Daemon, told *trustv1.Trust) error {
+func storeInitialTrust(d config.Daemon, told *trustv1.Trust) error {
 	if err := os.MkdirAll(d.State, 0o700); err != nil {
 		return err
 	}

@@ -61,11 +61,11 @@ func (e *enroller) trust() *trustv1.Trust {
 	return &trustv1.Trust{Roots: e.roots, Revocations: e.list, GossipKeys: [][]byte{bytes.Repeat([]byte{7}, 32)}}
 }
 
-// enrols serves e and returns where; as says with what, instead of a certificate of the
+// serveEnrolment serves e and returns where; as says with what, instead of a certificate of the
 // root.
-func (p *fleetCA) enrols(e *enroller, as ...func() *rpc.Credentials) string {
+func (p *fleetCA) serveEnrolment(e *enroller, as ...func() *rpc.Credentials) string {
 	p.t.Helper()
-	e.p, e.life, e.creds = p, time.Hour, p.of(pki.RoleController, "c1")
+	e.p, e.life, e.creds = p, time.Hour, p.credentialsFor(pki.RoleController, "c1")
 	for _, creds := range as {
 		e.creds = creds()
 	}
@@ -129,7 +129,7 @@ func TestEnrolRejectsWrongTokensAndCertificates(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			e := enrol.Request{Controller: p.enrols(c.e), Token: c.token, Config: filepath.Join(dir, "agent.yaml"), State: filepath.Join(dir, "state"), Out: new(bytes.Buffer)}
+			e := enrol.Request{Controller: p.serveEnrolment(c.e), Token: c.token, Config: filepath.Join(dir, "agent.yaml"), State: filepath.Join(dir, "state"), Out: new(bytes.Buffer)}
 			if err := Enrol(t.Context(), e); !errors.Is(err, c.kind) {
 				t.Errorf("Enrol: got %v, want %v", err, c.kind)
 			}
@@ -142,10 +142,10 @@ func TestEnrolRejectsWrongTokensAndCertificates(t *testing.T) {
 	}
 }
 
-func TestAnEnrolmentKeepsTheConfigurationAndTheKeyThatAreThere(t *testing.T) {
+func TestEnrolKeepsExistingConfigAndKey(t *testing.T) {
 	p := newFleet(t)
-	at := p.enrols(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.list(5, "abc")})
-	_, dir, err := load(t, goodConfig)
+	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
+	_, dir, err := loadConfigText(t, goodConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,9 +200,9 @@ func TestAnEnrolmentKeepsTheConfigurationAndTheKeyThatAreThere(t *testing.T) {
 }
 
 // The package brings a configuration in which everything is a comment.
-func TestAnEnrolmentFillsInThePackagesConfiguration(t *testing.T) {
+func TestEnrolFillsInPackagedConfig(t *testing.T) {
 	p := newFleet(t)
-	at := p.enrols(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.list(5, "abc")})
+	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
 	packaged, err := os.ReadFile("../deploy/packages/agent.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -254,7 +254,7 @@ func TestAnEnrolmentFillsInThePackagesConfiguration(t *testing.T) {
 	}
 }
 
-func TestAHostThatWasOffOverItsCertificatesEndRenewsItFirst(t *testing.T) {
+func TestCertificateThatExpiredWhileHostWasOffIsRenewedFirst(t *testing.T) {
 	p := newFleet(t)
 	// It ended twenty minutes ago.
 	pair, err := p.ca.Issue(pki.Identity{Fleet: "home", Role: pki.RoleAgent, Name: "pve1"}, 10*time.Minute, time.Now().Add(-30*time.Minute))
@@ -272,16 +272,16 @@ func TestAHostThatWasOffOverItsCertificatesEndRenewsItFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	tr, cfg := p.trusting(creds)
-	at := p.enrols(&enroller{list: p.list(3, "abc")})
-	tr.begin(t.Context()) // it knows nobody yet
+	tr, cfg := p.newTrust(creds)
+	at := p.serveEnrolment(&enroller{list: p.revocationList(3, "abc")})
+	tr.refreshAtStartup(t.Context()) // it knows nobody yet
 	const gone = "127.0.0.1:1"
-	if err := tr.remember(knownController{Name: "c0", Address: gone}, knownController{Name: "c9", Address: gone, Enrol: gone}, knownController{Name: "c1", Address: gone, Enrol: at}); err != nil {
+	if err := tr.storeControllers(knownController{Name: "c0", Address: gone}, knownController{Name: "c9", Address: gone, Enrol: gone}, knownController{Name: "c1", Address: gone, Enrol: at}); err != nil {
 		t.Fatal(err)
 	}
 
 	before := pki.Serial(creds.Leaf())
-	tr.begin(t.Context())
+	tr.refreshAtStartup(t.Context())
 	if !creds.NotAfter().After(time.Now()) {
 		t.Errorf("the certificate ends at %v, want a time in the future", creds.NotAfter())
 	}
@@ -300,7 +300,7 @@ func TestAHostThatWasOffOverItsCertificatesEndRenewsItFirst(t *testing.T) {
 	}
 
 	// Nobody to ask is an error, and no wait.
-	lonely, _ := p.trusting(p.of(pki.RoleAgent, "pve2"))
+	lonely, _ := p.newTrust(p.credentialsFor(pki.RoleAgent, "pve2"))
 	if err := lonely.renew(t.Context()); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("renew: got %v, want ErrUnavailable", err)
 	}

@@ -46,8 +46,8 @@ type hypervisor struct {
 	hangs bool
 	// stops are the Stop calls: shutdown or stop.
 	stops []string
-	// stopLimit is the time limit of the last of them.
-	stopLimit time.Duration
+	// stopTimeout is the time limit of the last of them.
+	stopTimeout time.Duration
 	// unlisted are storages that cannot be listed, with the reason.
 	unlisted map[string]string
 	// forbids is why the VM would not be destroyed, and checked who asked for it last.
@@ -104,8 +104,8 @@ func (h *hypervisor) Inspect(_ context.Context, vmid int32) (*driverv1.InspectRe
 	return r, nil
 }
 
-// called notes a qm call and reports it.
-func (h *hypervisor) called(report driver.Report, args ...string) {
+// recordCall notes a qm call and reports it.
+func (h *hypervisor) recordCall(report driver.Report, args ...string) {
 	h.calls = append(h.calls, args[0])
 	report(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_CALL, Call: &homelabv1.Call{Program: "qm", Args: args, Mutating: true}})
 }
@@ -125,7 +125,7 @@ func (h *hypervisor) Create(_ context.Context, req *driverv1.CreateRequest, repo
 		return proto.CloneOf(vm), nil
 	}
 
-	h.called(report, "create", fmt.Sprint(id.GetVmid()))
+	h.recordCall(report, "create", fmt.Sprint(id.GetVmid()))
 	volume := fmt.Sprintf("local:%d/vm-%d-disk-%d.raw", id.GetVmid(), id.GetVmid(), len(h.volumes[id.GetVmid()]))
 	h.vms[id.GetVmid()] = &homelabv1.VirtualMachine{Vmid: id.GetVmid(), Lock: "create", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 	h.volumes[id.GetVmid()] = append(h.volumes[id.GetVmid()], volume)
@@ -186,20 +186,20 @@ func newWorld(t *testing.T) *world {
 	}
 
 	boot := time.Now().Add(-time.Hour).Unix()
-	w.put("etc/pve/.members", `{"nodename": "pve1","version": 0}`)
-	w.put("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images,snippets,iso\n")
-	w.put("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:1000\n", time.Now().Unix()))
-	w.put("proc/meminfo", "MemTotal:       16777216 kB\n")
-	w.put("proc/cpuinfo", "processor\t: 0\n\nprocessor\t: 1\n")
-	w.put("proc/stat", fmt.Sprintf("btime %d\n", boot))
-	w.put("run/.keep", "")
-	w.put("var/lib/vz/.keep", "")
-	w.put("sys/class/net/vmbr0/operstate", "up\n")
-	w.put("sys/class/net/vmbr0/mtu", "1500\n")
-	w.put("sys/class/net/vmbr0/bridge/vlan_filtering", "0\n")
-	w.put("sys/class/net/vmbr0/brif/eno1", "")
-	w.put("sys/class/net/eno1/carrier", "1\n")
-	w.put("../files/noble.img", string(imageFile()))
+	w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 0}`)
+	w.writeFile("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images,snippets,iso\n")
+	w.writeFile("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:1000\n", time.Now().Unix()))
+	w.writeFile("proc/meminfo", "MemTotal:       16777216 kB\n")
+	w.writeFile("proc/cpuinfo", "processor\t: 0\n\nprocessor\t: 1\n")
+	w.writeFile("proc/stat", fmt.Sprintf("btime %d\n", boot))
+	w.writeFile("run/.keep", "")
+	w.writeFile("var/lib/vz/.keep", "")
+	w.writeFile("sys/class/net/vmbr0/operstate", "up\n")
+	w.writeFile("sys/class/net/vmbr0/mtu", "1500\n")
+	w.writeFile("sys/class/net/vmbr0/bridge/vlan_filtering", "0\n")
+	w.writeFile("sys/class/net/vmbr0/brif/eno1", "")
+	w.writeFile("sys/class/net/eno1/carrier", "1\n")
+	w.writeFile("../files/noble.img", string(imageFile()))
 
 	w.launch()
 	return w
@@ -213,7 +213,7 @@ func imageFile() []byte {
 	return b
 }
 
-func (w *world) put(name, text string) {
+func (w *world) writeFile(name, text string) {
 	w.t.Helper()
 	path := filepath.Join(w.root, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -321,8 +321,8 @@ func (w *world) do(req *agentv1.RunRequest) (*stream, error) {
 	return s, w.svc.Run(req, s)
 }
 
-// must does a step that has to end well.
-func (w *world) must(action homelabv1.Action) *stream {
+// mustRun does a step that has to end well.
+func (w *world) mustRun(action homelabv1.Action) *stream {
 	w.t.Helper()
 	s, err := w.do(w.request(action))
 	if err != nil {
@@ -331,9 +331,9 @@ func (w *world) must(action homelabv1.Action) *stream {
 	return s
 }
 
-// guestOS starts the SSH server of guest k3s-1 with the host key that the agent
+// startGuestSSH starts the SSH server of guest k3s-1 with the host key that the agent
 // made for it, and lets the agent in.
-func (w *world) guestOS(run func(sshtest.Command) int) *sshtest.Server {
+func (w *world) startGuestSSH(run func(sshtest.Command) int) *sshtest.Server {
 	w.t.Helper()
 	key, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1)
 	if err != nil {

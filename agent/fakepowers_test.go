@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// slotOf is the volume that a VM has in a slot, "" when there is none.
-func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
+// volumeInSlot is the volume that a VM has in a slot, "" when there is none.
+func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
 		if v.GetSlot() == slot {
 			return v.GetVolid()
@@ -42,8 +42,8 @@ func (h *hypervisor) release(vmid int32, volid string) {
 	delete(h.data, volid)
 }
 
-// mine finds the VM of an identity; mu is held.
-func (h *hypervisor) mine(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
+// findOwnVM finds the VM of an identity; mu is held.
+func (h *hypervisor) findOwnVM(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
 	vm := h.vms[id.GetVmid()]
 	switch {
 	case vm == nil:
@@ -57,7 +57,7 @@ func (h *hypervisor) mine(id *homelabv1.Identity) (*homelabv1.VirtualMachine, er
 func (h *hypervisor) Start(_ context.Context, req *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	vm, err := h.mine(req.GetIdentity())
+	vm, err := h.findOwnVM(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
@@ -65,9 +65,9 @@ func (h *hypervisor) Start(_ context.Context, req *driverv1.StartRequest, report
 		if !req.GetResume() {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is paused", vm.GetVmid())
 		}
-		h.called(report, "resume", fmt.Sprint(vm.GetVmid()))
+		h.recordCall(report, "resume", fmt.Sprint(vm.GetVmid()))
 	} else {
-		h.called(report, "start", fmt.Sprint(vm.GetVmid()))
+		h.recordCall(report, "start", fmt.Sprint(vm.GetVmid()))
 	}
 	vm.Power = homelabv1.Power_POWER_RUNNING
 	return proto.CloneOf(vm), nil
@@ -76,7 +76,7 @@ func (h *hypervisor) Start(_ context.Context, req *driverv1.StartRequest, report
 func (h *hypervisor) Stop(_ context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	vm, err := h.mine(req.GetIdentity())
+	vm, err := h.findOwnVM(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
@@ -88,8 +88,8 @@ func (h *hypervisor) Stop(_ context.Context, req *driverv1.StopRequest, report d
 	if req.GetForce() {
 		verb = "stop"
 	}
-	h.stops, h.stopLimit = append(h.stops, verb), req.GetDeadline().AsDuration()
-	h.called(report, verb, fmt.Sprint(vm.GetVmid()))
+	h.stops, h.stopTimeout = append(h.stops, verb), req.GetDeadline().AsDuration()
+	h.recordCall(report, verb, fmt.Sprint(vm.GetVmid()))
 	if h.hangs && !req.GetForce() {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still runs", vm.GetVmid())
 	}
@@ -113,7 +113,7 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 			if !vm.GetHalfBuilt() {
 				return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is whole", vmid)
 			}
-			h.called(report, "destroy", fmt.Sprint(vmid))
+			h.recordCall(report, "destroy", fmt.Sprint(vmid))
 			delete(h.vms, vmid)
 			if err := h.at("destroyed"); err != nil {
 				return nil, err
@@ -121,7 +121,7 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 		}
 		for _, v := range slices.Clone(h.volumes[vmid]) {
 			if !slices.Contains(req.GetVolumesBefore(), v) {
-				h.called(report, "free", v)
+				h.recordCall(report, "free", v)
 				h.release(vmid, v)
 			}
 		}
@@ -131,7 +131,7 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 	if vm == nil {
 		return gone, nil
 	}
-	if _, err := h.mine(req.GetIdentity()); err != nil {
+	if _, err := h.findOwnVM(req.GetIdentity()); err != nil {
 		return nil, err
 	}
 	switch {
@@ -148,7 +148,7 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 	if err := h.at("before destroy"); err != nil {
 		return nil, err
 	}
-	h.called(report, "destroy", fmt.Sprint(vmid))
+	h.recordCall(report, "destroy", fmt.Sprint(vmid))
 	if err := h.at("destroying"); err != nil {
 		delete(h.vms, vmid) // the configuration is gone, the volumes are not
 		return nil, err
@@ -172,11 +172,11 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 func (h *hypervisor) Reset(_ context.Context, req *driverv1.ResetRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	vm, err := h.mine(req.GetIdentity())
+	vm, err := h.findOwnVM(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
-	h.called(report, "reset", fmt.Sprint(vm.GetVmid()))
+	h.recordCall(report, "reset", fmt.Sprint(vm.GetVmid()))
 	return proto.CloneOf(vm), nil
 }
 
@@ -187,7 +187,7 @@ func (h *hypervisor) Adopt(_ context.Context, req *driverv1.AdoptRequest, report
 	if vm.GetUuid() != req.GetIdentity().GetUuid() || vm.GetMark() != "" || vm.GetDigest() != req.GetDigest() {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is another one by now", req.GetIdentity().GetVmid())
 	}
-	h.called(report, "set", fmt.Sprint(vm.GetVmid()))
+	h.recordCall(report, "set", fmt.Sprint(vm.GetVmid()))
 	vm.Mark = req.GetIdentity().GetMark()
 	return proto.CloneOf(vm), nil
 }
@@ -195,11 +195,11 @@ func (h *hypervisor) Adopt(_ context.Context, req *driverv1.AdoptRequest, report
 func (h *hypervisor) Migrate(_ context.Context, req *driverv1.MigrateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	vm, err := h.mine(req.GetIdentity())
+	vm, err := h.findOwnVM(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
-	h.called(report, "migrate", fmt.Sprint(vm.GetVmid()), req.GetDestination().GetNode())
+	h.recordCall(report, "migrate", fmt.Sprint(vm.GetVmid()), req.GetDestination().GetNode())
 	delete(h.vms, vm.GetVmid())
 	return &homelabv1.VirtualMachine{Vmid: vm.GetVmid(), Power: homelabv1.Power_POWER_ABSENT}, nil
 }
@@ -209,14 +209,14 @@ func (h *hypervisor) CreateHolder(_ context.Context, req *driverv1.CreateHolderR
 	defer h.mu.Unlock()
 	id := req.GetIdentity()
 	if h.vms[id.GetVmid()] != nil {
-		vm, err := h.mine(id)
+		vm, err := h.findOwnVM(id)
 		return proto.CloneOf(vm), err
 	}
 
 	if err := h.at("before holder"); err != nil {
 		return nil, err
 	}
-	h.called(report, "create", fmt.Sprint(id.GetVmid()))
+	h.recordCall(report, "create", fmt.Sprint(id.GetVmid()))
 	h.vms[id.GetVmid()] = &homelabv1.VirtualMachine{Vmid: id.GetVmid(), Lock: "create", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 	if err := h.at("holder half-built"); err != nil {
 		return nil, err
@@ -235,11 +235,11 @@ func (h *hypervisor) CreateHolder(_ context.Context, req *driverv1.CreateHolderR
 func (h *hypervisor) MoveDisk(_ context.Context, req *driverv1.MoveDiskRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	from, err := h.mine(req.GetFrom())
+	from, err := h.findOwnVM(req.GetFrom())
 	if err != nil {
 		return nil, err
 	}
-	to, err := h.mine(req.GetTo())
+	to, err := h.findOwnVM(req.GetTo())
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (h *hypervisor) MoveDisk(_ context.Context, req *driverv1.MoveDiskRequest, 
 	if err := h.at("before move"); err != nil {
 		return nil, err
 	}
-	h.called(report, "disk", "move", fmt.Sprint(from.GetVmid()), req.GetSlot())
+	h.recordCall(report, "disk", "move", fmt.Sprint(from.GetVmid()), req.GetSlot())
 	old := from.GetVolumes()[i].GetVolid()
 	volid := h.allocate(to.GetVmid())
 	if content, ok := h.data[old]; ok {
@@ -295,7 +295,7 @@ func (h *hypervisor) Orphans(context.Context) (*driverv1.OrphansResponse, error)
 func (h *hypervisor) Config(_ context.Context, id *homelabv1.Identity) ([]byte, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	vm, err := h.mine(id)
+	vm, err := h.findOwnVM(id)
 	if err != nil {
 		return nil, err
 	}
@@ -314,7 +314,7 @@ func (h *hypervisor) CheckDestroy(_ context.Context, req *driverv1.CheckDestroyR
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.checked = req
-	if _, err := h.mine(req.GetIdentity()); err != nil {
+	if _, err := h.findOwnVM(req.GetIdentity()); err != nil {
 		return err
 	}
 	return h.forbids

@@ -152,7 +152,7 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 	if c.Stdin != nil {
 		possible[0] = cutInput
 	}
-	if deadline, _ := ctx.Deadline(); time.Until(deadline) > 2*stallTime && outlasts(c, stallTime) {
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) > 2*stallTime && outlastsSilence(c, stallTime) {
 		possible[2] = absorbedStall
 	}
 
@@ -168,7 +168,7 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 		input, _ := io.ReadAll(c.Stdin)
 		half := append(input[:len(input)/2], "\n"+cutMark+"\n"...)
 		_, _ = sshexec.Run(ctx, client, sshexec.Command{Line: c.Line, Stdin: bytes.NewReader(half)}, say)
-	case !timedOut && outlasts(c, silence):
+	case !timedOut && outlastsSilence(c, silence):
 		return sshexec.Run(ctx, client, c, say)
 	}
 
@@ -177,8 +177,8 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 	return sshexec.Run(ctx, client, c, say) // for the real error
 }
 
-// outlasts reports whether a command keeps its connection while the guest is silent.
-func outlasts(c sshexec.Command, silence time.Duration) bool {
+// outlastsSilence reports whether a command keeps its connection while the guest is silent.
+func outlastsSilence(c sshexec.Command, silence time.Duration) bool {
 	return silence == 0 || (c.OnSilence != nil && c.OnSilence(silence) == nil)
 }
 

@@ -45,11 +45,11 @@ func (f *fence) admit(got *homelabv1.Fence) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if older(got, f.highest) {
+	if isOlderFence(got, f.highest) {
 		return errdefs.Errorf(errdefs.ErrRefused, "run %d of epoch %d is older than run %d of epoch %d, from which the host agent has accepted steps",
 			got.GetRun(), got.GetEpoch(), f.highest.GetRun(), f.highest.GetEpoch())
 	}
-	if !older(f.highest, got) {
+	if !isOlderFence(f.highest, got) {
 		return nil
 	}
 
@@ -64,13 +64,13 @@ func (f *fence) admit(got *homelabv1.Fence) error {
 	return nil
 }
 
-func (f *fence) seen() *homelabv1.Fence {
+func (f *fence) highestSeen() *homelabv1.Fence {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return proto.CloneOf(f.highest)
 }
 
-func older(a, b *homelabv1.Fence) bool {
+func isOlderFence(a, b *homelabv1.Fence) bool {
 	if a.GetEpoch() != b.GetEpoch() {
 		return a.GetEpoch() < b.GetEpoch()
 	}

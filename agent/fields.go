@@ -116,7 +116,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.trust.v1.ControllerAddress.address":          address,
 	"homelab.trust.v1.ControllerAddress.enrol":            address,
 
-	// backupPlace limits these paths.
+	// openBackupPlace limits these paths.
 	"homelab.v1.BackupPlace.folder":         line,
 	"homelab.v1.BackupPlace.s3_credentials": line,
 	"homelab.v1.BackupPlace.s3_url":         address,
@@ -151,9 +151,9 @@ const (
 )
 
 // checkFields returns ErrInvalid if any string in m or its nested messages has the wrong format.
-func checkFields(m proto.Message) error { return fieldsOf(m.ProtoReflect(), "") }
+func checkFields(m proto.Message) error { return checkMessageFields(m.ProtoReflect(), "") }
 
-func fieldsOf(m protoreflect.Message, path string) error {
+func checkMessageFields(m protoreflect.Message, path string) error {
 	var err error
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		at := path + string(f.Name())
@@ -161,44 +161,44 @@ func fieldsOf(m protoreflect.Message, path string) error {
 		case f.IsMap():
 			v.Map().Range(func(key protoreflect.MapKey, value protoreflect.Value) bool {
 				if name := key.String(); !word.fits(name) {
-					err = errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, shown(name), word.what)
+					err = errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(name), word.what)
 				} else {
-					err = textOf(f, value.String(), at+"."+name)
+					err = checkFieldText(f, value.String(), at+"."+name)
 				}
 				return err == nil
 			})
 		case f.IsList():
 			for i := range v.List().Len() {
-				if err = valueOf(f, v.List().Get(i), fmt.Sprintf("%s[%d]", at, i)); err != nil {
+				if err = checkFieldValue(f, v.List().Get(i), fmt.Sprintf("%s[%d]", at, i)); err != nil {
 					break
 				}
 			}
 		default:
-			err = valueOf(f, v, at)
+			err = checkFieldValue(f, v, at)
 		}
 		return err == nil
 	})
 	return err
 }
 
-func valueOf(f protoreflect.FieldDescriptor, v protoreflect.Value, at string) error {
+func checkFieldValue(f protoreflect.FieldDescriptor, v protoreflect.Value, at string) error {
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		return fieldsOf(v.Message(), at+".")
+		return checkMessageFields(v.Message(), at+".")
 	case protoreflect.StringKind:
-		return textOf(f, v.String(), at)
+		return checkFieldText(f, v.String(), at)
 	default:
 	}
 	return nil
 }
 
-func textOf(f protoreflect.FieldDescriptor, s, at string) error {
+func checkFieldText(f protoreflect.FieldDescriptor, s, at string) error {
 	want, known := shapes[f.FullName()]
 	if !known {
 		want = word
 	}
 	if s != "" && !want.fits(s) {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, shown(s), want.what)
+		return errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(s), want.what)
 	}
 	return nil
 }
@@ -219,8 +219,8 @@ func (w shape) fits(s string) bool {
 	return w.ok.MatchString(s) && strings.Trim(s, ".") != "" // reject "." and ".."
 }
 
-// shown quotes and truncates an arbitrary string for an error message.
-func shown(s string) string {
+// quoteForError quotes and truncates an arbitrary string for an error message.
+func quoteForError(s string) string {
 	const most = 80
 	if len(s) > most {
 		return fmt.Sprintf("%q…", s[:most])

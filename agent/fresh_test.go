@@ -13,14 +13,14 @@ import (
 )
 
 // A restored Node is Ready, with the version of its snapshot, before its kubelet has said anything.
-func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
+func TestStaleStatusIsNeitherSuccessNorWrongVersion(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{release, "v1.34.0+k3s1"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			newK3sGuest(t, w).install = func(g *k3sGuest) (string, string) {
-				comesUp(g)
+				successfulInstall(g)
 				g.restarts = 1
 				g.nodeVers = version
 				return "", "0"
@@ -33,7 +33,7 @@ func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
 	}
 }
 
-func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
+func TestCrashLoopingK3sIsNotWaitedFor(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.restarts = 1
@@ -46,7 +46,7 @@ func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
 }
 
 // A join also heals a member whose k3s has failed. That gives it no setting that an apply refuses.
-func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
+func TestReinstalledServerKeepsCriticalSettings(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.data = true
@@ -68,7 +68,7 @@ func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
 	expect.Contains(t, config, "cluster-domain: home.arpa")
 }
 
-func TestARecreationDoesNotBeginWithoutTheFilesOfK3s(t *testing.T) {
+func TestRecreateDoesNotBeginWithoutK3sFiles(t *testing.T) {
 	w := newWorld(t)
 	newBareGuest(t, w)
 	req := w.joinRequest(homelabv1.Action_ACTION_SAVE)

@@ -113,10 +113,10 @@ func (i *inside) answer(c sshtest.Command) int {
 
 func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	var looks atomic.Int32
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		now := *in
 		if looks.Add(1) < 3 {
 			now.cloudInit = `{"status":"running"}`
@@ -124,7 +124,7 @@ func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 		return now.answer(c)
 	})
 
-	s := w.must(bootStep)
+	s := w.mustRun(bootStep)
 	l := s.result.GetLearned()
 	if got := l.GetMachineId(); got != in.machineID {
 		t.Errorf("machine id = %v, want %v", got, in.machineID)
@@ -195,9 +195,9 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			w.hyp.vms[201] = running(w)
+			w.hyp.vms[201] = newRunningVM(w)
 			in := goodInside()
-			w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+			w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 			req := w.request(bootStep)
 			req.Want.BootTimeout = durationpb.New(runsOut)
 			req.Want.CloudInitTimeout = req.Want.BootTimeout
@@ -212,14 +212,14 @@ func TestBootFailsWithTheCause(t *testing.T) {
 	}
 }
 
-// TestAGuestThatHasBootedOnceDoesNotWaitForCloudInit: after a power cut k3s waits for the
+// TestLaterBootDoesNotWaitForCloudInit: after a power cut k3s waits for the
 // other servers, cloud-init for k3s, and nobody may wait for cloud-init.
-func TestAGuestThatHasBootedOnceDoesNotWaitForCloudInit(t *testing.T) {
+func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	in.cloudInit = `{"status":"running"}`
-	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	req := w.request(bootStep)
 	req.Want.MachineId = in.machineID
 	req.Want.CloudInitTimeout = durationpb.New(runsOut)
@@ -245,9 +245,9 @@ func TestAGuestThatHasBootedOnceDoesNotWaitForCloudInit(t *testing.T) {
 	}
 }
 
-func TestBootGoesThroughTheGuestAgentWhenSSHIsMute(t *testing.T) {
+func TestBootUsesGuestAgentWhenSSHIsUnreachable(t *testing.T) {
 	w := newWorld(t)
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.GuestAgent = fact.Yes("")
 	w.hyp.vms[201] = vm
 	w.svc.guests.SSHPort = 1
@@ -262,7 +262,7 @@ func TestBootGoesThroughTheGuestAgentWhenSSHIsMute(t *testing.T) {
 		}
 		return &driverv1.ExecResponse{Stdout: []byte(out.String())}, nil
 	}
-	s := w.must(bootStep)
+	s := w.mustRun(bootStep)
 	expect.Contains(t, s.result.GetText(), "guest agent only (ssh at 127.0.0.1:1: refused")
 }
 
@@ -276,15 +276,15 @@ func (w *world) observe(cluster bool) *homelabv1.Observation {
 	return r.GetObservation()
 }
 
-func TestALookTellsWhatIsInside(t *testing.T) {
+func TestProbeReportsGuestState(t *testing.T) {
 	w := newWorld(t)
 	if looks := w.observe(true).GetLooks(); len(looks) != 0 {
 		t.Errorf("looked into a guest that is not there: %v", looks)
 	}
 
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	srv := w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	look := func() *homelabv1.GuestLook {
 		t.Helper()
 		looks := w.observe(true).GetLooks()
@@ -356,13 +356,13 @@ func TestALookTellsWhatIsInside(t *testing.T) {
 	}
 }
 
-func TestAnObservationShowsTheAgentsOwnState(t *testing.T) {
+func TestObserveReportsAgentState(t *testing.T) {
 	w := newWorld(t)
-	w.must(fetchStep)
+	w.mustRun(fetchStep)
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1"}); err != nil {
 		t.Fatal(err)
 	}
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.Tasks = []string{"UPID:pve1:1"}
 	w.hyp.vms[201] = vm
 
@@ -430,9 +430,9 @@ func (s *execStream) Send(m *agentv1.ExecResponse) error {
 
 func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		if !strings.HasPrefix(c.Line, `sudo -n sh -c 'PATH=$PATH:/usr/local/sbin:/usr/local/bin; exec "$@"' sh 'wc' '-c'`) {
 			return in.answer(c)
 		}
@@ -465,9 +465,9 @@ func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 
 func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, ok := guesttest.Script(c); ok && script == k3s.ReadFileScript(k3s.ServerToken) {
 			_, _ = io.WriteString(c.Stdout, "K10abc::server:x\n")
 			return 0
@@ -509,9 +509,9 @@ func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 
 func TestVerifyCommandsMustSucceed(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 
 	req := w.request(homelabv1.Action_ACTION_VERIFY)
 	req.Want.Verify = []string{"true"}
@@ -528,12 +528,12 @@ func TestVerifyCommandsMustSucceed(t *testing.T) {
 	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, ".verify[1]: exit 127\n  $ test -e /dev/dri/renderD128\n  not found")
 }
 
-func TestAVerifyCommandIsRepeatedUntilItsTimeLimit(t *testing.T) {
+func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	var attempts atomic.Int32
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		if strings.Contains(c.Line, "rebuilt") && attempts.Add(1) > 1 {
 			return 0
 		}
@@ -557,13 +557,13 @@ func TestAVerifyCommandIsRepeatedUntilItsTimeLimit(t *testing.T) {
 	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, "(timeouts.verify)")
 }
 
-// TestALookAtACloneTellsNothingOfTheGuest: a clone answers at the guest's address
+// TestProbeOfCloneReportsNothingAboutGuest: a clone answers at the guest's address
 // with its host key and holds no k3s; that must not read as the guest holding none.
-func TestALookAtACloneTellsNothingOfTheGuest(t *testing.T) {
+func TestProbeOfCloneReportsNothingAboutGuest(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	want := w.want()
 	want.MachineId = "fedcba9876543210"
 

@@ -41,7 +41,7 @@ func (s *Service) Handover(ctx context.Context, _ *agentv1.HandoverRequest) (*ag
 		}
 	}
 
-	known, _ := s.trust.remembered() // a damaged list must not prevent a recovery
+	known, _ := s.trust.loadControllers() // a damaged list must not prevent a recovery
 	for _, c := range known {
 		resp.Controllers = append(resp.Controllers, &trustv1.ControllerAddress{Name: c.Name, Address: c.Address})
 	}

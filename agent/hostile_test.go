@@ -33,9 +33,9 @@ var hostile = []string{
 	strings.Repeat("a", 64<<10),
 }
 
-// harmless are fields in which such a text is one, with the texts that are not: they
+// isHarmless are fields in which such a text is one, with the texts that are not: they
 // are told or compared, quoted by YAML, or meant for a shell.
-func harmless(f protoreflect.FullName, text string) bool {
+func isHarmless(f protoreflect.FullName, text string) bool {
 	want, known := shapes[f]
 	switch {
 	case !known || strings.ContainsAny(text, "\x00\x1b\r"):
@@ -52,9 +52,9 @@ func harmless(f protoreflect.FullName, text string) bool {
 	return want.ok == address.ok && !strings.HasPrefix(text, "-") && text != ".." && !strings.Contains(text, " ")
 }
 
-// spoilt calls each with a request for every text field that a request can have, with
+// forEachFieldWithText calls each with a request for every text field that a request can have, with
 // that text in it alone.
-func spoilt[M proto.Message](t *testing.T, whole M, text string, each func(field protoreflect.FullName, req M)) {
+func forEachFieldWithText[M proto.Message](t *testing.T, whole M, text string, each func(field protoreflect.FullName, req M)) {
 	t.Helper()
 	var walk func(path []protoreflect.FieldDescriptor, m protoreflect.MessageDescriptor)
 	walk = func(path []protoreflect.FieldDescriptor, m protoreflect.MessageDescriptor) {
@@ -96,8 +96,8 @@ func spoilt[M proto.Message](t *testing.T, whole M, text string, each func(field
 	walk(nil, whole.ProtoReflect().Descriptor())
 }
 
-// tree is what all files below a folder hold.
-func tree(t *testing.T, dir string) map[string]string {
+// readTree is what all files below a folder hold.
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -114,14 +114,14 @@ func tree(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestAHostileTextInAnyFieldIsRefusedWithoutEffect: in every text field that a request
+// TestHostileTextInAnyFieldIsRefusedWithoutEffect: in every text field that a request
 // can have, found by the descriptors: all texts for a creation, and for every other action some
 // of them, since the fields are checked before the action is looked at.
-func TestAHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
+func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	dir := filepath.Dir(w.root)
-	before := tree(t, dir)
+	before := readTree(t, dir)
 
 	n := 0
 	for action := range homelabv1.Action_name {
@@ -136,9 +136,9 @@ func TestAHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 		}
 
 		for _, text := range texts {
-			spoilt(t, whole, text, func(field protoreflect.FullName, req *agentv1.RunRequest) {
+			forEachFieldWithText(t, whole, text, func(field protoreflect.FullName, req *agentv1.RunRequest) {
 				n++
-				if harmless(field, text) {
+				if isHarmless(field, text) {
 					return
 				}
 
@@ -163,16 +163,16 @@ func TestAHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	if len(w.hyp.calls) != 0 {
 		t.Errorf("qm was called: %v", w.hyp.calls)
 	}
-	if diff := cmp.Diff(before, tree(t, dir)); diff != "" {
+	if diff := cmp.Diff(before, readTree(t, dir)); diff != "" {
 		t.Errorf("files changed: %s", diff)
 	}
 }
 
-// TestEveryShapeIsOfAField holds the table to fields that there are.
-func TestEveryShapeIsOfAField(t *testing.T) {
+// TestShapesNameExistingFields holds the table to fields that there are.
+func TestShapesNameExistingFields(t *testing.T) {
 	there := map[protoreflect.FullName]bool{}
 	for _, m := range requests(t) {
-		spoilt(t, m, "x", func(f protoreflect.FullName, _ proto.Message) { there[f] = true })
+		forEachFieldWithText(t, m, "x", func(f protoreflect.FullName, _ proto.Message) { there[f] = true })
 	}
 	for f := range shapes {
 		if !there[f] {
@@ -278,16 +278,16 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 		},
 	}
 
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	n := 0
 	for name, m := range requests(t) {
 		if name == "Run" || name == "Observe" {
 			continue
 		}
 		for _, text := range hostile {
-			spoilt(t, m, text, func(field protoreflect.FullName, req proto.Message) {
+			forEachFieldWithText(t, m, text, func(field protoreflect.FullName, req proto.Message) {
 				// A command's arguments arrive as they are, and are quoted.
-				if field == "homelab.agent.v1.ExecRequest.argv" || harmless(field, text) {
+				if field == "homelab.agent.v1.ExecRequest.argv" || isHarmless(field, text) {
 					return
 				}
 
@@ -310,23 +310,23 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 		t.Errorf("requests tried = %v, want at least 1000", n)
 	}
 	expect.None(t, "driver's calls", w.hyp.calls)
-	if diff := cmp.Diff(before, tree(t, dir)); diff != "" {
+	if diff := cmp.Diff(before, readTree(t, dir)); diff != "" {
 		t.Errorf("files changed: %s", diff)
 	}
 }
 
-// TestObserveSkipsLooksWithHostileText: what a look is for is not seen then, and the
+// TestObserveSkipsProbesWithHostileText: what a look is for is not seen then, and the
 // rest of the observation is.
-func TestObserveSkipsLooksWithHostileText(t *testing.T) {
+func TestObserveSkipsProbesWithHostileText(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
-	w.guestOS(func(c sshtest.Command) int { t.Errorf("ran %q", c.Line); return 0 })
+	w.hyp.vms[201] = newRunningVM(w)
+	w.startGuestSSH(func(c sshtest.Command) int { t.Errorf("ran %q", c.Line); return 0 })
 
 	n := 0
 	for _, text := range hostile {
 		whole := &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: w.want(), Cluster: true}}}
-		spoilt(t, whole, text, func(field protoreflect.FullName, req *agentv1.ObserveRequest) {
-			if harmless(field, text) {
+		forEachFieldWithText(t, whole, text, func(field protoreflect.FullName, req *agentv1.ObserveRequest) {
+			if isHarmless(field, text) {
 				return
 			}
 
@@ -391,14 +391,14 @@ func TestCheckFieldsAcceptsRealisticValues(t *testing.T) {
 	}
 }
 
-func TestAnImageComesFromNowhereButItsFoldersAndTheWeb(t *testing.T) {
+func TestImageSourcesAreLimitedToFileRootsAndWeb(t *testing.T) {
 	w := newWorld(t)
 	dir := filepath.Dir(w.root)
-	w.put("../outside.img", string(imageFile()))
+	w.writeFile("../outside.img", string(imageFile()))
 	if err := os.Symlink(filepath.Join(dir, "outside.img"), filepath.Join(w.cfg.FileRoots[0], "link.img")); err != nil {
 		t.Fatal(err)
 	}
-	before := tree(t, dir)
+	before := readTree(t, dir)
 	for _, url := range []string{
 		"file:" + filepath.Join(dir, "outside.img"), "file:" + w.cfg.FileRoots[0] + "/../outside.img", "file:" + w.cfg.FileRoots[0] + "/link.img",
 		"file:../outside.img", "file:///etc/passwd", "/etc/passwd", "../../etc/passwd", "ftp://127.0.0.1/x", "data:,x", "$(id)", "https:///x", "http://[::1", "unix:///run/x",
@@ -409,7 +409,7 @@ func TestAnImageComesFromNowhereButItsFoldersAndTheWeb(t *testing.T) {
 			t.Errorf("%s was fetched", url)
 		}
 	}
-	after := tree(t, dir)
+	after := readTree(t, dir)
 	delete(after, filepath.Join(w.cfg.State, "fence.json")) // the steps were begun
 	if diff := cmp.Diff(before, after); diff != "" {
 		t.Errorf("files changed: %s", diff)

@@ -40,20 +40,20 @@ type k3sGuest struct {
 	srv    *sshtest.Server
 	pki    etcdtest.CA // of its etcd, nil when there is none
 
-	mu       sync.Mutex
-	files    map[string]string
-	staged   []byte // the content of the next file
-	unit     string // of k3s: "" no such unit
-	agent    bool   // it is an agent's
-	version  string
-	data     bool   // an etcd member lies there
-	journal  string // of the unit
-	node     string // the Node's Ready condition, "" when it is not registered
-	nodeVers string
-	restarts int      // of k3s since its Node reported
-	crashes  bool     // it starts again between any two checks
-	silent   int      // for so many more questions, its API does not answer
-	scripts  []string // the changing ones, in order
+	mu              sync.Mutex
+	files           map[string]string
+	staged          []byte // the content of the next file
+	unit            string // of k3s: "" no such unit
+	agent           bool   // it is an agent's
+	version         string
+	data            bool   // an etcd member lies there
+	journal         string // of the unit
+	node            string // the Node's Ready condition, "" when it is not registered
+	nodeVers        string
+	restarts        int      // of k3s since its Node reported
+	crashes         bool     // it starts again between any two checks
+	unansweredCalls int      // for so many more questions, its API does not answer
+	scripts         []string // the changing ones, in order
 	// install is what the install script does; it gives what InstallScript's
 	// install section prints, and its exit code.
 	install func(*k3sGuest) (output string, exit string)
@@ -132,8 +132,8 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		g.life(c.Stdout)
 	case script == k3s.JournalScript(k3s.Server):
 		_, _ = io.WriteString(c.Stdout, g.journal)
-	case strings.Contains(script, "kubectl get nodes") && g.silent > 0:
-		g.silent--
+	case strings.Contains(script, "kubectl get nodes") && g.unansweredCalls > 0:
+		g.unansweredCalls--
 		return 124
 	case strings.Contains(script, "kubectl get nodes"):
 		if g.unit != "active" {
@@ -191,8 +191,8 @@ func (g *k3sGuest) probe(w io.Writer) {
 	_, _ = io.WriteString(w, text)
 }
 
-// comesUp is an install that succeeds.
-func comesUp(g *k3sGuest) (string, string) {
+// successfulInstall is an install that succeeds.
+func successfulInstall(g *k3sGuest) (string, string) {
 	g.unit = "active"
 	g.version = release
 	g.data = true
@@ -215,11 +215,11 @@ func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 // newBareGuest is one in which no etcd will run.
 func newBareGuest(t *testing.T, w *world) *k3sGuest {
 	t.Helper()
-	w.hyp.vms[201] = running(w)
-	g := &k3sGuest{inside: goodInside(), files: map[string]string{}, install: comesUp}
-	g.srv = w.guestOS(g.answer)
-	w.put("../files/install.sh", "#!/bin/sh\n")
-	w.put("../files/k3s", "binary")
+	w.hyp.vms[201] = newRunningVM(w)
+	g := &k3sGuest{inside: goodInside(), files: map[string]string{}, install: successfulInstall}
+	g.srv = w.startGuestSSH(g.answer)
+	w.writeFile("../files/install.sh", "#!/bin/sh\n")
+	w.writeFile("../files/k3s", "binary")
 	return g
 }
 
@@ -298,7 +298,7 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 	}
 }
 
-func TestAMemberThatComesBackKeepsItsVersion(t *testing.T) {
+func TestReturningNodeKeepsItsVersion(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	if _, err := w.do(w.joinRequest(joinStep)); err != nil {
@@ -353,7 +353,7 @@ func TestJoinPutsTheTokenIntoAFileOnly(t *testing.T) {
 	}
 }
 
-func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
+func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 	for _, tc := range []struct {
 		name, want string
 		kind       errdefs.Kind
@@ -406,7 +406,7 @@ func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
 			name: "a member of another version", want: "the node runs k3s v1.34.0+k3s1 and should run v1.35.0+k3s1",
 			kind: errdefs.ErrRefused,
 			turn: func(g *k3sGuest, _ *agentv1.RunRequest) {
-				comesUp(g)
+				successfulInstall(g)
 				g.nodeVers = "v1.34.0+k3s1"
 			},
 		},
@@ -414,7 +414,7 @@ func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
 			name: "a member of another cluster", want: "the node belongs to another cluster",
 			kind: errdefs.ErrRefused,
 			turn: func(g *k3sGuest, r *agentv1.RunRequest) {
-				comesUp(g)
+				successfulInstall(g)
 				r.K3S.CaHash = strings.Repeat("0", 64)
 				r.Token = []byte("K10" + r.K3S.CaHash + "::server:secret")
 			},
@@ -453,7 +453,7 @@ func TestAJoinIsRefusedBeforeAnyChange(t *testing.T) {
 	}
 }
 
-func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
+func TestFailedJoinStopsUnitAndReportsCause(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	for _, tc := range []struct {
@@ -490,7 +490,7 @@ func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
 	}
 
 	// The next run finds its own unfinished join and does it again.
-	g.install = comesUp
+	g.install = successfulInstall
 	s, err := w.do(w.joinRequest(joinStep))
 	if err != nil {
 		t.Fatalf("again: %v", err)
@@ -500,7 +500,7 @@ func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
+func TestJoinStartsCleanAfterLearnerWasRemoved(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server\n"
@@ -512,7 +512,7 @@ func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
 			g.unit = "failed"
 			return "the member has been permanently removed from the cluster", "1"
 		}
-		return comesUp(g)
+		return successfulInstall(g)
 	}
 
 	req := w.joinRequest(joinStep)
@@ -536,12 +536,12 @@ func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
 	}
 }
 
-func TestAServerWithAVoteIsLeftRunning(t *testing.T) {
+func TestVotingServerIsLeftRunning(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.install = func(g *k3sGuest) (string, string) {
-		comesUp(g)
+		successfulInstall(g)
 		g.node = "False"
 		return "", "0"
 	}
@@ -558,9 +558,9 @@ func TestAServerWithAVoteIsLeftRunning(t *testing.T) {
 	}
 }
 
-// TestJoinNeverCleansAFormerMember: a server that does not come up may hold the
+// TestJoinNeverCleansFormerNode: a server that does not come up may hold the
 // only copy of the cluster, whatever its log says.
-func TestJoinNeverCleansAFormerMember(t *testing.T) {
+func TestJoinNeverCleansFormerNode(t *testing.T) {
 	mark := newWorld(t).want().GetIdentity().GetMark()
 	for name, tc := range map[string]struct{ word, says string }{
 		"a member, removed by its log": {mark + " server member", "the member has been permanently removed from the cluster"},
@@ -595,11 +595,11 @@ func TestJoinNeverCleansAFormerMember(t *testing.T) {
 	}
 }
 
-// TestAnAgentOnAnOldDiskGetsTheVersionOfItsCluster: k3s was upgraded since the disk was put away.
-func TestAnAgentOnAnOldDiskGetsTheVersionOfItsCluster(t *testing.T) {
+// TestWorkerOnOldDiskGetsClusterVersion: k3s was upgraded since the disk was put away.
+func TestWorkerOnOldDiskGetsClusterVersion(t *testing.T) {
 	w := newWorld(t)
 	g := newBareGuest(t, w)
-	comesUp(g)
+	successfulInstall(g)
 	g.agent = true
 	g.data = false
 	g.version = "v1.34.0+k3s1"

@@ -10,14 +10,14 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// allow returns the access rules: controllers may call the agent, and other agents may pull files.
-func allow() rpc.Allow {
+// accessRules returns the access rules: controllers may call the agent, and other agents may pull files.
+func accessRules() rpc.Allow {
 	return rpc.AllowOf(agentv1.AgentService_ServiceDesc.ServiceName, agentv1.PeerService_ServiceDesc.ServiceName)
 }
 
-// journal returns an auditor that logs the caller and the result of each call that changes the host
+// newAuditor returns an auditor that logs the caller and the result of each call that changes the host
 // or reveals a secret. The permanent record is the controller's audit log.
-func journal(log *slog.Logger) *rpc.Auditor {
+func newAuditor(log *slog.Logger) *rpc.Auditor {
 	return &rpc.Auditor{Begin: func(ctx context.Context, call rpc.Call) (func(rpc.Outcome), error) {
 		facts := append([]any{"who", call.Caller.String(), "method", strings.ToLower(path.Base(call.Method))}, auditFields(call.Request)...)
 		log.InfoContext(ctx, "audit", append(facts, "result", "running")...)

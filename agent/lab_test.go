@@ -67,7 +67,7 @@ func newLab(t *testing.T, hosts int) *lab {
 		t.Fatal(err)
 	}
 	l := &lab{t: t, dir: dir, subnet: loopbacktest.Network(t), run: 1}
-	l.settings(nil)
+	l.writeSettings(nil)
 	l.write("files/install.sh", labk3s.InstallScript)
 	l.write("files/k3s", labk3s.StandInBinary(release))
 	if err := disk.MakeGuestImage(filepath.Join(dir, "files", "lab.img"), 8<<20); err != nil {
@@ -94,8 +94,8 @@ func (l *lab) write(name string, data []byte) {
 	}
 }
 
-// settings writes lab.json. k3s never promotes a learner there: the agent must.
-func (l *lab) settings(changes map[string]any) {
+// writeSettings writes lab.json. k3s never promotes a learner there: the agent must.
+func (l *lab) writeSettings(changes map[string]any) {
 	l.t.Helper()
 	all := map[string]any{
 		"subnet": l.subnet + ".0/24", "sshPort": 2222, "learnerTickMs": time.Hour.Milliseconds(),
@@ -244,8 +244,8 @@ func (l *lab) through() func(*agentv1.RunRequest) {
 	}
 }
 
-// look looks into guest n, with the cluster.
-func (l *lab) look(n int) *homelabv1.GuestLook {
+// probeGuest looks into guest n, with the cluster.
+func (l *lab) probeGuest(n int) *homelabv1.GuestLook {
 	l.t.Helper()
 	r, err := l.agents[n-1].Observe(l.t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: l.guest(n), Cluster: true}}})
 	if err != nil {
@@ -285,16 +285,16 @@ func (l *lab) forward(from, to string) string {
 	return from
 }
 
-// TestFromNothingToACluster walks the main path on three simulated hosts: the
+// TestClusterIsBuiltFromScratch walks the main path on three simulated hosts: the
 // driver and the guests' SSH, k3s and etcd are those of the lab.
-func TestFromNothingToACluster(t *testing.T) {
+func TestClusterIsBuiltFromScratch(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 3)
 	for n := 1; n <= 3; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
 			l.do(n, a)
 		}
-		if b := l.look(n).GetBooted(); !fact.IsYes(b) {
+		if b := l.probeGuest(n).GetBooted(); !fact.IsYes(b) {
 			t.Fatalf("k3s-%d: booted = %v, want yes", n, b)
 		}
 	}
@@ -313,15 +313,15 @@ func TestFromNothingToACluster(t *testing.T) {
 
 	// Without SSH, it goes through the guest agent.
 	l.agents[2].cluster.Arch = k3s.AMD64
-	l.inGuest(3, "systemctl stop ssh")
+	l.runInGuest(3, "systemctl stop ssh")
 	s := l.do(3, joinStep, through, asAgent, l.fetchRelease(3))
 	expect.Contains(t, s.result.GetText(), "copied from its host")
-	if ssh := l.look(3).GetSsh(); fact.IsYes(ssh) {
+	if ssh := l.probeGuest(3).GetSsh(); fact.IsYes(ssh) {
 		t.Errorf("SSH still works: %v", ssh)
 	}
-	l.inGuest(3, "systemctl start ssh")
+	l.runInGuest(3, "systemctl start ssh")
 
-	look := l.look(1)
+	look := l.probeGuest(1)
 	nodes := look.GetK3S().GetNodes()
 	etcd := look.GetK3S().GetEtcd()
 	if got := nodes.GetKnown(); !fact.IsYes(got) {
@@ -363,9 +363,9 @@ func TestFromNothingToACluster(t *testing.T) {
 	}
 }
 
-// TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain has a server stay a learner until its join's
+// TestJoinWithoutPromotionIsRolledBackAndRetried has a server stay a learner until its join's
 // time is over: it joins through an address where k3s answers and etcd does not.
-func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
+func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	for n := 1; n <= 2; n++ {
@@ -386,10 +386,10 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 		t.Errorf("events %v", s.events)
 	}
 
-	if fact.IsYes(l.look(2).GetK3S().GetServerActive()) {
+	if fact.IsYes(l.probeGuest(2).GetK3S().GetServerActive()) {
 		t.Error("the unit still runs")
 	}
-	members := l.look(1).GetK3S().GetEtcd().GetMembers()
+	members := l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
 	if len(members) != 2 {
 		t.Fatalf("members = %v, want 2 of them", members)
 	}
@@ -402,7 +402,7 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 	if s := l.do(1, rollbackStep, back); !s.result.GetChanged() {
 		t.Errorf("nothing was taken back: %v", s.result)
 	}
-	members = l.look(1).GetK3S().GetEtcd().GetMembers()
+	members = l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
 	if len(members) != 1 {
 		t.Fatalf("members = %v, want 1", members)
 	}
@@ -416,7 +416,7 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 	}
 	l.do(1, startStep)
 	id := l.do(1, bootStep).result.GetLearned().GetMachineId()
-	for !fact.IsYes(l.look(1).GetK3S().GetServerActive()) {
+	for !fact.IsYes(l.probeGuest(1).GetK3S().GetServerActive()) {
 		if t.Context().Err() != nil {
 			t.Fatal("k3s did not start with its guest")
 		}
@@ -429,7 +429,7 @@ func TestAJoinThatNeverGetsAVoteIsTakenBackAndDoneAgain(t *testing.T) {
 
 	l.run++
 	l.do(2, joinStep, through)
-	members = l.look(1).GetK3S().GetEtcd().GetMembers()
+	members = l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
 	if len(members) != 2 {
 		t.Fatalf("in the end: members = %v, want 2 of them", members)
 	}

@@ -45,7 +45,7 @@ type k3sCluster struct {
 	secrets           map[string]bool
 	token             string
 	ready, cordonedBy string                 // of every Node
-	silent            bool                   // the API does not answer
+	unreachable       bool                   // the API does not answer
 	fails             func(line string) bool // commands that do not succeed
 	ran               []string               // changing commands
 }
@@ -68,7 +68,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 		return 0
 	case !strings.Contains(script, "k3s kubectl ") || script == k3s.ProbeScript:
 		return c.inside.answer(cmd)
-	case c.silent:
+	case c.unreachable:
 		_, _ = io.WriteString(cmd.Stderr, "The connection to the server 127.0.0.1:6443 was refused\n")
 		return 1
 	}
@@ -118,7 +118,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 // newCluster is one of n servers, k3s-1 of which is guest k3s-1 here.
 func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 	t.Helper()
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	c := &k3sCluster{inside: goodInside(), pki: etcdtest.NewCA(t), nodes: map[string]string{}, secrets: map[string]bool{}, token: fullToken}
 	hosts := []string{"127.79.0.1", "127.79.0.2", "127.79.0.3"}[:n]
 	c.etcd = etcdtest.Cluster(t, c.pki, hosts...)
@@ -129,7 +129,7 @@ func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 		c.nodes[name] = "uid-" + name
 		c.secrets[k3s.NodePasswordSecret(name)] = true
 	}
-	srv := w.guestOS(c.answer)
+	srv := w.startGuestSSH(c.answer)
 	srv.Lock()
 	defer srv.Unlock()
 	srv.Forward = forward
@@ -140,8 +140,8 @@ func (c *k3sCluster) id(n int) string {
 	return fmt.Sprintf("%x", uint64(c.etcd[n-1].Server.MemberID()))
 }
 
-// through is a step about guest k3s-N, whose VM is another host's, through k3s-1.
-func (w *world) through(action homelabv1.Action, n int, c *k3sCluster) *agentv1.RunRequest {
+// requestThroughServer is a step about guest k3s-N, whose VM is another host's, through k3s-1.
+func (w *world) requestThroughServer(action homelabv1.Action, n int, c *k3sCluster) *agentv1.RunRequest {
 	req := w.request(action)
 	req.Through = w.want()
 	name := fmt.Sprintf("k3s-%d", n)
@@ -159,8 +159,8 @@ func (w *world) through(action homelabv1.Action, n int, c *k3sCluster) *agentv1.
 	return req
 }
 
-// members are the names of etcd's members, as the first of them has them.
-func (c *k3sCluster) members() []string {
+// etcdMemberNames are the names of etcd's members, as the first of them has them.
+func (c *k3sCluster) etcdMemberNames() []string {
 	var names []string
 	for _, m := range c.etcd[0].Server.Cluster().Members() {
 		names = append(names, m.Name)
@@ -169,10 +169,10 @@ func (c *k3sCluster) members() []string {
 	return names
 }
 
-func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
+func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 3)
-	all := c.members()
+	all := c.etcdMemberNames()
 
 	for want, turn := range map[string]func(*agentv1.RunRequest){
 		"is still running and would rejoin":          func(*agentv1.RunRequest) {},
@@ -181,15 +181,15 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 		"has an etcd member that is not in the plan": func(r *agentv1.RunRequest) { r.Member.EtcdId = "" },
 		"so it is not removed":                       func(r *agentv1.RunRequest) { r.Member.Addresses = []string{"127.79.0.9"} },
 		"cannot remove itself from the cluster":      func(r *agentv1.RunRequest) { r.Member.Node = "k3s-1" },
-		"the k3s API does not respond":               func(*agentv1.RunRequest) { c.silent = true },
+		"the k3s API does not respond":               func(*agentv1.RunRequest) { c.unreachable = true },
 	} {
-		req := w.through(leaveStep, 3, c)
+		req := w.requestThroughServer(leaveStep, 3, c)
 		turn(req)
 		s, err := w.do(req)
 		expect.ErrorText(t, "leave", err, want)
 		expect.None(t, "calls", s.calls())
-		c.silent = false
-		if got := c.members(); !slices.Equal(got, all) {
+		c.unreachable = false
+		if got := c.etcdMemberNames(); !slices.Equal(got, all) {
 			t.Errorf("%s: members = %v, want %v", want, got, all)
 		}
 		if len(c.nodes) != 3 {
@@ -203,21 +203,21 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 	c.etcd[2].Stop()
 	// A Node whose finalizer does not end: what has been done stays done.
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "delete node") }
-	s, err := w.do(w.through(leaveStep, 3, c))
+	s, err := w.do(w.requestThroughServer(leaveStep, 3, c))
 	expect.ErrorOf(t, "leave", err, errdefs.ErrUnavailable, "cannot confirm that Node object k3s-3 was deleted")
 	if !slices.Equal(s.calls(), []string{"etcd remove-member"}) && !slices.Equal(s.calls(), []string{"etcd remove-member", "node delete"}) {
 		t.Errorf("calls = %q, want the member's removal, and at most the Node's deletion after it", s.calls())
 	}
 
 	c.fails = nil
-	s, err = w.do(w.through(leaveStep, 3, c))
+	s, err = w.do(w.requestThroughServer(leaveStep, 3, c))
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
 	if got, want := s.calls(), []string{"node delete", "node delete-password"}; !slices.Equal(got, want) {
 		t.Errorf("again: calls = %q, want %q", got, want)
 	}
-	got := c.members()
+	got := c.etcdMemberNames()
 	if want := all[:2]; !slices.Equal(got, want) {
 		t.Errorf("afterwards: members = %v, want %v", got, want)
 	}
@@ -231,7 +231,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 		t.Errorf("afterwards: secrets = %v, want 2 of them", c.secrets)
 	}
 
-	s, err = w.do(w.through(leaveStep, 3, c))
+	s, err = w.do(w.requestThroughServer(leaveStep, 3, c))
 	if err != nil {
 		t.Fatalf("once more: %v", err)
 	}
@@ -242,7 +242,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 
 	// Of the two that are left one is lost: without quorum nothing leaves.
 	c.etcd[1].Stop()
-	s, err = w.do(w.through(leaveStep, 2, c))
+	s, err = w.do(w.requestThroughServer(leaveStep, 2, c))
 	if err == nil {
 		t.Error("below quorum: got no error, want one")
 	}
@@ -258,7 +258,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	c.nodes["k3s-2"] = "uid-k3s-2"
 	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
 
-	s, err := w.do(w.through(drainStep, 2, c))
+	s, err := w.do(w.requestThroughServer(drainStep, 2, c))
 	if err != nil {
 		t.Fatalf("drain: %v", err)
 	}
@@ -278,7 +278,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 
 	c.evicted = false
 	c.fails = func(line string) bool { return strings.Contains(line, "/eviction") }
-	hasty := w.through(drainStep, 2, c)
+	hasty := w.requestThroughServer(drainStep, 2, c)
 	hasty.DrainTimeout = durationpb.New(time.Nanosecond)
 	s, err = w.do(hasty)
 	if err != nil {
@@ -287,7 +287,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	expect.Contains(t, s.result.GetText(), "not drained completely: not evicted: home/web (evict home/web: exit 1: error: timed out")
 
 	delete(c.nodes, "k3s-2")
-	s, err = w.do(w.through(drainStep, 2, c))
+	s, err = w.do(w.requestThroughServer(drainStep, 2, c))
 	if err != nil {
 		t.Fatalf("no Node: %v", err)
 	}
@@ -297,23 +297,23 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	expect.None(t, "no Node: calls", s.calls())
 
 	c.nodes["k3s-2"] = "uid-other"
-	s, err = w.do(w.through(drainStep, 2, c))
+	s, err = w.do(w.requestThroughServer(drainStep, 2, c))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another Node: got %v, want ErrRefused", err)
 	}
 	expect.None(t, "another Node: calls", s.calls())
 
-	c.silent = true
-	if _, err = w.do(w.through(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
+	c.unreachable = true
+	if _, err = w.do(w.requestThroughServer(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("API silent: %v", err)
 	}
 
-	req := w.through(leaveStep, 1, c)
+	req := w.requestThroughServer(leaveStep, 1, c)
 	_, err = w.do(req)
 	expect.ErrorOf(t, "cannot remove itself", err, errdefs.ErrRefused, "cannot remove itself")
 }
 
-func TestALostQuorumIsToldWithItsArithmetic(t *testing.T) {
+func TestLostQuorumIsReportedWithVoteCounts(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := newCluster(t, w, 3)

@@ -35,8 +35,8 @@ func awaitDriver(ctx context.Context, d observer) bool {
 	return err == nil
 }
 
-// unlessEnding returns a child of ctx that is also canceled when the agent shuts down.
-func (s *runningSteps) unlessEnding(ctx context.Context) (context.Context, func()) {
+// withShutdownCancel returns a child of ctx that is also canceled when the agent shuts down.
+func (s *runningSteps) withShutdownCancel(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
@@ -48,8 +48,8 @@ func (s *runningSteps) unlessEnding(ctx context.Context) (context.Context, func(
 	return ctx, cancel
 }
 
-// shuttingDown reports whether the agent is shutting down.
-func (s *runningSteps) shuttingDown() bool {
+// isShuttingDown reports whether the agent is shutting down.
+func (s *runningSteps) isShuttingDown() bool {
 	select {
 	case <-s.ending:
 		return true

@@ -61,10 +61,10 @@ type ended struct {
 	err error
 }
 
-// step begins a step and gives its end.
-func (f *inFlight) step(ctx context.Context, name string, work func(context.Context) error) <-chan ended {
+// beginStep begins a step and gives its end.
+func (f *inFlight) beginStep(ctx context.Context, name string, work func(context.Context) error) <-chan ended {
 	out := make(chan ended, 1)
-	r := &runningStep{step: &homelabv1.Step{Id: name, Guest: name}, limit: time.Hour, handle: func(ctx context.Context, _ step.Emit) (*agentv1.StepResult, error) {
+	r := &runningStep{step: &homelabv1.Step{Id: name, Guest: name}, timeout: time.Hour, handle: func(ctx context.Context, _ step.Emit) (*agentv1.StepResult, error) {
 		return step.Done(true, "done"), work(ctx)
 	}}
 	go func() {
@@ -82,13 +82,13 @@ func (f *inFlight) start(ctx context.Context) error {
 	return err
 }
 
-func waits(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+func waitForCancel(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 
-func TestAnAgentThatEndsWaitsForWhatWorksOnAVMAndForNothingElse(t *testing.T) {
+func TestAgentShutdownWaitsOnlyForVMChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInFlight(t, time.Minute, nil)
-		wait := f.step(t.Context(), "boot", waits)
-		qm := f.step(t.Context(), "start", f.start)
+		wait := f.beginStep(t.Context(), "boot", waitForCancel)
+		qm := f.beginStep(t.Context(), "start", f.start)
 		synctest.Wait()
 
 		began := time.Now()
@@ -114,10 +114,10 @@ func TestAnAgentThatEndsWaitsForWhatWorksOnAVMAndForNothingElse(t *testing.T) {
 	})
 }
 
-func TestAQMThatHangsIsLeftAliveWhenTheAgentEnds(t *testing.T) {
+func TestAgentShutdownLeavesHungQMRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInFlight(t, time.Hour, nil)
-		qm := f.step(t.Context(), "start", f.start)
+		qm := f.beginStep(t.Context(), "start", f.start)
 		synctest.Wait()
 		began := time.Now()
 		f.end()
@@ -134,13 +134,13 @@ func TestAgentShutdownStartsNoNewProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInFlight(t, time.Minute, nil)
 		// Its next program would be begun after the end of the first one.
-		qm := f.step(t.Context(), "start", func(ctx context.Context) error { return errors.Join(f.start(ctx), f.start(ctx)) })
+		qm := f.beginStep(t.Context(), "start", func(ctx context.Context) error { return errors.Join(f.start(ctx), f.start(ctx)) })
 		synctest.Wait()
 
 		began := time.Now()
 		f.end()
 		synctest.Wait()
-		late := f.step(t.Context(), "late", f.start)
+		late := f.beginStep(t.Context(), "late", f.start)
 		e := <-qm
 		if got := e.at.Sub(began); got != time.Minute {
 			t.Errorf("the first step: duration = %v, want %v", got, time.Minute)
@@ -162,7 +162,7 @@ func TestAgentShutdownStartsNoNewProgram(t *testing.T) {
 	})
 }
 
-func TestAStepsOwnLimitEndsItsCallsAtOnce(t *testing.T) {
+func TestStepTimeoutCancelsItsCallsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -177,7 +177,7 @@ func TestAStepsOwnLimitEndsItsCallsAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheWatchdogIsFedWhileAQMHangs(t *testing.T) {
+func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fed []time.Duration
 		began := time.Now()
@@ -187,7 +187,7 @@ func TestTheWatchdogIsFedWhileAQMHangs(t *testing.T) {
 			}
 		}))
 
-		f.step(t.Context(), "start", f.start)
+		f.beginStep(t.Context(), "start", f.start)
 		time.Sleep(100 * time.Second) // of the bubble
 		f.end()
 		<-f.over
@@ -216,7 +216,7 @@ func (d *deafDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, 
 	return &driverv1.ObserveResponse{VmsKnown: fact.Unknown("pmxcfs is gone")}, nil
 }
 
-func TestAnAgentIsReadyWhenItsDriverAnsweredOnceWhateverItSaid(t *testing.T) {
+func TestAgentIsReadyAfterAnyDriverAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &deafDriver{}
 		if !awaitDriver(t.Context(), d) {

@@ -20,14 +20,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestASlowCheckHidesNoOther: on a loaded guest one of them may never end.
-func TestASlowCheckHidesNoOther(t *testing.T) {
+// TestSlowCheckDoesNotHideOtherChecks: on a loaded guest one of them may never end.
+func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	hangs := make(chan struct{})
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == k3s.SystemScript {
 			<-hangs
 		}
@@ -59,10 +59,10 @@ func TestASlowCheckHidesNoOther(t *testing.T) {
 }
 
 // A login costs a slow guest seconds. Like each sudo, it writes to the guest's journal.
-func TestTheNextLookNeedsNoLoginAndNoSudo(t *testing.T) {
+func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
-	srv := w.guestOS(goodInside().answer)
+	w.hyp.vms[201] = newRunningVM(w)
+	srv := w.startGuestSSH(goodInside().answer)
 	var channels atomic.Int32
 	srv.Lock()
 	run := srv.Run
@@ -109,11 +109,11 @@ func TestTheNextLookNeedsNoLoginAndNoSudo(t *testing.T) {
 
 func TestCloudInitResultIsReadOnce(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
 	var mu sync.Mutex
 	var ran []string
-	w.guestOS(func(c sshtest.Command) int {
+	w.startGuestSSH(func(c sshtest.Command) int {
 		script, _ := guesttest.Script(c)
 		mu.Lock()
 		ran = append(ran, script)
@@ -139,14 +139,14 @@ func TestCloudInitResultIsReadOnce(t *testing.T) {
 	}
 }
 
-// TestABootThatBeganThroughTheGuestAgentGoesOnOverSSH as soon as that lets the agent in.
-func TestABootThatBeganThroughTheGuestAgentGoesOnOverSSH(t *testing.T) {
+// TestBootSwitchesFromGuestAgentToSSH as soon as that lets the agent in.
+func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	w := newWorld(t)
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.GuestAgent = fact.Yes("")
 	w.hyp.vms[201] = vm
 	in := goodInside()
-	srv := w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	srv.Lock()
 	mine := srv.Authorized
 	srv.Authorized = nil
@@ -165,28 +165,28 @@ func TestABootThatBeganThroughTheGuestAgentGoesOnOverSSH(t *testing.T) {
 		return &driverv1.ExecResponse{Stdout: s.Bytes()}, nil
 	}
 
-	s := w.must(bootStep)
+	s := w.mustRun(bootStep)
 	if want := "booted, reached over SSH"; s.result.GetText() != want {
 		t.Errorf("text = %q, want %q", s.result.GetText(), want)
 	}
 }
 
-// TestAMissedAnswerOfQEMUEndsNoBoot: only a VM that is known not to run does.
-func TestAMissedAnswerOfQEMUEndsNoBoot(t *testing.T) {
+// TestBootToleratesMissedQEMUAnswer: only a VM that is known not to run does.
+func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 	w := newWorld(t)
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.Power = homelabv1.Power_POWER_UNSPECIFIED
 	vm.PowerReason = "no response in 300 ms"
 	w.hyp.vms[201] = vm
 	in := goodInside()
-	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
-	w.must(bootStep)
+	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
+	w.mustRun(bootStep)
 }
 
-// TestTheControllerIsToldHowLongAGuestMayBoot: it would reset one that is still waited for.
-func TestTheControllerIsToldHowLongAGuestMayBoot(t *testing.T) {
+// TestBootTimeoutIsReportedToController: it would reset one that is still waited for.
+func TestBootTimeoutIsReportedToController(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	w.svc.guests.SSHPort = 1 // nothing answers there
 	want := w.want()
 	want.BootTimeout = nil
@@ -207,7 +207,7 @@ func TestTheControllerIsToldHowLongAGuestMayBoot(t *testing.T) {
 		t.Errorf("extra = %v, want 0", got)
 	}
 
-	w.put("etc/pve/.rrd", fmt.Sprintf("pve-node-9.0/pve1:7932::%d:0.43:2:0.97:0:16000000000:8000000000\n", time.Now().Unix()))
+	w.writeFile("etc/pve/.rrd", fmt.Sprintf("pve-node-9.0/pve1:7932::%d:0.43:2:0.97:0:16000000000:8000000000\n", time.Now().Unix()))
 	if got := extra(); got == 0 {
 		t.Error("on a busy host no longer than usual")
 	}

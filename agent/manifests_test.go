@@ -12,7 +12,7 @@ import (
 
 const manifestPath = k3s.ManifestsDir + "hl-db.yaml"
 
-func TestOnlyAnUpdateThatNamesAnObjectTakesItOutOfAManifest(t *testing.T) {
+func TestUpdateRemovesOnlyNamedObjectsFromManifest(t *testing.T) {
 	const (
 		space = "{apiVersion: v1, kind: Namespace, metadata: {name: db}}\n"
 		both  = space + "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}\n"

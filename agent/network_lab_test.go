@@ -18,7 +18,7 @@ func (l *lab) useImage(name string) {
 	l.write("files/lab.img", image)
 }
 
-func TestAGuestThatCannotRenameItsInterfaceGetsItsAddresses(t *testing.T) {
+func TestGuestGetsAddressesWithoutRenamingInterface(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	l.useImage("ubuntu-26.04")

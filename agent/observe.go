@@ -32,8 +32,8 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.Host = s.name
 	o.AgentVersion = version.String()
 	o.Steps = steps
-	o.Fence = s.fence.seen()
-	o.Paused = s.paused() != ""
+	o.Fence = s.fence.highestSeen()
+	o.Paused = s.whyPaused() != ""
 	o.FileRoots = s.files
 	o.PortsOpen = s.ports()
 	o.HostKeys = s.guests.Keys.HostKeyNames()
@@ -63,7 +63,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	}
 
 	for _, i := range intents {
-		i.Worker = s.worker(i, seen)
+		i.Worker = s.intentInProgressFact(i, seen)
 		o.Intents = append(o.Intents, i)
 	}
 	for _, st := range o.GetStorages() {
@@ -71,7 +71,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	}
 	s.images.AddTo(o)
 	o.K3SCache.Arch = string(s.cluster.Arch)
-	o.Looks = s.looks(ctx, req.GetLooks(), seen, o.GetCpuLoad())
+	o.Looks = s.probeGuests(ctx, req.GetLooks(), seen, o.GetCpuLoad())
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }
 
@@ -97,9 +97,9 @@ func announceFeatures(o *homelabv1.Observation) {
 	o.ReplacesCloudInit = true
 }
 
-// worker reports whether an intent is still being worked on, by a step or by a Proxmox task that
+// intentInProgressFact reports whether an intent is still being worked on, by a step or by a Proxmox task that
 // outlived the step.
-func (s *Service) worker(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *homelabv1.Fact {
+func (s *Service) intentInProgressFact(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *homelabv1.Fact {
 	vmid := i.GetIdentity().GetVmid()
 	if step, yes := s.running.stepOnVM(vmid); yes {
 		return fact.Yes("step " + step)
@@ -115,9 +115,9 @@ func (s *Service) worker(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *h
 	return fact.No("")
 }
 
-// looks inspects, in parallel, the requested guests that run on this host. cpu is the fraction of
+// probeGuests inspects, in parallel, the requested guests that run on this host. cpu is the fraction of
 // the host's CPU in use.
-func (s *Service) looks(ctx context.Context, reqs []*agentv1.LookRequest, seen *driverv1.ObserveResponse, cpu float64) []*homelabv1.GuestLook {
+func (s *Service) probeGuests(ctx context.Context, reqs []*agentv1.LookRequest, seen *driverv1.ObserveResponse, cpu float64) []*homelabv1.GuestLook {
 	var (
 		mu  sync.Mutex
 		out []*homelabv1.GuestLook

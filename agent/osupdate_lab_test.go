@@ -23,8 +23,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// offer gives a machine of the lab its updates.
-func (l *lab) offer(machine string, m apt.Mirror) {
+// offerUpdates gives a machine of the lab its updates.
+func (l *lab) offerUpdates(machine string, m apt.Mirror) {
 	l.t.Helper()
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -42,8 +42,8 @@ func (l *lab) inspect(req *agentv1.InspectRequest) *agentv1.InspectResponse {
 	return resp
 }
 
-// watch reads packages in the background, as the agent does, until the test ends.
-func (l *lab) watch() {
+// watchPackages reads packages in the background, as the agent does, until the test ends.
+func (l *lab) watchPackages() {
 	over := make(chan struct{})
 	go func() { defer close(over); _ = l.agents[0].updater.Watch(l.t.Context()) }()
 	l.t.Cleanup(func() { <-over })
@@ -60,7 +60,7 @@ func (l *lab) await(what string, done func() bool) {
 	}
 }
 
-func confirming(p *homelabv1.Packages) func(*agentv1.RunRequest) {
+func withConfirmedPackages(p *homelabv1.Packages) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) { r.Step.Packages = p }
 }
 
@@ -76,21 +76,21 @@ func mustRefuse(t *testing.T, s *stream, err error, text string) {
 	expect.None(t, "calls", s.calls())
 }
 
-func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
+func TestGuestUpdateIsLimitedToPlan(t *testing.T) {
 	t.Parallel()
 	const download, install = homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_INSTALL
 	l := newLab(t, 1)
-	l.watch()
+	l.watchPackages()
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
 		l.do(1, a)
 	}
 	inspect := func() *homelabv1.Packages {
 		return l.inspect(&agentv1.InspectRequest{Guests: []*homelabv1.GuestWant{l.guest(1)}, Refresh: true}).GetGuests()["k3s-1"]
 	}
-	l.await("packages in a look", func() bool { return fact.IsYes(l.look(1).GetPackages().GetKnown()) })
+	l.await("packages in a look", func() bool { return fact.IsYes(l.probeGuest(1).GetPackages().GetKnown()) })
 
 	mirror := apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Plain, apt.Kernel, apt.Removal}}
-	l.offer("k3s-1", mirror)
+	l.offerUpdates("k3s-1", mirror)
 	plan := inspect()
 	want := &homelabv1.Packages{
 		Known: fact.Yes(""), Manager: "apt", Updates: 5, Kernel: "6.8.0-89-generic", Removals: []string{"libold1"}, At: plan.GetAt(),
@@ -100,7 +100,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	if diff := cmp.Diff(want, plan, protocmp.Transform()); diff != "" {
 		t.Fatalf("packages (-want +got):\n%s", diff)
 	}
-	seen := l.look(1).GetPackages()
+	seen := l.probeGuest(1).GetPackages()
 	if got := seen.GetUpdates(); got != 5 {
 		t.Errorf("updates = %v, want 5", got)
 	}
@@ -109,7 +109,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	}
 
 	mirror.Down = true
-	l.offer("k3s-1", mirror)
+	l.offerUpdates("k3s-1", mirror)
 	known := inspect().GetKnown()
 	if !fact.IsNo(known) {
 		t.Errorf("with a repository that is down: known = %v, want no", known)
@@ -117,22 +117,22 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	expect.Contains(t, known.GetReason(), "repository http://mirror.lab.example/debian fails")
 	mirror.Down = false
 	mirror.InstallFails = true
-	l.offer("k3s-1", mirror)
+	l.offerUpdates("k3s-1", mirror)
 
-	s, err := l.try(1, install, confirming(&homelabv1.Packages{}))
+	s, err := l.try(1, install, withConfirmedPackages(&homelabv1.Packages{}))
 	mustRefuse(t, s, err, "would remove libold1")
 	plan.LockedBy = "apt (process 812)" // when the plan was made
-	s = l.do(1, download, confirming(plan))
+	s = l.do(1, download, withConfirmedPackages(plan))
 	if got, want := s.result.GetText(), "downloaded 5 updates"; got != want {
 		t.Errorf("text = %q, want %q", got, want)
 	}
 	if got := s.calls(); len(got) != 1 {
 		t.Errorf("calls = %v, want 1", got)
 	}
-	if s := l.do(1, download, confirming(plan)); len(s.calls()) != 0 {
+	if s := l.do(1, download, withConfirmedPackages(plan)); len(s.calls()) != 0 {
 		t.Errorf("the second download: %v", s.calls())
 	}
-	_, err = l.try(1, install, confirming(plan))
+	_, err = l.try(1, install, withConfirmedPackages(plan))
 	if err == nil {
 		t.Fatal("an installation that fails: got no error, want one")
 	}
@@ -144,16 +144,16 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	}
 
 	mirror.InstallFails = false
-	l.offer("k3s-1", mirror)
+	l.offerUpdates("k3s-1", mirror)
 	const reason = "kernel 6.8.0-89-generic is installed, but 6.8.0-88-generic is running"
-	s = l.do(1, install, confirming(plan))
+	s = l.do(1, install, withConfirmedPackages(plan))
 	if got := s.result.GetLearned().GetRebootNeeded(); got != reason {
 		t.Errorf("reboot needed = %v, want %v", got, reason)
 	}
 	if got := s.calls(); len(got) != 1 {
 		t.Errorf("calls = %v, want 1", got)
 	}
-	seen = l.look(1).GetPackages()
+	seen = l.probeGuest(1).GetPackages()
 	if got := seen.GetUpdates(); got != 0 {
 		t.Errorf("updates = %v, want 0", got)
 	}
@@ -163,7 +163,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	if got := seen.GetRebootNeeded(); got != reason {
 		t.Errorf("reboot needed = %v, want %v", got, reason)
 	}
-	s = l.do(1, install, confirming(plan))
+	s = l.do(1, install, withConfirmedPackages(plan))
 	if got := s.result.GetLearned().GetRebootNeeded(); got != reason {
 		t.Errorf("again: reboot needed = %v, want %v", got, reason)
 	}
@@ -173,7 +173,7 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 		l.do(1, a)
 	}
 	l.await("packages after the reboot", func() bool {
-		seen := l.look(1).GetPackages()
+		seen := l.probeGuest(1).GetPackages()
 		if seen.GetRebootNeeded() != "" {
 			t.Fatalf("after the reboot, a look has %v", seen)
 		}
@@ -181,11 +181,11 @@ func TestAGuestIsUpdatedAsFarAsThePlanSays(t *testing.T) {
 	})
 }
 
-func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
+func TestHostIsUpdatedAndRebootsOnlyWhenSafe(t *testing.T) {
 	t.Parallel()
 	const install, reboot = homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT
 	l := newLab(t, 1)
-	l.watch()
+	l.watchPackages()
 	observe := func() *homelabv1.Observation {
 		resp, err := l.agents[0].Observe(t.Context(), &agentv1.ObserveRequest{})
 		if err != nil {
@@ -196,7 +196,7 @@ func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
 
 	l.await("packages in an observation", func() bool { return fact.IsYes(observe().GetPackages().GetKnown()) })
 	first := observe()
-	l.offer("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Release}, Unauthorized: true})
+	l.offerUpdates("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Release}, Unauthorized: true})
 	if diff := cmp.Diff(first.GetPackages(), observe().GetPackages(), protocmp.Transform()); diff != "" {
 		t.Errorf("it was read again, although no file has changed: %s", diff)
 	}
@@ -208,10 +208,10 @@ func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
 		t.Errorf("with the enterprise repository: known = %v, want no", got)
 	}
 	expect.Contains(t, p.GetKnown().GetReason(), "enterprise.proxmox.com/debian/pve fails: 401 Unauthorized; it needs a subscription")
-	s, err := l.try(1, install, onTheHost, confirming(p))
+	s, err := l.try(1, install, onTheHost, withConfirmedPackages(p))
 	mustRefuse(t, s, err, "new major release (pve-manager 9.2.11 -> 10.0.1)")
 
-	l.offer("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Kernel}, DKMSFails: true})
+	l.offerUpdates("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Kernel}, DKMSFails: true})
 	_, err = l.try(1, install, onTheHost)
 	expect.ErrorText(t, "without the module", err, "DKMS has not built r8125 for it, so do not reboot this host")
 	thisBoot := func(r *agentv1.RunRequest) { r.Step.BootId = first.GetBootId() }
@@ -228,7 +228,7 @@ func TestAHostIsUpdatedAndRebootsOnlyWhenThatIsSafe(t *testing.T) {
 		t.Errorf("the inspection: votes = %v, want none", got)
 	}
 
-	l.offer("pve1", apt.Mirror{})
+	l.offerUpdates("pve1", apt.Mirror{})
 	l.write("hosts/pve1/root/var/lib/ceph/osd/ceph-3/whoami", nil)
 	s, err = l.try(1, reboot, onTheHost, thisBoot)
 	mustRefuse(t, s, err, "the host runs Ceph services (osd.3)")

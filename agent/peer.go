@@ -37,7 +37,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream agentv1.PeerService_
 		return errors.Join(err, sendSnapshot(snapshot, tokens, stream))
 	}
 
-	ctx, leave := s.running.unlessEnding(stream.Context())
+	ctx, leave := s.running.withShutdownCancel(stream.Context())
 	defer leave()
 	want := image.Digests{SHA256: req.GetSha256(), SHA512: req.GetSha512()}
 	folders := append(s.images.Folders(s.host.Observe(s.now())), s.images.Releases.Folders()...)
@@ -48,7 +48,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream agentv1.PeerService_
 	defer file.Close()
 
 	if err := file.Ready(ctx); err != nil {
-		if s.running.shuttingDown() {
+		if s.running.isShuttingDown() {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
 		}
 		return err
@@ -64,7 +64,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream agentv1.PeerService_
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if s.running.shuttingDown() {
+		if s.running.isShuttingDown() {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
 		}
 		if err != nil {
@@ -105,14 +105,14 @@ func sendSnapshot(file *os.File, tokens k3s.Tokens, stream agentv1.PeerService_P
 	}
 }
 
-// agents is the client for the other agents of the fleet. It uses mutual TLS.
-type agents struct {
+// peerClient is the client for the other agents of the fleet. It uses mutual TLS.
+type peerClient struct {
 	credentials *rpc.Credentials
 	log         *slog.Logger
 }
 
 // Pull requests an image from another agent, on a new connection.
-func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.PeerDownload, error) {
+func (a *peerClient) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.PeerDownload, error) {
 	p, head, err := a.pull(ctx, peer, req)
 	if err != nil {
 		return image.PeerDownload{}, err
@@ -121,7 +121,7 @@ func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1
 }
 
 // PullSnapshot asks another agent for an etcd snapshot and its tokens.
-func (a *agents) PullSnapshot(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error) {
+func (a *peerClient) PullSnapshot(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error) {
 	p, head, err := a.pull(ctx, peer, req)
 	if err != nil {
 		return nil, k3s.Tokens{}, err
@@ -129,7 +129,7 @@ func (a *agents) PullSnapshot(ctx context.Context, peer *agentv1.ImagePeer, req 
 	return p, k3s.TokensIn(head), nil
 }
 
-func (a *agents) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (*pulled, *agentv1.PullHead, error) {
+func (a *peerClient) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (*pullReader, *agentv1.PullHead, error) {
 	conn, err := rpc.Dial(rpc.Target{
 		Address: peer.GetAddress(), Role: pki.RoleAgent, Name: peer.GetHost(), Credentials: a.credentials, Log: a.log,
 	})
@@ -138,7 +138,7 @@ func (a *agents) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	p := &pulled{close: func() error { cancel(); return conn.Close() }}
+	p := &pullReader{close: func() error { cancel(); return conn.Close() }}
 	p.stream, err = agentv1.NewPeerServiceClient(conn).Pull(ctx, req)
 	if err != nil {
 		_ = p.Close()
@@ -156,14 +156,14 @@ func (a *agents) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1
 	return p, first.GetHead(), nil
 }
 
-// pulled is an io.ReadCloser over a Pull stream.
-type pulled struct {
+// pullReader is an io.ReadCloser over a Pull stream.
+type pullReader struct {
 	stream grpc.ServerStreamingClient[agentv1.PullResponse]
 	piece  piece // the last message received
 	close  func() error
 }
 
-func (p *pulled) Read(b []byte) (int, error) {
+func (p *pullReader) Read(b []byte) (int, error) {
 	for p.piece.in == nil || p.piece.in.Remaining() == 0 {
 		if err := p.stream.RecvMsg(&p.piece); err != nil {
 			return 0, err
@@ -173,4 +173,4 @@ func (p *pulled) Read(b []byte) (int, error) {
 }
 
 // Close ends the pull and its connection.
-func (p *pulled) Close() error { return p.close() }
+func (p *pullReader) Close() error { return p.close() }

@@ -43,7 +43,7 @@ func newFleet(t *testing.T) *fleetCA {
 	return p
 }
 
-func (p *fleetCA) of(role, name string) *rpc.Credentials {
+func (p *fleetCA) credentialsFor(role, name string) *rpc.Credentials {
 	p.t.Helper()
 	pair, err := p.ca.Issue(pki.Identity{Fleet: "home", Role: role, Name: name}, time.Hour, time.Now())
 	if err != nil {
@@ -63,7 +63,7 @@ func (p *fleetCA) of(role, name string) *rpc.Credentials {
 // listen serves a world's agent to others.
 func (w *world) listen(creds *rpc.Credentials) string {
 	w.t.Helper()
-	srv, err := rpc.Listen(w.t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds, Allow: allow(), Log: slog.New(slog.DiscardHandler)},
+	srv, err := rpc.Listen(w.t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds, Allow: accessRules(), Log: slog.New(slog.DiscardHandler)},
 		func(r grpc.ServiceRegistrar) {
 			agentv1.RegisterAgentServiceServer(r, w.svc)
 			agentv1.RegisterPeerServiceServer(r, &peerService{service: w.svc})
@@ -81,18 +81,18 @@ func (w *world) listen(creds *rpc.Credentials) string {
 	return srv.Addr().String()
 }
 
-func TestAnImageComesFromAnotherAgent(t *testing.T) {
+func TestImageIsFetchedFromAnotherAgent(t *testing.T) {
 	p := newFleet(t)
 	one := newWorld(t)
 	two := newWorld(t)
 	content := make([]byte, 3<<20)
 	copy(content, imageFile())
 	copy(content[1<<20:], "not a hole")
-	one.put("../files/noble.img", string(content))
+	one.writeFile("../files/noble.img", string(content))
 	digest := sha256.Sum256(content)
 	sum := hex.EncodeToString(digest[:])
 
-	fetched := one.must(homelabv1.Action_ACTION_FETCH)
+	fetched := one.mustRun(homelabv1.Action_ACTION_FETCH)
 	got := fetched.result.GetLearned().GetImage()
 	if have := got.GetSha256(); have != sum {
 		t.Errorf("sha256 = %v, want %v", have, sum)
@@ -106,11 +106,11 @@ func TestAnImageComesFromAnotherAgent(t *testing.T) {
 	if got, want := fetched.result.GetText(), "from its source, not verified: the Spec gives no checksum"; !strings.HasSuffix(got, want) {
 		t.Errorf("fetched text = %q, want the suffix %q", got, want)
 	}
-	address := one.listen(p.of(pki.RoleAgent, "pve1"))
+	address := one.listen(p.credentialsFor(pki.RoleAgent, "pve1"))
 
 	two.svc.name = "pve2"
 	two.svc.images.Name = "pve2"
-	two.svc.images.Pull = (&agents{credentials: p.of(pki.RoleAgent, "pve2"), log: slog.New(slog.DiscardHandler)}).Pull
+	two.svc.images.Pull = (&peerClient{credentials: p.credentialsFor(pki.RoleAgent, "pve2"), log: slog.New(slog.DiscardHandler)}).Pull
 	req := two.request(homelabv1.Action_ACTION_FETCH)
 	req.Step.Host = "pve2"
 	req.Wan = false
@@ -144,7 +144,7 @@ func TestAnImageComesFromAnotherAgent(t *testing.T) {
 	}
 
 	// Only agents may pull.
-	conn, err := rpc.Dial(rpc.Target{Address: address, Role: pki.RoleAgent, Name: "pve1", Credentials: p.of(pki.RoleController, "c"), Log: slog.New(slog.DiscardHandler)})
+	conn, err := rpc.Dial(rpc.Target{Address: address, Role: pki.RoleAgent, Name: "pve1", Credentials: p.credentialsFor(pki.RoleController, "c"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,9 +212,9 @@ func TestPeerWithWrongBytesIsSkippedForTheRun(t *testing.T) {
 	}
 }
 
-func TestAnImageIsPruned(t *testing.T) {
+func TestImageIsPruned(t *testing.T) {
 	w := newWorld(t)
-	sum := w.must(homelabv1.Action_ACTION_FETCH).result.GetLearned().GetImageSha256()
+	sum := w.mustRun(homelabv1.Action_ACTION_FETCH).result.GetLearned().GetImageSha256()
 	req := w.request(homelabv1.Action_ACTION_FETCH)
 	req.Step.Action = homelabv1.Action_ACTION_PRUNE
 	req.Step.Id = "prune/pve1/noble"
@@ -258,8 +258,8 @@ func (s *emptyStream) SendMsg(any) error {
 
 func TestPullStopsAtAgentShutdown(t *testing.T) {
 	w := newWorld(t)
-	w.put("../files/noble.img", strings.Repeat(string(imageFile()), 1000))
-	w.must(fetchStep)
+	w.writeFile("../files/noble.img", strings.Repeat(string(imageFile()), 1000))
+	w.mustRun(fetchStep)
 	sum := sha256.Sum256([]byte(strings.Repeat(string(imageFile()), 1000)))
 
 	s := &emptyStream{ctx: t.Context(), sent: make(chan struct{})}

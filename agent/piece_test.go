@@ -13,7 +13,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 )
 
-func encoded(t *testing.T, m *agentv1.PullResponse) []byte {
+func mustMarshal(t *testing.T, m *agentv1.PullResponse) []byte {
 	t.Helper()
 	b, err := proto.Marshal(m)
 	if err != nil {
@@ -22,10 +22,10 @@ func encoded(t *testing.T, m *agentv1.PullResponse) []byte {
 	return b
 }
 
-// TestAPieceIsAPullResponse on the wire, both ways, however it was cut on its way.
-func TestAPieceIsAPullResponse(t *testing.T) {
+// TestPieceIsCompatibleWithPullResponse on the wire, both ways, however it was cut on its way.
+func TestPieceIsCompatibleWithPullResponse(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789abcdef"), 100)
-	message := encoded(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: data}})
+	message := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: data}})
 	if got := (&piece{data: mem.SliceBuffer(data)}).Encode().Materialize(); !bytes.Equal(got, message) {
 		t.Errorf("encoded as %.20q, should be %.20q", got, message)
 	}
@@ -40,9 +40,9 @@ func TestAPieceIsAPullResponse(t *testing.T) {
 	}
 }
 
-// TestAPieceTakesWhatAnotherAgentSends in another form, or nothing.
-func TestAPieceTakesWhatAnotherAgentSends(t *testing.T) {
-	data := encoded(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: []byte("abc")}})
+// TestPieceDecodesWhatAnotherAgentSends in another form, or nothing.
+func TestPieceDecodesWhatAnotherAgentSends(t *testing.T) {
+	data := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: []byte("abc")}})
 	newer := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
 	for name, c := range map[string]struct {
 		message []byte
@@ -50,9 +50,9 @@ func TestAPieceTakesWhatAnotherAgentSends(t *testing.T) {
 	}{
 		"a field that it does not know, before": {append(bytes.Clone(newer), data...), "abc"},
 		"and after":                             {append(bytes.Clone(data), newer...), "abc"},
-		"a second head":                         {encoded(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Head{Head: &agentv1.PullHead{Bytes: 3}}}), ""},
+		"a second head":                         {mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Head{Head: &agentv1.PullHead{Bytes: 3}}}), ""},
 		"nothing":                               {nil, ""},
-		"no data":                               {encoded(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{}}), ""},
+		"no data":                               {mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{}}), ""},
 	} {
 		var p piece
 		if err := p.Decode(mem.BufferSlice{mem.SliceBuffer(c.message)}); err != nil {

@@ -45,7 +45,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
-			vm := running(w)
+			vm := newRunningVM(w)
 			vm.Power = tc.power
 			if tc.agent {
 				vm.GuestAgent = fact.Yes("")
@@ -58,7 +58,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 
 			in := goodInside()
 			var quiet atomic.Int32
-			srv := w.guestOS(func(c sshtest.Command) int {
+			srv := w.startGuestSSH(func(c sshtest.Command) int {
 				if script, _ := guesttest.Script(c); script == k3s.GracefulStopScript {
 					quiet.Add(1)
 					if tc.busy {
@@ -109,7 +109,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 	}
 }
 
-func TestAShutdownGetsAsLongAsProxmoxGivesIt(t *testing.T) {
+func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 	for _, tc := range []struct {
 		said string // by the guest, when it is asked to stop k3s
 		down int32
@@ -123,10 +123,10 @@ func TestAShutdownGetsAsLongAsProxmoxGivesIt(t *testing.T) {
 		{"kubelet\n", 900, 15 * time.Minute},
 	} {
 		w := newWorld(t)
-		vm := running(w)
+		vm := newRunningVM(w)
 		vm.Hardware = &homelabv1.Hardware{Startup: &homelabv1.Startup{DownSeconds: tc.down}}
 		w.hyp.vms[201] = vm
-		w.guestOS(func(c sshtest.Command) int {
+		w.startGuestSSH(func(c sshtest.Command) int {
 			if script, _ := guesttest.Script(c); script != k3s.GracefulStopScript {
 				return goodInside().answer(c)
 			}
@@ -134,16 +134,16 @@ func TestAShutdownGetsAsLongAsProxmoxGivesIt(t *testing.T) {
 			return 0
 		})
 
-		w.must(stopStep)
-		if got := w.hyp.stopLimit.Round(time.Minute); got != tc.want {
+		w.mustRun(stopStep)
+		if got := w.hyp.stopTimeout.Round(time.Minute); got != tc.want {
 			t.Errorf("%+v: time limit = %v, want %v", tc, got, tc.want)
 		}
 	}
 }
 
-func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
+func TestVMWithUnknownPowerIsNotStopped(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED
 	_, err := w.do(w.request(stopStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
@@ -162,22 +162,22 @@ func TestAVMOfUnknownPowerIsNotStopped(t *testing.T) {
 
 func TestResetAndResume(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
-	s := w.must(resetStep)
+	w.hyp.vms[201] = newRunningVM(w)
+	s := w.mustRun(resetStep)
 	if got, want := s.calls(), []string{"qm reset"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
 	if !s.result.GetChanged() {
 		t.Error("changed = false, want true")
 	}
-	s = w.must(resumeStep)
+	s = w.mustRun(resumeStep)
 	if s.result.GetChanged() {
 		t.Error("one that runs: changed = true, want false")
 	}
 	expect.None(t, "one that runs: calls", s.calls())
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_PAUSED
-	s = w.must(resumeStep)
+	s = w.mustRun(resumeStep)
 	if got, want := s.calls(), []string{"qm resume"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
@@ -186,7 +186,7 @@ func TestResetAndResume(t *testing.T) {
 	}
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_PAUSED
-	s = w.must(resetStep)
+	s = w.mustRun(resetStep)
 	if got, want := s.calls(), []string{"qm reset", "qm resume"}; !slices.Equal(got, want) {
 		t.Errorf("one that crashed: calls = %q, want %q", got, want)
 	}
@@ -213,7 +213,7 @@ func TestResetAndResume(t *testing.T) {
 	}
 }
 
-func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
+func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 	soak := homelabv1.Action_ACTION_SOAK
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond
@@ -282,7 +282,7 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 	expect.ErrorOf(t, "another VM", err, errdefs.ErrRefused, "is not guest k3s-1")
 }
 
-func TestASoakOutlastsASilentAPI(t *testing.T) {
+func TestSoakOutlastsUnreachableAPI(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 0
 	g := newK3sGuest(t, w)
@@ -291,18 +291,18 @@ func TestASoakOutlastsASilentAPI(t *testing.T) {
 	g.data = true
 	g.node = "True"
 	g.nodeVers = release
-	g.silent = 2
+	g.unansweredCalls = 2
 	if _, err := w.do(w.joinRequest(homelabv1.Action_ACTION_SOAK)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestASoakWithoutK3sWantsTheGuestToAnswer(t *testing.T) {
+func TestSoakWithoutK3sRequiresReachableGuest(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	in := goodInside()
-	srv := w.guestOS(func(c sshtest.Command) int {
+	srv := w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == ":" {
 			return 0
 		}
@@ -395,7 +395,7 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	w := newWorld(t)
 	g := newUnitsGuest(t, newBareGuest(t, w))
 	halt := homelabv1.Action_ACTION_HALT
-	s := w.must(halt)
+	s := w.mustRun(halt)
 	if s.result.GetChanged() {
 		t.Error("without k3s: changed = true, want false")
 	}
@@ -403,7 +403,7 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 
 	g.unit = "active"
 	g.enabled = true
-	s = w.must(halt)
+	s = w.mustRun(halt)
 	if !s.result.GetChanged() {
 		t.Error("changed = false, want true")
 	}
@@ -416,14 +416,14 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	if g.enabled {
 		t.Error("enabled = true, want false")
 	}
-	s = w.must(halt)
+	s = w.mustRun(halt)
 	if s.result.GetChanged() {
 		t.Error("again: changed = true, want false")
 	}
 	expect.None(t, "again: calls", s.calls())
 
 	g.enabled = true // stopped, but it would start with the guest
-	s = w.must(halt)
+	s = w.mustRun(halt)
 	if !s.result.GetChanged() {
 		t.Error("enabled: changed = false, want true")
 	}
@@ -432,11 +432,11 @@ func TestHaltStopsAndDisablesOnce(t *testing.T) {
 	}
 }
 
-func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
+func TestCleanRemovesK3sUnlessItRuns(t *testing.T) {
 	w := newWorld(t)
 	g := newUnitsGuest(t, newBareGuest(t, w))
 	clean := homelabv1.Action_ACTION_CLEAN
-	s := w.must(clean)
+	s := w.mustRun(clean)
 	if s.result.GetChanged() {
 		t.Error("without k3s: changed = true, want false")
 	}
@@ -458,7 +458,7 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 
 	g.unit = "inactive"
 	g.enabled = false
-	s = w.must(clean)
+	s = w.mustRun(clean)
 	if !s.result.GetChanged() {
 		t.Error("changed = false, want true")
 	}
@@ -468,7 +468,7 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 	if g.files[markerPath] != "" {
 		t.Errorf("marker file = %q, want none", g.files[markerPath])
 	}
-	if s := w.must(clean); s.result.GetChanged() {
+	if s := w.mustRun(clean); s.result.GetChanged() {
 		t.Errorf("a password alone: %v", s.result)
 	}
 

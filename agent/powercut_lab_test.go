@@ -11,9 +11,9 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum: after a power cut k3s waits for the
+// TestServerCountsAsBootedWithoutQuorum: after a power cut k3s waits for the
 // other servers and cloud-init for k3s, so nobody who would start those may wait for it.
-func TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum(t *testing.T) {
+func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	for n := 1; n <= 2; n++ {
@@ -34,7 +34,7 @@ func TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum(t *testing.T) {
 	l.do(1, bootStep)
 	// What an agent that was started after the power cut sees: it remembers nothing.
 	l.agents[0].cluster.Looker = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
-	look := l.look(1)
+	look := l.probeGuest(1)
 	if got := look.GetBooted(); !fact.IsYes(got) {
 		t.Fatalf("booted = %v, want yes", got)
 	}
@@ -50,7 +50,7 @@ func TestAServerHasBootedAlsoWhileItsClusterHasNoQuorum(t *testing.T) {
 	l.do(2, startStep)
 	l.do(2, bootStep)
 	for n := 1; n <= 2; n++ {
-		for !fact.IsYes(l.look(n).GetK3S().GetServerActive()) {
+		for !fact.IsYes(l.probeGuest(n).GetK3S().GetServerActive()) {
 			if t.Context().Err() != nil {
 				t.Fatal("k3s did not come back")
 			}

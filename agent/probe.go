@@ -29,7 +29,7 @@ func (s *Service) ProbeAddresses(ctx context.Context, req *agentv1.ProbeAddresse
 	if err != nil {
 		return nil, err
 	}
-	answers, err := s.probe(ctx, link, addresses)
+	answers, err := s.probeByARP(ctx, link, addresses)
 	if err != nil {
 		return nil, fmt.Errorf("probe addresses on %s: %w", req.GetBridge(), err)
 	}
@@ -64,16 +64,16 @@ func checkProbe(req *agentv1.ProbeAddressesRequest) ([]netip.Addr, error) {
 	for _, text := range req.GetAddresses() {
 		a, err := netip.ParseAddr(text)
 		if err != nil || !a.Is4() || a.IsUnspecified() {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not an IPv4 address", shown(text))
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not an IPv4 address", quoteForError(text))
 		}
 		addresses = append(addresses, a)
 	}
 	return addresses, nil
 }
 
-// probe sends ARP probes. A host whose root is a folder is simulated, and its bridges are not those of this machine.
+// probeByARP sends ARP probes. A host whose root is a folder is simulated, and its bridges are not those of this machine.
 // There, a program lists the machines on a bridge, one "ADDRESS MAC" a line.
-func (s *Service) probe(ctx context.Context, link host.Link, addresses []netip.Addr) (arp.Answers, error) {
+func (s *Service) probeByARP(ctx context.Context, link host.Link, addresses []netip.Addr) (arp.Answers, error) {
 	if s.host.Path() == "/" {
 		return arp.Probe(ctx, link.MAC, link.Ports, addresses)
 	}

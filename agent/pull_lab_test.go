@@ -47,7 +47,7 @@ func (l *lab) listen() (addresses []string) {
 			t.Fatal(err)
 		}
 
-		pull := rpc.Allow{agentv1.PeerService_Pull_FullMethodName: allow()[agentv1.PeerService_Pull_FullMethodName]}
+		pull := rpc.Allow{agentv1.PeerService_Pull_FullMethodName: accessRules()[agentv1.PeerService_Pull_FullMethodName]}
 		server, err := rpc.Listen(t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds, Allow: pull, Log: quiet},
 			func(r grpc.ServiceRegistrar) { agentv1.RegisterPeerServiceServer(r, &peerService{service: s}) })
 		if err != nil {
@@ -64,14 +64,14 @@ func (l *lab) listen() (addresses []string) {
 			}
 		})
 
-		s.images.Pull = (&agents{credentials: creds, log: quiet}).Pull
+		s.images.Pull = (&peerClient{credentials: creds, log: quiet}).Pull
 		addresses = append(addresses, server.Addr().String())
 	}
 	return addresses
 }
 
-// TestAnAgentTakesAnImageFromAnother over mutual TLS, without reading its source.
-func TestAnAgentTakesAnImageFromAnother(t *testing.T) {
+// TestAgentPullsImageFromPeer over mutual TLS, without reading its source.
+func TestAgentPullsImageFromPeer(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
 	file := filepath.Join(l.dir, "files", "lab.img")

@@ -23,11 +23,11 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// impostor is a machine that answers SSH at the guest's address with another host
+// startImpostor is a machine that answers SSH at the guest's address with another host
 // key, beside a guest whose agent answers. Nothing may run on it.
-func impostor(t *testing.T, w *world, in *inside) {
+func startImpostor(t *testing.T, w *world, in *inside) {
 	t.Helper()
-	vm := running(w)
+	vm := newRunningVM(w)
 	vm.GuestAgent = fact.Yes("")
 	w.hyp.vms[201] = vm
 	if _, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1); err != nil {
@@ -70,9 +70,9 @@ func impostor(t *testing.T, w *world, in *inside) {
 func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	w := newWorld(t)
 	in := goodInside()
-	impostor(t, w, in)
+	startImpostor(t, w, in)
 
-	s := w.must(bootStep)
+	s := w.mustRun(bootStep)
 	expect.Contains(t, s.result.GetText(), "guest agent only", "host key")
 
 	r, err := w.svc.Credentials(t.Context(), &agentv1.CredentialsRequest{Want: w.want(), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN})
@@ -118,10 +118,10 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	}
 }
 
-func TestALookSaysHowSSHFailed(t *testing.T) {
+func TestProbeReportsWhySSHFailed(t *testing.T) {
 	w := newWorld(t)
 	in := goodInside()
-	impostor(t, w, in)
+	startImpostor(t, w, in)
 	look := func(want *homelabv1.GuestWant) *homelabv1.GuestLook {
 		t.Helper()
 		o, err := w.svc.Observe(t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: want}}})
@@ -147,7 +147,7 @@ func TestALookSaysHowSSHFailed(t *testing.T) {
 		t.Errorf("refused: SSH why = %q, want refused", l.GetSshWhy())
 	}
 
-	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
+	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	l = look(w.want())
 	if got := l.GetSshWhy(); got != "" {
 		t.Errorf("well: SSH why = %q, want none", got)
@@ -180,12 +180,12 @@ func TestALookSaysHowSSHFailed(t *testing.T) {
 	}
 }
 
-// TestALookAtAServerTellsItsCertificateAndConfig: the certificate is etcd's here,
+// TestProbeOfServerReportsCertificateAndConfig: the certificate is etcd's here,
 // at the port where the API's would be.
-func TestALookAtAServerTellsItsCertificateAndConfig(t *testing.T) {
+func TestProbeOfServerReportsCertificateAndConfig(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
-	srv := w.guestOS(func(cmd sshtest.Command) int {
+	srv := w.startGuestSSH(func(cmd sshtest.Command) int {
 		if script, _ := guesttest.Script(cmd); script == k3s.WithVolumeFolders(k3s.K3sScript, nil) {
 			fmt.Fprint(cmd.Stdout, "@@hl begin config\ntls-san:\n- vip\ntoken: hunter2\n@@hl end config 0\n")
 			return 0

@@ -30,8 +30,8 @@ const (
 	adoptStep   = homelabv1.Action_ACTION_ADOPT
 )
 
-// reborn is the identity of guest k3s-1's next generation.
-func (w *world) reborn() *homelabv1.Identity {
+// nextGeneration is the identity of guest k3s-1's next generation.
+func (w *world) nextGeneration() *homelabv1.Identity {
 	id := w.want().GetIdentity()
 	id.Generation = 2
 	id.Mark = "hl1:home:k3s-1:2:bcde"
@@ -43,8 +43,8 @@ func (w *world) placeholder() *homelabv1.Identity {
 	return &homelabv1.Identity{Fleet: "home", Guest: "holder@k3s-1", Generation: 1, Vmid: 290, Uuid: "99999999-2222-4333-8444-555555555555", Mark: "hl1:home:holder@k3s-1:1:cdef"}
 }
 
-// recreate is a step of guest k3s-1's recreation, which has a data disk in scsi1.
-func (w *world) recreate(action homelabv1.Action) *agentv1.RunRequest {
+// recreateRequest is a step of guest k3s-1's recreation, which has a data disk in scsi1.
+func (w *world) recreateRequest(action homelabv1.Action) *agentv1.RunRequest {
 	req := w.request(action)
 	req.DataDisks = []*homelabv1.Disk{{Slot: "scsi1", Storage: "local", SizeBytes: 20 << 30}}
 	switch action {
@@ -53,7 +53,7 @@ func (w *world) recreate(action homelabv1.Action) *agentv1.RunRequest {
 	}
 	switch action {
 	case createStep, attachStep, startStep:
-		req.Want.Identity = w.reborn()
+		req.Want.Identity = w.nextGeneration()
 	}
 	return req
 }
@@ -63,10 +63,10 @@ const (
 	foreignVolume = "local:201/vm-201-disk-9.raw"
 )
 
-// stoppedWithData is guest k3s-1's VM, stopped, with a data disk, beside a volume
+// newStoppedVMWithData is guest k3s-1's VM, stopped, with a data disk, beside a volume
 // of that VMID that is not its own.
-func stoppedWithData(w *world) *homelabv1.VirtualMachine {
-	vm := running(w)
+func newStoppedVMWithData(w *world) *homelabv1.VirtualMachine {
+	vm := newRunningVM(w)
 	vm.Power = homelabv1.Power_POWER_STOPPED
 	w.hyp.volumes[201] = []string{foreignVolume}
 	vm.Volumes = []*homelabv1.Volume{{Volid: w.hyp.allocate(201), Slot: "scsi0"}, {Volid: w.hyp.allocate(201), Slot: "scsi1"}, {Volid: "none", Slot: "ide2"}}
@@ -78,8 +78,8 @@ func stoppedWithData(w *world) *homelabv1.VirtualMachine {
 // newDataWorld is a world with that VM and the guest's image.
 func newDataWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.must(fetchStep)
-	stoppedWithData(w)
+	w.mustRun(fetchStep)
+	newStoppedVMWithData(w)
 	return w
 }
 
@@ -107,13 +107,13 @@ func (w *world) checkData(when string) {
 	w.t.Fatalf("%s: no VM has the data", when)
 }
 
-// next is what the planner would do with guest k3s-1 as it is; none at the end.
-func (w *world) next() []*agentv1.RunRequest {
+// nextRequests is what the planner would do with guest k3s-1 as it is; none at the end.
+func (w *world) nextRequests() []*agentv1.RunRequest {
 	vm := w.hyp.vms[201]
 	intent := w.svc.intents.Of(201)
 	reqs := func(actions ...homelabv1.Action) (out []*agentv1.RunRequest) {
 		for _, a := range actions {
-			out = append(out, w.recreate(a))
+			out = append(out, w.recreateRequest(a))
 		}
 		return out
 	}
@@ -137,7 +137,7 @@ func (w *world) next() []*agentv1.RunRequest {
 func (w *world) converge() {
 	w.t.Helper()
 	for range 12 {
-		steps := w.next()
+		steps := w.nextRequests()
 		if len(steps) == 0 {
 			return
 		}
@@ -147,7 +147,7 @@ func (w *world) converge() {
 			req.Fence.Run = w.run
 			_, err := w.do(req)
 			w.checkData(req.GetStep().GetId())
-			if killed(err) {
+			if wasKilled(err) {
 				w.relaunch()
 				break
 			}
@@ -174,7 +174,7 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newDataWorld(t)
 			c.change(w)
-			_, err := w.do(w.recreate(saveStep))
+			_, err := w.do(w.recreateRequest(saveStep))
 			if c.kind == "" && err == nil {
 				return
 			}
@@ -186,18 +186,18 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 	}
 }
 
-// TestAHookScriptThatIsGoneIsRefusedBeforeTheStop: Proxmox would not create the new VM.
-func TestAHookScriptThatIsGoneIsRefusedBeforeTheStop(t *testing.T) {
+// TestMissingHookScriptIsRefusedBeforeStop: Proxmox would not create the new VM.
+func TestMissingHookScriptIsRefusedBeforeStop(t *testing.T) {
 	w := newDataWorld(t)
-	req := w.recreate(saveStep)
+	req := w.recreateRequest(saveStep)
 	req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
 	req.Want.Hardware.Hookscript = "local:snippets/gone.sh"
 	_, err := w.do(req)
 	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "gone.sh")
 }
 
-// TestAStorageThatThisHostHasNotGotBlocksNothing: storage.cfg is one for all hosts.
-func TestAStorageThatThisHostHasNotGotBlocksNothing(t *testing.T) {
+// TestStorageAbsentFromHostBlocksNothing: storage.cfg is one for all hosts.
+func TestStorageAbsentFromHostBlocksNothing(t *testing.T) {
 	w := newDataWorld(t)
 	w.hyp.unlisted = map[string]string{"local-lvm": "no such volume group 'pve'"}
 	w.converge()
@@ -210,9 +210,9 @@ func TestAStorageThatThisHostHasNotGotBlocksNothing(t *testing.T) {
 	}
 }
 
-// TestARecreationThatIsCutOffConvergesAndLosesNoData cuts the whole chain off at
+// TestInterruptedRecreateConvergesWithoutDataLoss cuts the whole chain off at
 // each boundary of each call, kills the agent there, and plans anew; then at two.
-func TestARecreationThatIsCutOffConvergesAndLosesNoData(t *testing.T) {
+func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 	run := func(t *testing.T, cuts ...int) (boundaries int) {
 		w := newDataWorld(t)
 		var at []string
@@ -227,13 +227,13 @@ func TestARecreationThatIsCutOffConvergesAndLosesNoData(t *testing.T) {
 
 		w.converge()
 		vm := w.hyp.vms[201]
-		if got, want := vm.GetMark(), w.reborn().GetMark(); got != want {
+		if got, want := vm.GetMark(), w.nextGeneration().GetMark(); got != want {
 			t.Errorf("cut at %v of %q: mark = %v, want %v", cuts, at, got, want)
 		}
 		if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 			t.Errorf("cut at %v of %q: power = %v, want running", cuts, at, got)
 		}
-		if got := w.hyp.data[slotOf(vm, "scsi1")]; got != precious {
+		if got := w.hyp.data[volumeInSlot(vm, "scsi1")]; got != precious {
 			t.Errorf("cut at %v of %q: content of the data disk = %v, want %v", cuts, at, got, precious)
 		}
 		if w.hyp.vms[290] != nil {
@@ -265,11 +265,11 @@ func TestARecreationThatIsCutOffConvergesAndLosesNoData(t *testing.T) {
 	}
 }
 
-func TestTheStepsOfARecreationAreDoneOnce(t *testing.T) {
+func TestRecreateStepsAreIdempotent(t *testing.T) {
 	w := newDataWorld(t)
 	var learned *agentv1.Learned
 	for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, createStep, attachStep, startStep} {
-		s, err := w.do(w.recreate(a))
+		s, err := w.do(w.recreateRequest(a))
 		if err != nil {
 			t.Fatalf("%s: step: %v", a, err)
 		}
@@ -280,7 +280,7 @@ func TestTheStepsOfARecreationAreDoneOnce(t *testing.T) {
 			learned = s.result.GetLearned()
 		}
 
-		again, err := w.do(w.recreate(a))
+		again, err := w.do(w.recreateRequest(a))
 		if err != nil {
 			t.Fatalf("%s again: %v", a, err)
 		}
@@ -318,7 +318,7 @@ func TestTheStepsOfARecreationAreDoneOnce(t *testing.T) {
 	}
 
 	// What was saved before the VM went is told also afterwards.
-	s, err := w.do(w.recreate(saveStep))
+	s, err := w.do(w.recreateRequest(saveStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("save of the new VM: got %v, want ErrRefused", err)
 	}
@@ -327,7 +327,7 @@ func TestTheStepsOfARecreationAreDoneOnce(t *testing.T) {
 	}
 
 	delete(w.hyp.vms, 201)
-	s, err = w.do(w.recreate(saveStep))
+	s, err = w.do(w.recreateRequest(saveStep))
 	if err != nil {
 		t.Fatalf("save: %v", err)
 	}
@@ -336,9 +336,9 @@ func TestTheStepsOfARecreationAreDoneOnce(t *testing.T) {
 	}
 }
 
-// TestSomebodyElsesVMAtTheVMIDIsLeftAlone: its configuration and volumes stay as
+// TestForeignVMAtVMIDIsLeftAlone: its configuration and volumes stay as
 // they are, whatever is asked.
-func TestSomebodyElsesVMAtTheVMIDIsLeftAlone(t *testing.T) {
+func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 	for _, destroying := range []bool{false, true} {
 		for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, rollbackStep, createStep, attachStep, startStep, resetStep, resumeStep, adoptStep} {
 			for name, turn := range map[string]func(*homelabv1.VirtualMachine){
@@ -359,7 +359,7 @@ func TestSomebodyElsesVMAtTheVMIDIsLeftAlone(t *testing.T) {
 				vm := proto.CloneOf(w.hyp.vms[201])
 				volumes := slices.Clone(w.hyp.volumes[201])
 
-				req := w.recreate(a)
+				req := w.recreateRequest(a)
 				req.Named = true
 				req.Purge = true
 				req.Force = true
@@ -387,7 +387,7 @@ func TestSomebodyElsesVMAtTheVMIDIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
+func TestUnreadyHostIsNotChanged(t *testing.T) {
 	for _, a := range []homelabv1.Action{stopStep, detachStep, destroyStep, attachStep, resetStep, resumeStep, adoptStep} {
 		w := newDataWorld(t)
 		vm := w.hyp.vms[201]
@@ -399,7 +399,7 @@ func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
 		case adoptStep:
 			vm.Mark = ""
 		case attachStep:
-			vm.Mark = w.reborn().GetMark()
+			vm.Mark = w.nextGeneration().GetMark()
 			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, Uuid: w.placeholder().GetUuid(), Mark: w.placeholder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes(""),
 				Volumes: []*homelabv1.Volume{{Volid: "local:290/vm-290-disk-0.raw", Slot: "scsi1"}}}
 			vm.Volumes = vm.GetVolumes()[:1]
@@ -407,8 +407,8 @@ func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
 			vm.Volumes = vm.GetVolumes()[:1]
 		}
 
-		w.put("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
-		s, err := w.do(w.recreate(a))
+		w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
+		s, err := w.do(w.recreateRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "no quorum")
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", a, got)
@@ -422,7 +422,7 @@ func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
 	}
 }
 
-func TestAGuestOfAPackedImageThatCannotBeUnpackedIsNotTouched(t *testing.T) {
+func TestGuestIsUntouchedIfImageCannotBeUnpacked(t *testing.T) {
 	w := newDataWorld(t)
 	packed := new(strings.Builder)
 	z := gzip.NewWriter(packed)
@@ -437,7 +437,7 @@ func TestAGuestOfAPackedImageThatCannotBeUnpackedIsNotTouched(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	w.put("../files/noble.img", packed.String()[:packed.Len()/2]) // as a download that was cut off
+	w.writeFile("../files/noble.img", packed.String()[:packed.Len()/2]) // as a download that was cut off
 
 	fetch := w.request(fetchStep)
 	fetch.Step.Newest = true
@@ -448,7 +448,7 @@ func TestAGuestOfAPackedImageThatCannotBeUnpackedIsNotTouched(t *testing.T) {
 
 	digest := fetched.result.GetLearned().GetImageSha256()
 	for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep} {
-		req := w.recreate(a)
+		req := w.recreateRequest(a)
 		req.Want.Image.Sha256 = digest
 		req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
 		s, err := w.do(req)

@@ -18,16 +18,16 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// wasMember is a guest that holds all that a member holds, and whose k3s starts.
-func wasMember(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
+// newFormerNode is a guest that holds all that a member holds, and whose k3s starts.
+func newFormerNode(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
 	t.Helper()
 	g := newK3sGuest(t, w)
-	comesUp(g)
+	successfulInstall(g)
 	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server member\n"
 	return g, w.joinRequest(joinStep)
 }
 
-func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
+func TestJoinOnlyWaitsForRestartingNode(t *testing.T) {
 	t.Parallel()
 	alone := func(r *agentv1.RunRequest) {
 		r.Token = nil
@@ -45,7 +45,7 @@ func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			g, req := wasMember(t, w)
+			g, req := newFormerNode(t, w)
 			g.unit = tc.unit
 			g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
 			req.Want.JoinTimeout = durationpb.New(runsOut)
@@ -64,9 +64,9 @@ func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 	}
 }
 
-func TestAServerWhoseNodeWasDeletedWhileItRanIsRestarted(t *testing.T) {
+func TestRunningServerWithDeletedNodeIsRestarted(t *testing.T) {
 	w := newWorld(t)
-	g, req := wasMember(t, w)
+	g, req := newFormerNode(t, w)
 	g.node = "" // the API of the real one hangs
 	g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=info msg=\"This node has been removed from the cluster - please restart k3s to rejoin the cluster\"\n"
 	if _, err := w.do(req); err != nil {
@@ -81,8 +81,8 @@ func TestAServerWhoseNodeWasDeletedWhileItRanIsRestarted(t *testing.T) {
 	expect.Contains(t, g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
 }
 
-// TestAMemberUsesTheAddressThatItHas now, whether another server can be asked or not; nothing is installed.
-func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
+// TestNodeUsesItsCurrentAddress now, whether another server can be asked or not; nothing is installed.
+func TestNodeUsesItsCurrentAddress(t *testing.T) {
 	for name, tc := range map[string]struct {
 		has, mark string
 		alone     bool
@@ -95,7 +95,7 @@ func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			g, req := wasMember(t, w)
+			g, req := newFormerNode(t, w)
 			g.files[markerPath] = w.want().GetIdentity().GetMark() + tc.mark + "\n"
 			if tc.mark == "" {
 				g.files[markerPath] = ""
@@ -120,10 +120,10 @@ func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
 	}
 }
 
-func TestARenamedMemberIsStillOnlyWaitedFor(t *testing.T) {
+func TestJoinOnlyWaitsForRenamedNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	g, req := wasMember(t, w)
+	g, req := newFormerNode(t, w)
 	g.unit = "activating"
 	g.files[markerPath] = "hl1:home:old:1:" + strings.Repeat("ab", 16) + " server member\n"
 	req.Want.JoinTimeout = durationpb.New(runsOut)
@@ -134,10 +134,10 @@ func TestARenamedMemberIsStillOnlyWaitedFor(t *testing.T) {
 	expect.None(t, "scripts", g.scripts)
 }
 
-func TestAServerThatOnlyItsGuestAgentReachesIsLeftAlone(t *testing.T) {
+func TestServerReachableOnlyByGuestAgentIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	g, req := wasMember(t, w)
+	g, req := newFormerNode(t, w)
 	w.svc.guests.SSHPort = 1
 	w.hyp.vms[201].GuestAgent = fact.Yes("")
 	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {

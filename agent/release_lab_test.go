@@ -28,8 +28,8 @@ func (l *lab) fetchRelease(n int) func(*agentv1.RunRequest) {
 	}
 }
 
-// inGuest runs a script in guest n, through its guest agent.
-func (l *lab) inGuest(n int, script string) {
+// runInGuest runs a script in guest n, through its guest agent.
+func (l *lab) runInGuest(n int, script string) {
 	l.t.Helper()
 	sh := guest.OpenAgent(l.agents[n-1].driver, l.guest(n).GetIdentity())
 	res, err := sh.Run(l.t.Context(), script, nil)

@@ -30,13 +30,13 @@ const (
 	settleTimeout = 30 * time.Second
 )
 
-// begin fetches the revocation list, and renews the certificate if it expired while this host was
+// refreshAtStartup fetches the revocation list, and renews the certificate if it expired while this host was
 // off. It runs before the agent serves or makes other calls.
-func (t *trust) begin(ctx context.Context) {
+func (t *trust) refreshAtStartup(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
 	defer cancel()
 	if err := retryWithoutRoute(ctx, t.refresh); err != nil {
-		// keepAsking retries while the agent serves.
+		// poll retries while the agent serves.
 		t.log.Warn("no controller sent the list of trusted roots, so the old list is still used", "ends", t.creds.NotAfter(), "error", err)
 	}
 }
@@ -48,14 +48,14 @@ func retryWithoutRoute(ctx context.Context, ask func(context.Context) error) err
 	var err error
 	wait.Until(ctx, routePoll, askTimeout, func() bool {
 		err = ask(ctx)
-		return err == nil || !noRoute(err)
+		return err == nil || !isNoRoute(err)
 	})
 	return err
 }
 
-// noRoute reports whether err means that the kernel has no route. It compares text, because gRPC
+// isNoRoute reports whether err means that the kernel has no route. It compares text, because gRPC
 // does not keep the errno.
-func noRoute(err error) bool {
+func isNoRoute(err error) bool {
 	for _, e := range []syscall.Errno{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL} {
 		if strings.Contains(err.Error(), e.Error()) {
 			return true
@@ -69,7 +69,7 @@ func noRoute(err error) bool {
 // root.
 func (t *trust) refresh(ctx context.Context) error {
 	if !t.creds.Now().After(t.creds.NotAfter()) {
-		err := t.ask(ctx)
+		err := t.fetchFromControllers(ctx)
 		if !errors.Is(err, errdefs.ErrDenied) && !errors.Is(err, errdefs.ErrRefused) {
 			return err
 		}
@@ -77,8 +77,8 @@ func (t *trust) refresh(ctx context.Context) error {
 	return t.renew(ctx)
 }
 
-// keepAsking polls for the current trust until ctx ends, so that a missed update is soon caught up.
-func (t *trust) keepAsking(ctx context.Context) error {
+// poll polls for the current trust until ctx ends, so that a missed update is soon caught up.
+func (t *trust) poll(ctx context.Context) error {
 	for {
 		pause := askAgain
 		if !t.hasTrust() {
@@ -104,7 +104,7 @@ func (t *trust) hasTrust() bool {
 // renew asks each controller in turn for a new certificate. It also applies the trust in the
 // response, because roots and gossip keys may have changed.
 func (t *trust) renew(ctx context.Context) error {
-	controllers, err := t.remembered()
+	controllers, err := t.loadControllers()
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestAnAgentThatIsThereBeforeItsNetworkAsksAgain(t *testing.T) {
+func TestAgentRetriesUntilNetworkIsUp(t *testing.T) {
 	unreachable := func(e syscall.Errno) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%s", (&net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", e)}).Error())
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// member is what the cluster has of guest n, as k3s-1 tells it.
-func (l *lab) member(n int) *homelabv1.MemberRef {
+// nodeRef is what the cluster has of guest n, as k3s-1 tells it.
+func (l *lab) nodeRef(n int) *homelabv1.MemberRef {
 	l.t.Helper()
-	k := l.look(1).GetK3S()
+	k := l.probeGuest(1).GetK3S()
 	name := l.guest(n).GetNodeName()
 	ref := &homelabv1.MemberRef{Node: name, Addresses: []string{strings.TrimSuffix(l.guest(n).GetHardware().GetNics()[0].GetAddress(), "/24")}, Needed: 1}
 	for _, node := range k.GetNodes().GetNodes() {
@@ -41,8 +41,8 @@ func (l *lab) member(n int) *homelabv1.MemberRef {
 	return ref
 }
 
-// about turns a step of host pve1 into one about guest n, through k3s-1.
-func (l *lab) about(n int, ref *homelabv1.MemberRef) func(*agentv1.RunRequest) {
+// aboutGuest turns a step of host pve1 into one about guest n, through k3s-1.
+func (l *lab) aboutGuest(n int, ref *homelabv1.MemberRef) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) {
 		r.Through, r.Want = l.guest(1), l.guest(n)
 		r.Step.Guest = r.Want.GetIdentity().GetGuest()
@@ -51,9 +51,9 @@ func (l *lab) about(n int, ref *homelabv1.MemberRef) func(*agentv1.RunRequest) {
 	}
 }
 
-// TestAServerIsReplacedAndAnotherJoinsAgain walks the whole of it on three simulated
+// TestServerIsReplacedAndAnotherRejoins walks the whole of it on three simulated
 // servers: one VM is destroyed and made again, and one guest loses its k3s.
-func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
+func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 3)
 	for n := 1; n <= 3; n++ {
@@ -69,7 +69,7 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 
 	voters := func() int {
 		n := 0
-		for _, m := range l.look(1).GetK3S().GetEtcd().GetMembers() {
+		for _, m := range l.probeGuest(1).GetK3S().GetEtcd().GetMembers() {
 			if !m.GetLearner() && fact.IsYes(m.GetHealthy()) {
 				n++
 			}
@@ -77,17 +77,17 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 		return n
 	}
 
-	if names := l.look(1).GetK3S().GetServingNames(); !slices.Contains(names, l.subnet+".101") {
+	if names := l.probeGuest(1).GetK3S().GetServingNames(); !slices.Contains(names, l.subnet+".101") {
 		t.Errorf("serving names %q", names)
 	}
-	config := l.look(1).GetK3S().GetConfigYaml()
+	config := l.probeGuest(1).GetK3S().GetConfigYaml()
 	expect.Contains(t, config, "cluster-init: true")
 	if strings.Contains(config, "token") {
 		t.Errorf("config = %q, want it without token", config)
 	}
 
 	// The VM of k3s-3 is made again.
-	snap := l.do(1, snapshotStep, l.about(3, nil)).result.GetLearned().GetSnapshot()
+	snap := l.do(1, snapshotStep, l.aboutGuest(3, nil)).result.GetLearned().GetSnapshot()
 	if snap.GetBytes() == 0 {
 		t.Error("bytes = 0, want more")
 	}
@@ -95,15 +95,15 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 		t.Errorf("k3s version = %v, want %v", got, release)
 	}
 
-	ref := l.member(3)
+	ref := l.nodeRef(3)
 	ref.Needed = 2
-	l.do(1, drainStep, l.about(3, ref))
-	s, err := l.try(1, leaveStep, l.about(3, ref))
+	l.do(1, drainStep, l.aboutGuest(3, ref))
+	s, err := l.try(1, leaveStep, l.aboutGuest(3, ref))
 	expect.ErrorText(t, "a member that runs", err, "is still running")
 	expect.None(t, "a member that runs: calls", s.calls())
 	s = l.do(3, stopStep)
 	expect.Contains(t, s.result.GetText(), "shut down")
-	l.do(1, leaveStep, l.about(3, ref))
+	l.do(1, leaveStep, l.aboutGuest(3, ref))
 
 	next := func(r *agentv1.RunRequest) {
 		r.Want.Identity.Generation = 2
@@ -117,7 +117,7 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 	if got := voters(); got != 3 {
 		t.Fatalf("%d voters after the replacement", got)
 	}
-	again := l.member(3)
+	again := l.nodeRef(3)
 	if got, want := again.GetNodeUid(), ref.GetNodeUid(); got == want {
 		t.Errorf("the new VM: Node uid = %v, want other than %v", got, want)
 	}
@@ -131,13 +131,13 @@ func TestAServerIsReplacedAndAnotherJoinsAgain(t *testing.T) {
 	})
 
 	// k3s-2 loses its k3s and joins again.
-	ref = l.member(2)
+	ref = l.nodeRef(2)
 	for range 2 {
 		l.do(2, homelabv1.Action_ACTION_HALT)
-		l.do(1, leaveStep, l.about(2, ref))
+		l.do(1, leaveStep, l.aboutGuest(2, ref))
 		l.do(2, homelabv1.Action_ACTION_CLEAN)
 	}
-	k := l.look(2).GetK3S()
+	k := l.probeGuest(2).GetK3S()
 	if got := k.GetServerData(); !fact.IsNo(got) {
 		t.Errorf("after the clean: server data = %v, want no", got)
 	}

@@ -44,8 +44,8 @@ func (l *lab) takeSnapshot() *homelabv1.Snapshot {
 	return l.do(1, snapshotStep, func(r *agentv1.RunRequest) { r.Through = l.guest(1) }).result.GetLearned().GetSnapshot()
 }
 
-// restoring returns what turns a request into a step of a restore.
-func (l *lab) restoring(snap *homelabv1.Snapshot) func(*agentv1.RunRequest) {
+// asRestore returns what turns a request into a step of a restore.
+func (l *lab) asRestore(snap *homelabv1.Snapshot) func(*agentv1.RunRequest) {
 	l.run++
 	return func(r *agentv1.RunRequest) {
 		r.Step.KeepsInstallation = true
@@ -61,21 +61,21 @@ func (l *lab) restoring(snap *homelabv1.Snapshot) func(*agentv1.RunRequest) {
 func TestRestoreReplacesOnlyTheStateOfAForeignServer(t *testing.T) {
 	t.Parallel()
 	l := newLabWithGuest(t)
-	l.inGuest(1, "for f in "+ownFiles+"; do mkdir -p ${f%/*} && echo '# mine' >$f; done; sha256sum "+ownFiles+" >/root/sums")
-	l.inGuest(1, "echo "+sh.Quote(string(labk3s.InstallScript))+" | INSTALL_K3S_VERSION="+release+
+	l.runInGuest(1, "for f in "+ownFiles+"; do mkdir -p ${f%/*} && echo '# mine' >$f; done; sha256sum "+ownFiles+" >/root/sums")
+	l.runInGuest(1, "echo "+sh.Quote(string(labk3s.InstallScript))+" | INSTALL_K3S_VERSION="+release+
 		" sh -s - server --cluster-init --agent-token agent-zebra --etcd-s3-secret-key okapi")
-	l.inGuest(1, "mkdir -p /var/lib/kubelet/pods/old && echo GOGC=77 >>/etc/systemd/system/k3s.service.env")
-	restoring := l.restoring(l.takeSnapshot())
+	l.runInGuest(1, "mkdir -p /var/lib/kubelet/pods/old && echo GOGC=77 >>/etc/systemd/system/k3s.service.env")
+	restoring := l.asRestore(l.takeSnapshot())
 
 	l.do(1, haltStep, restoring)
 	l.do(1, cleanStep, restoring)
-	l.inGuest(1, "! systemctl start k3s && test ! -e /var/lib/kubelet/pods && test -d "+k3s.OldServerDir+"/db/etcd")
+	l.runInGuest(1, "! systemctl start k3s && test ! -e /var/lib/kubelet/pods && test -d "+k3s.OldServerDir+"/db/etcd")
 	l.do(1, restoreStep, restoring)
 
-	l.inGuest(1, restartTwice)
-	l.inGuest(1, `[ "$(sha256sum `+ownFiles+`)" = "$(cat /root/sums)" ]`)
-	l.inGuest(1, "grep ::node:agent-zebra /var/lib/rancher/k3s/server/agent-token")
-	l.inGuest(1, "grep okapi "+k3s.ConfigPath+" && grep -r GOGC /etc/default /etc/systemd/system")
+	l.runInGuest(1, restartTwice)
+	l.runInGuest(1, `[ "$(sha256sum `+ownFiles+`)" = "$(cat /root/sums)" ]`)
+	l.runInGuest(1, "grep ::node:agent-zebra /var/lib/rancher/k3s/server/agent-token")
+	l.runInGuest(1, "grep okapi "+k3s.ConfigPath+" && grep -r GOGC /etc/default /etc/systemd/system")
 }
 
 func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
@@ -85,15 +85,15 @@ func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
 		envFile = "/etc/systemd/system/k3s.service.env"
 	)
 	l := newLabWithGuest(t)
-	l.inGuest(1, "mkdir -p "+filepath.Dir(dropIn)+` && printf 'agent-token: zebra\ndebug: true\n' >`+dropIn)
+	l.runInGuest(1, "mkdir -p "+filepath.Dir(dropIn)+` && printf 'agent-token: zebra\ndebug: true\n' >`+dropIn)
 	l.do(1, initStep)
-	l.inGuest(1, `printf 'GOGC=77\nK3S_URL=https://`+l.subnet+`.102:6443\n' >`+envFile)
+	l.runInGuest(1, `printf 'GOGC=77\nK3S_URL=https://`+l.subnet+`.102:6443\n' >`+envFile)
 	snap := l.takeSnapshot()
 	if err := os.Remove(strings.TrimSuffix(snap.GetPath(), ".db") + ".agent-token"); err != nil {
 		t.Fatal(err)
 	}
 
-	restoring := l.restoring(snap)
+	restoring := l.asRestore(snap)
 	l.do(1, haltStep, restoring)
 	l.do(1, cleanStep, restoring)
 	saved, err := l.agents[0].Credentials(t.Context(), &agentv1.CredentialsRequest{Want: l.guest(1), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN})
@@ -102,37 +102,37 @@ func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
 	}
 	l.do(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = saved.GetSecret() })
 
-	l.inGuest(1, restartTwice)
-	l.inGuest(1, "grep ::node:zebra /var/lib/rancher/k3s/server/agent-token")
-	l.inGuest(1, `[ "$(cat `+dropIn+`)" = "debug: true" ] && [ "$(cat `+envFile+`)" = GOGC=77 ]`)
-	l.inGuest(1, "grep zebra "+k3s.ReplacedDir+dropIn)
+	l.runInGuest(1, restartTwice)
+	l.runInGuest(1, "grep ::node:zebra /var/lib/rancher/k3s/server/agent-token")
+	l.runInGuest(1, `[ "$(cat `+dropIn+`)" = "debug: true" ] && [ "$(cat `+envFile+`)" = GOGC=77 ]`)
+	l.runInGuest(1, "grep zebra "+k3s.ReplacedDir+dropIn)
 }
 
 func TestRestoreDropsAnAgentTokenThatTheSnapshotLacks(t *testing.T) {
 	t.Parallel()
 	l := newLabWithGuest(t)
 	l.do(1, initStep)
-	restoring := l.restoring(l.takeSnapshot())
-	l.inGuest(1, "echo 'agent-token: zebra' >>"+k3s.ConfigPath)
+	restoring := l.asRestore(l.takeSnapshot())
+	l.runInGuest(1, "echo 'agent-token: zebra' >>"+k3s.ConfigPath)
 
 	l.do(1, haltStep, restoring)
 	l.do(1, cleanStep, restoring)
 	l.do(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = []byte("K10" + strings.Repeat("ab", 32) + "::node:zebra") })
-	l.inGuest(1, restartTwice+" && ! grep -r zebra /etc/rancher")
+	l.runInGuest(1, restartTwice+" && ! grep -r zebra /etc/rancher")
 }
 
 func TestServerThatRestartedDuringATokenRotationIsRepaired(t *testing.T) {
 	t.Parallel()
 	l := newLabWithGuest(t)
 	l.do(1, initStep)
-	l.inGuest(1, "k3s token rotate --new-token=other && ! systemctl restart k3s")
+	l.runInGuest(1, "k3s token rotate --new-token=other && ! systemctl restart k3s")
 
 	l.run++
 	l.do(1, joinStep, l.through(), func(r *agentv1.RunRequest) { r.K3S.TokenId = k3s.TokenID(k3s.NewSecret("other")) })
-	l.inGuest(1, restartTwice)
+	l.runInGuest(1, restartTwice)
 
 	// An earlier release has only written the new token.
-	l.inGuest(1, "echo old >/var/lib/rancher/k3s/server/cred/passwd && ! systemctl restart k3s")
+	l.runInGuest(1, "echo old >/var/lib/rancher/k3s/server/cred/passwd && ! systemctl restart k3s")
 	l.do(1, homelabv1.Action_ACTION_RESTART)
-	l.inGuest(1, restartTwice)
+	l.runInGuest(1, restartTwice)
 }

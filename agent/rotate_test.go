@@ -22,7 +22,7 @@ type rotated struct {
 	bundle     []byte
 }
 
-func (p *fleetCA) rotated() rotated {
+func (p *fleetCA) rotate() rotated {
 	p.t.Helper()
 	now := time.Now()
 	next, err := pki.NextCA(p.ca.Certificate(), 24*time.Hour, now)
@@ -45,8 +45,8 @@ func (p *fleetCA) rotated() rotated {
 	return rotated{p, next, both.ChainingTo([]*x509.Certificate{p.ca.Certificate()}), both.ChainingTo(roots), pki.EncodeBundle(2, roots)}
 }
 
-// of is a certificate of an issuing CA, and the bundle that its subject trusts.
-func (r rotated) of(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentials {
+// credentialsFor is a certificate of an issuing CA, and the bundle that its subject trusts.
+func (r rotated) credentialsFor(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentials {
 	r.p.t.Helper()
 	pair, err := ca.Issue(pki.Identity{Fleet: "home", Role: role, Name: name}, time.Hour, time.Now())
 	file := filepath.Join(r.p.t.TempDir(), name)
@@ -66,9 +66,9 @@ func (r rotated) of(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentia
 	return creds
 }
 
-func TestAHostThatWasOffWhileTheRootChangedIsToldByARenewal(t *testing.T) {
+func TestRenewalDeliversRootThatChangedWhileHostWasOff(t *testing.T) {
 	p := newFleet(t)
-	r := p.rotated()
+	r := p.rotate()
 	list, err := r.fresh.SignRevocations(7, map[string]time.Time{"abc": time.Now()}, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -77,20 +77,20 @@ func TestAHostThatWasOffWhileTheRootChangedIsToldByARenewal(t *testing.T) {
 	// The controller's main port knows nothing of the old root; the other one can show
 	// itself to who knows nothing else.
 	e := &enroller{roots: r.bundle, list: list.PEM(), issuing: r.fresh}
-	at := p.enrols(e, func() *rpc.Credentials {
-		creds := r.of(r.fresh, pki.RoleController, "c1", r.bundle)
+	at := p.serveEnrolment(e, func() *rpc.Credentials {
+		creds := r.credentialsFor(r.fresh, pki.RoleController, "c1", r.bundle)
 		creds.SetIntermediates(append(r.old.Certificates(), r.fresh.Certificates()...))
 		return creds
 	})
-	main := p.serve(r.of(r.fresh, pki.RoleController, "c1", r.bundle), &trustv1.Trust{Roots: r.bundle, Revocations: list.PEM()})
+	main := p.serve(r.credentialsFor(r.fresh, pki.RoleController, "c1", r.bundle), &trustv1.Trust{Roots: r.bundle, Revocations: list.PEM()})
 
-	creds := r.of(r.old, pki.RoleAgent, "pve1", p.ca.Cert())
-	tr, cfg := p.trusting(creds)
-	if err := tr.remember(knownController{Name: "c1", Address: main, Enrol: at}); err != nil {
+	creds := r.credentialsFor(r.old, pki.RoleAgent, "pve1", p.ca.Cert())
+	tr, cfg := p.newTrust(creds)
+	if err := tr.storeControllers(knownController{Name: "c1", Address: main, Enrol: at}); err != nil {
 		t.Fatal(err)
 	}
 
-	tr.begin(t.Context())
+	tr.refreshAtStartup(t.Context())
 	roots, err := creds.Roots()
 	if err != nil {
 		t.Fatalf("Roots: %v", err)
@@ -126,11 +126,11 @@ func TestAHostThatWasOffWhileTheRootChangedIsToldByARenewal(t *testing.T) {
 	}
 }
 
-func TestAnAgentThatIsToldOfAnotherRootRenewsAtOnce(t *testing.T) {
+func TestAgentRenewsAtOnceAfterRootChange(t *testing.T) {
 	p := newFleet(t)
-	r := p.rotated()
-	creds := r.of(r.old, pki.RoleAgent, "pve1", p.ca.Cert())
-	tr, _ := p.trusting(creds)
+	r := p.rotate()
+	creds := r.credentialsFor(r.old, pki.RoleAgent, "pve1", p.ca.Cert())
+	tr, _ := p.newTrust(creds)
 
 	both := pki.EncodeBundle(1, []*x509.Certificate{p.ca.Certificate(), r.next.Certificate()})
 	if err := tr.apply(&trustv1.Trust{Roots: both}); err != nil {

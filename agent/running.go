@@ -24,12 +24,12 @@ import (
 // runningStep is a step in progress. It buffers its events until it ends, so that every caller gets
 // all of them.
 type runningStep struct {
-	step   *homelabv1.Step
-	run    int64
-	since  time.Time
-	limit  time.Duration
-	span   tracing.Span // the caller's span
-	handle func(context.Context, step.Emit) (*agentv1.StepResult, error)
+	step    *homelabv1.Step
+	run     int64
+	since   time.Time
+	timeout time.Duration
+	span    tracing.Span // the caller's span
+	handle  func(context.Context, step.Emit) (*agentv1.StepResult, error)
 
 	mu      sync.Mutex
 	events  []*homelabv1.Event
@@ -106,7 +106,7 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	s.mu.Lock()
 	if other := s.byKey[key]; other != nil {
 		s.mu.Unlock()
-		phase := other.doing()
+		phase := other.currentPhase()
 		return errdefs.Errorf(errdefs.ErrBusy, "step %s of run %d has been running for %s (%s)", other.step.GetId(), other.run,
 			time.Since(other.since).Round(time.Second), cmp.Or(phase, "just started"))
 	}
@@ -117,7 +117,7 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	r.handle = func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
 		// Release the key before the result is reported: the controller may send the next step at
 		// once.
-		defer s.drop(key)
+		defer s.remove(key)
 		result, err := handle(ctx, e)
 		if err == nil {
 			s.mu.Lock()
@@ -131,10 +131,10 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	case s.begun <- r:
 		return nil
 	case <-s.over:
-		s.drop(key)
+		s.remove(key)
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the host agent is shutting down")
 	case <-ctx.Done():
-		s.drop(key)
+		s.remove(key)
 		return ctx.Err()
 	}
 }
@@ -156,7 +156,7 @@ func (s *runningSteps) findSucceeded(req *agentv1.RunRequest) *agentv1.StepResul
 	return nil
 }
 
-func (s *runningSteps) drop(key string) {
+func (s *runningSteps) remove(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byKey, key)
@@ -169,7 +169,7 @@ func (s *runningSteps) list() []*homelabv1.StepInFlight {
 	out := make([]*homelabv1.StepInFlight, 0, len(s.byKey))
 	for _, r := range s.byKey {
 		out = append(out, &homelabv1.StepInFlight{
-			Step: r.step.GetId(), Guest: r.step.GetGuest(), Run: r.run, Since: timestamppb.New(r.since), Phase: r.doing(),
+			Step: r.step.GetId(), Guest: r.step.GetGuest(), Run: r.run, Since: timestamppb.New(r.since), Phase: r.currentPhase(),
 		})
 	}
 	slices.SortFunc(out, func(a, b *homelabv1.StepInFlight) int { return cmp.Compare(a.GetStep(), b.GetStep()) })
@@ -188,7 +188,7 @@ func (s *runningSteps) stepOnVM(vmid int32) (step string, yes bool) {
 	return "", false
 }
 
-func (r *runningStep) doing() string {
+func (r *runningStep) currentPhase() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.phase
@@ -196,10 +196,10 @@ func (r *runningStep) doing() string {
 
 // execute runs the step to completion. called receives each program call, and may be nil.
 func (r *runningStep) execute(life context.Context, host string, log *slog.Logger, called func(*homelabv1.Call)) {
-	ctx, cancel := context.WithTimeout(life, r.limit)
+	ctx, cancel := context.WithTimeout(life, r.timeout)
 	defer cancel()
 	log = log.With("step", r.step.GetId(), "run", r.run)
-	result, err := r.protect(ctx, log, func(e *homelabv1.Event) {
+	result, err := r.runWithRecover(ctx, log, func(e *homelabv1.Event) {
 		if e.GetTime() == nil {
 			e.Time = timestamppb.Now()
 		}
@@ -224,7 +224,7 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS {
 			r.phase = cmp.Or(e.GetText(), e.GetPhase())
 		}
-		r.wake()
+		r.wakeFollowers()
 	})
 
 	took := time.Since(r.since).Round(time.Millisecond)
@@ -243,12 +243,12 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 	r.ended = true
 	r.result = result
 	r.err = err
-	r.wake()
+	r.wakeFollowers()
 }
 
-// protect runs the handler and recovers from a panic, so that one step cannot crash the agent and
+// runWithRecover runs the handler and recovers from a panic, so that one step cannot crash the agent and
 // all other steps.
-func (r *runningStep) protect(ctx context.Context, log *slog.Logger, e step.Emit) (result *agentv1.StepResult, err error) {
+func (r *runningStep) runWithRecover(ctx context.Context, log *slog.Logger, e step.Emit) (result *agentv1.StepResult, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			log.Error("panic in a step", "stack", string(debug.Stack()))
@@ -258,8 +258,8 @@ func (r *runningStep) protect(ctx context.Context, log *slog.Logger, e step.Emit
 	return r.handle(ctx, e)
 }
 
-// wake notifies the callers of follow. r.mu must be held.
-func (r *runningStep) wake() {
+// wakeFollowers notifies the callers of follow. r.mu must be held.
+func (r *runningStep) wakeFollowers() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }

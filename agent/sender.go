@@ -11,8 +11,8 @@ import (
 // maxPiece is the maximum size of one output message, in bytes.
 const maxPiece = 64 << 10
 
-// sender streams a command's output to the caller.
-type sender struct {
+// outputSender streams a command's output to the caller.
+type outputSender struct {
 	mu     sync.Mutex
 	stream agentv1.AgentService_ExecServer
 }
@@ -21,19 +21,19 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func (s *sender) stdout() io.Writer {
-	return s.pieces(func(p []byte) *agentv1.ExecResponse {
+func (s *outputSender) stdout() io.Writer {
+	return s.chunkWriter(func(p []byte) *agentv1.ExecResponse {
 		return &agentv1.ExecResponse{Part: &agentv1.ExecResponse_Stdout{Stdout: p}}
 	})
 }
 
-func (s *sender) stderr() io.Writer {
-	return s.pieces(func(p []byte) *agentv1.ExecResponse {
+func (s *outputSender) stderr() io.Writer {
+	return s.chunkWriter(func(p []byte) *agentv1.ExecResponse {
 		return &agentv1.ExecResponse{Part: &agentv1.ExecResponse_Stderr{Stderr: p}}
 	})
 }
 
-func (s *sender) pieces(wrap func([]byte) *agentv1.ExecResponse) io.Writer {
+func (s *outputSender) chunkWriter(wrap func([]byte) *agentv1.ExecResponse) io.Writer {
 	return writerFunc(func(p []byte) (int, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -74,7 +74,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	s := &Service{
 		name: cfg.Name, fleet: fleet, pauseFile: cfg.PauseFile, ports: cfg.PortsOpen, driver: d, host: host.New(cfg.Root),
 		files: cfg.FileRoots, guests: &guest.Finder{Driver: d, Keys: keys, SSHPort: cfg.SSHPort},
-		fence: fence, intents: intents, running: newRunningSteps(cfg.Name, log), now: clock(cfg.Clock),
+		fence: fence, intents: intents, running: newRunningSteps(cfg.Name, log), now: newOffsetClock(cfg.Clock),
 	}
 	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
@@ -99,7 +99,7 @@ func (s *Service) Work(ctx context.Context) error { return s.running.run(ctx) }
 
 // Run executes one step, and streams its events until it has ended.
 func (s *Service) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
-	r, err := s.begin(stream.Context(), req)
+	r, err := s.beginStep(stream.Context(), req)
 	if err != nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func (s *Service) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunSe
 	return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: result}})
 }
 
-func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*runningStep, error) {
+func (s *Service) beginStep(call context.Context, req *agentv1.RunRequest) (*runningStep, error) {
 	if err := s.checkRun(req); err != nil {
 		return nil, err
 	}
-	if why := s.paused(); why != "" {
+	if why := s.whyPaused(); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "host %s is paused: %s", s.name, why)
 	}
 	if err := s.fence.admit(req.GetFence()); err != nil {
@@ -124,13 +124,13 @@ func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*running
 	}
 
 	r := &runningStep{
-		step: req.GetStep(), run: req.GetFence().GetRun(), limit: action.Deadline(req), span: tracing.From(call),
+		step: req.GetStep(), run: req.GetFence().GetRun(), timeout: action.Deadline(req), span: tracing.From(call),
 		handle: func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
 			// The step has its key by now, so an earlier attempt has ended.
 			if earlier := s.running.findSucceeded(req); earlier != nil && req.GetRepeats() {
 				return earlier, nil
 			}
-			return s.handle(call, ctx, req, e)
+			return s.runHandler(call, ctx, req, e)
 		},
 	}
 	return r, s.running.begin(call, stepKey(req), r)
@@ -153,7 +153,7 @@ func (s *Service) Exec(req *agentv1.ExecRequest, stream agentv1.AgentService_Exe
 	defer sh.Close()
 
 	// stdout and stderr are written concurrently, but a gRPC stream allows only one Send at a time.
-	out := &sender{stream: stream}
+	out := &outputSender{stream: stream}
 	exit, err := sh.Command(ctx, req.GetArgv(), strings.NewReader(string(req.GetStdin())), out.stdout(), out.stderr())
 	if err != nil {
 		return err
@@ -248,15 +248,15 @@ func (s *Service) ResolveImage(ctx context.Context, req *agentv1.ResolveImageReq
 func (s *Service) ResolveChannel(ctx context.Context, req *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
 	channel, ok := k3s.ParseChannel(req.GetChannel())
 	if !ok {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "channel: %s is not a channel of k3s", shown(req.GetChannel()))
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "channel: %s is not a channel of k3s", quoteForError(req.GetChannel()))
 	}
 	version, err := s.images.Store.ResolveChannel(ctx, k3s.OfficialChannels, channel)
 	return &agentv1.ResolveChannelResponse{Version: version}, err
 }
 
-// clock returns a function that adds the offset in file to the system time. An unreadable or
+// newOffsetClock returns a function that adds the offset in file to the system time. An unreadable or
 // invalid file means no offset.
-func clock(file string) func() time.Time {
+func newOffsetClock(file string) func() time.Time {
 	if file == "" {
 		return time.Now
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func (w *world) listed() []*homelabv1.Snapshot {
+func (w *world) listSnapshots() []*homelabv1.Snapshot {
 	w.t.Helper()
 	r, err := w.svc.ListSnapshots(w.t.Context(), &agentv1.ListSnapshotsRequest{})
 	if err != nil {
@@ -26,9 +26,9 @@ func (w *world) listed() []*homelabv1.Snapshot {
 	return r.GetSnapshots()
 }
 
-func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
+func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 	w := newWorld(t)
-	if got := w.listed(); len(got) != 0 {
+	if got := w.listSnapshots(); len(got) != 0 {
 		t.Errorf("listed = %v, want none", got)
 	}
 
@@ -108,7 +108,7 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 		}
 	}
 
-	got := w.listed()
+	got := w.listSnapshots()
 	if len(got) != 1 {
 		t.Fatalf("listed = %v, want 1", got)
 	}
@@ -127,7 +127,7 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
-	if got := w.listed(); len(got) != 2 {
+	if got := w.listSnapshots(); len(got) != 2 {
 		t.Errorf("again: listed = %v, want 2 of them", got)
 	}
 
@@ -139,7 +139,7 @@ func TestASnapshotIsKeptWithItsTokenOutsideTheGuest(t *testing.T) {
 	if got := err.Error(); strings.Contains(got, "hunter2") {
 		t.Errorf("a short token: error = %q, want it without hunter2", got)
 	}
-	if got := w.listed(); len(got) != 2 {
+	if got := w.listSnapshots(); len(got) != 2 {
 		t.Errorf("a short token: listed = %v, want 2 of them", got)
 	}
 

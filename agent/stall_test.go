@@ -13,8 +13,8 @@ import (
 
 func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
-	first := w.must(resetStep)
+	w.hyp.vms[201] = newRunningVM(w)
+	first := w.mustRun(resetStep)
 
 	for _, tc := range []struct {
 		name    string
@@ -37,11 +37,11 @@ func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
 	}
 }
 
-func TestStopCutsThePowerOnlyIfQEMUStaysSilent(t *testing.T) {
+func TestStopCutsPowerOnlyIfQEMUStaysUnreachable(t *testing.T) {
 	for silence, cutsPower := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
-			vm := running(w)
+			vm := newRunningVM(w)
 			vm.Power = homelabv1.Power_POWER_UNSPECIFIED
 			vm.Process = fact.Yes("")
 			w.hyp.vms[201] = vm
@@ -51,7 +51,7 @@ func TestStopCutsThePowerOnlyIfQEMUStaysSilent(t *testing.T) {
 				w.hyp.hangs = time.Since(began) < silence
 				return nil
 			}
-			w.must(stopStep)
+			w.mustRun(stopStep)
 
 			if got := slices.Contains(w.hyp.stops, "stop"); got != cutsPower || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", silence, got, vm.GetPower(), cutsPower)
@@ -74,7 +74,7 @@ func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
 		{map[string]time.Duration{leaving: time.Hour, staying: 4 * time.Second}, 30 * time.Second},
 	} {
 		l.do(3, joinStep, through)
-		ref := l.member(3)
+		ref := l.nodeRef(3)
 		l.do(3, haltStep)
 
 		l.agents[0].guests.Interceptor = &injector{latency: tc.latency}

@@ -19,10 +19,10 @@ import (
 
 var errUnasked = errors.New("the run ended while this step was waiting")
 
-// handle runs the step's handler. The step keeps running when the call ends, unless it is only
+// runHandler runs the step's handler. The step keeps running when the call ends, unless it is only
 // waiting. A waiting step is canceled: it would block the guest's next step, and it leaves nothing
 // half done.
-func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	a := req.GetStep().GetAction()
 	handler := s.handlers[a]
 	switch {
@@ -107,7 +107,7 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 	case info.Subject == action.Host:
 		return nil
 	case info.ThroughServer():
-		return s.checkThrough(req)
+		return s.checkStepThroughServer(req)
 	case info.Subject == action.OldDisk, action.VariantOf(step).Renames() && req.GetHolder() != nil:
 		return s.checkPlaceholder(req)
 	}
@@ -163,9 +163,9 @@ func (s *Service) checkIdentity(step *homelabv1.Step, id *homelabv1.Identity) er
 	return nil
 }
 
-// checkThrough validates a step that runs through a server. The target guest may have no VM, or
+// checkStepThroughServer validates a step that runs through a server. The target guest may have no VM, or
 // none that we ever knew, so its identity is checked only if the request has one.
-func (s *Service) checkThrough(req *agentv1.RunRequest) error {
+func (s *Service) checkStepThroughServer(req *agentv1.RunRequest) error {
 	step := req.GetStep()
 	server := req.GetThrough().GetIdentity()
 	id := req.GetWant().GetIdentity()
@@ -219,8 +219,8 @@ func (s *Service) checkPlaceholder(req *agentv1.RunRequest) error {
 	return nil
 }
 
-// paused returns why changes on this host are paused, or "" if they are not.
-func (s *Service) paused() string {
+// whyPaused returns why changes on this host are paused, or "" if they are not.
+func (s *Service) whyPaused() string {
 	data, err := os.ReadFile(s.pauseFile)
 	switch {
 	case os.IsNotExist(err) || s.pauseFile == "":

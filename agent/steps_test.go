@@ -14,11 +14,11 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestAnOlderRunIsRefusedAlsoAfterARestart(t *testing.T) {
+func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 	w := newWorld(t)
 	w.run = 7
-	w.must(fetchStep)
-	w.must(fetchStep) // an equal run is the same one
+	w.mustRun(fetchStep)
+	w.mustRun(fetchStep) // an equal run is the same one
 
 	w.relaunch()
 	for _, f := range []*homelabv1.Fence{{Fleet: "home", Epoch: 1, Run: 6}, {Fleet: "home", Epoch: 0, Run: 99}} {
@@ -34,7 +34,7 @@ func TestAnOlderRunIsRefusedAlsoAfterARestart(t *testing.T) {
 	if _, err := w.do(req); err != nil {
 		t.Errorf("a later epoch counts more than the run: %v", err)
 	}
-	got := w.svc.fence.seen()
+	got := w.svc.fence.highestSeen()
 	if have := got.GetEpoch(); have != 2 {
 		t.Errorf("epoch = %v, want 2", have)
 	}
@@ -65,7 +65,7 @@ func TestRequestsForOthersAreNotCarriedOut(t *testing.T) {
 	}
 }
 
-func TestAPausedHostChangesNothing(t *testing.T) {
+func TestPausedHostChangesNothing(t *testing.T) {
 	w := newWorld(t)
 	if err := os.WriteFile(w.cfg.PauseFile, []byte("disk swap\n"), 0o644); err != nil {
 		t.Fatal(err)
@@ -74,9 +74,9 @@ func TestAPausedHostChangesNothing(t *testing.T) {
 	expect.ErrorOf(t, "fetch", err, errdefs.ErrRefused, "disk swap")
 }
 
-func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
+func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	w := newWorld(t)
-	w.must(fetchStep)
+	w.mustRun(fetchStep)
 	entered := make(chan struct{})
 	leave := make(chan struct{})
 	w.hyp.at = func(where string) error {
@@ -98,7 +98,7 @@ func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
 	if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("another step of the guest: %v", err)
 	}
-	w.must(fetchStep) // is no guest's
+	w.mustRun(fetchStep) // is no guest's
 	steps := w.svc.running.list()
 	if len(steps) != 1 {
 		t.Fatalf("in flight: steps = %v, want 1", steps)
@@ -133,9 +133,9 @@ func TestAGuestHasOneStepAtATimeAndItOutlivesItsCaller(t *testing.T) {
 	}
 }
 
-func TestAStepThatPanicsFailsAlone(t *testing.T) {
+func TestPanicFailsOnlyItsStep(t *testing.T) {
 	w := newWorld(t)
-	w.must(fetchStep)
+	w.mustRun(fetchStep)
 	w.hyp.at = func(string) error { panic("bug") }
 	_, err := w.do(w.request(createStep))
 	if err == nil {
@@ -147,12 +147,12 @@ func TestAStepThatPanicsFailsAlone(t *testing.T) {
 	expect.Contains(t, err.Error(), "internal error")
 
 	w.hyp.at = func(string) error { return nil }
-	w.must(createStep)
+	w.mustRun(createStep)
 }
 
 func TestAgentShutdownCancelsSteps(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = running(w)
+	w.hyp.vms[201] = newRunningVM(w)
 	w.svc.guests.SSHPort = 1 // nothing listens there
 	s := &stream{ctx: t.Context()}
 	ended := make(chan error, 1)
@@ -173,18 +173,18 @@ func TestAgentShutdownCancelsSteps(t *testing.T) {
 	}
 }
 
-// running is guest k3s-1's VM, running.
-func running(w *world) *homelabv1.VirtualMachine {
+// newRunningVM is guest k3s-1's VM, running.
+func newRunningVM(w *world) *homelabv1.VirtualMachine {
 	id := w.want().GetIdentity()
 	return &homelabv1.VirtualMachine{
 		Vmid: 201, Name: "k3s-1", Uuid: id.GetUuid(), Mark: id.GetMark(), Power: homelabv1.Power_POWER_RUNNING, Readable: fact.Yes(""), GuestAgent: fact.No("no answer"),
 	}
 }
 
-func TestAHostWithoutQuorumIsNotChangedInTheMiddleOfARun(t *testing.T) {
+func TestHostWithoutQuorumIsNotChangedMidRun(t *testing.T) {
 	w := newWorld(t)
 	newBareGuest(t, w)
-	w.put("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
+	w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
 	for _, req := range []*agentv1.RunRequest{w.request(fetchStep), w.joinRequest(joinStep)} {
 		s, err := w.do(req)
 		expect.ErrorOf(t, req.GetStep().GetId(), err, errdefs.ErrRefused, "no quorum")

@@ -11,10 +11,10 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-func TestAnAgentDoesNothingForStrangersAndLivesOn(t *testing.T) {
+func TestAgentRejectsStrangersAndKeepsRunning(t *testing.T) {
 	p := newFleet(t)
 	w := newWorld(t)
-	creds := p.of(pki.RoleAgent, "pve1")
+	creds := p.credentialsFor(pki.RoleAgent, "pve1")
 	s := rpctest.Server{
 		Address: w.listen(creds), Role: pki.RoleAgent, Fleet: "home",
 		CA:       rpctest.LoadCA(t, filepath.Join(p.dir, "ca.crt"), filepath.Join(p.dir, "ca.key")),
@@ -37,5 +37,5 @@ func TestAnAgentDoesNothingForStrangersAndLivesOn(t *testing.T) {
 	if len(w.hyp.calls) != 0 {
 		t.Errorf("qm was called: %v", w.hyp.calls)
 	}
-	w.must(homelabv1.Action_ACTION_FETCH)
+	w.mustRun(homelabv1.Action_ACTION_FETCH)
 }

@@ -39,7 +39,7 @@ func newQuickLab(t *testing.T, guests int) *lab {
 	if guests == 1 {
 		quick["electionMs"] = 500
 	}
-	l.settings(quick)
+	l.writeSettings(quick)
 
 	for n := 1; n <= guests; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
@@ -67,7 +67,7 @@ func (l *lab) wantServers(want int) {
 	l.t.Helper()
 	var cluster *homelabv1.K3SLook
 	isHealthy := func() bool {
-		cluster = l.look(1).GetK3S()
+		cluster = l.probeGuest(1).GetK3S()
 		for _, m := range cluster.GetEtcd().GetMembers() {
 			if m.GetLearner() || !fact.IsYes(m.GetHealthy()) {
 				return false
@@ -94,12 +94,12 @@ func TestSweepRejoin(t *testing.T) {
 	runSweep(t, 3, 3, func(l *sweptLab) func() {
 		through := l.startCluster()
 		return func() {
-			ref := l.member(3)
+			ref := l.nodeRef(3)
 			ref.Needed = 2
 			l.disturb("halt", 3, haltStep)
 			l.mustHold(3, isHalted)
 
-			l.disturb("leave", 1, leaveStep, l.about(3, ref))
+			l.disturb("leave", 1, leaveStep, l.aboutGuest(3, ref))
 			l.wantServers(2)
 
 			l.disturb("clean", 3, cleanStep, l.asServer, keepingInstallation)
@@ -117,7 +117,7 @@ func TestSweepHaltOfOneOfTwoServers(t *testing.T) {
 	runSweep(t, 2, 3, func(l *sweptLab) func() {
 		through := l.startCluster()
 		return func() {
-			ref := l.member(2)
+			ref := l.nodeRef(2)
 			l.disturb("leave and halt", 2, haltStep, func(r *agentv1.RunRequest) { r.Step.LeavesFirst = true })
 			l.mustHold(2, isHalted)
 
@@ -132,8 +132,8 @@ func TestSweepHaltOfOneOfTwoServers(t *testing.T) {
 	})
 }
 
-// updating turns a request into an update to a version, with its images and one setting.
-func (l *lab) updating(version, key, value string) func(*agentv1.RunRequest) {
+// asUpdate turns a request into an update to a version, with its images and one setting.
+func (l *lab) asUpdate(version, key, value string) func(*agentv1.RunRequest) {
 	l.write("files/k3s-next", labk3s.StandInBinary(version))
 	l.write("files/images.tar", []byte(version))
 	return func(r *agentv1.RunRequest) {
@@ -157,7 +157,7 @@ func TestSweepUpdate(t *testing.T) {
 		return func() {
 			version := fmt.Sprintf("v1.35.%d+k3s1", l.run)
 			folder := fmt.Sprint("/snapshots-", l.run)
-			l.disturb("update", 1, updateStep, l.updating(version, "etcd-snapshot-dir", folder))
+			l.disturb("update", 1, updateStep, l.asUpdate(version, "etcd-snapshot-dir", folder))
 			l.mustHold(1, runsK3s, hasData, runsVersion(version), "! "+k3s.HasRollbackScript,
 				"grep "+folder+" "+k3s.ConfigPath, "grep -F "+version+" "+k3s.ImagesDir+"/images.tar")
 		}
@@ -178,7 +178,7 @@ func TestSweepRollbackOfAnUpdate(t *testing.T) {
 		l.startCluster()
 		l.after = "script" // TestSweepUpdate has the earlier calls
 		return func() {
-			l.wantRollback(l.tryDisturbed("failing update", 1, updateStep, l.updating("v1.35.1+k3s1", "flannel-iface", "absent")))
+			l.wantRollback(l.tryDisturbed("failing update", 1, updateStep, l.asUpdate("v1.35.1+k3s1", "flannel-iface", "absent")))
 			l.mustHold(1, runsK3s, hasData, runsVersion(release), "! "+k3s.HasRollbackScript, "! grep absent "+k3s.ConfigPath)
 		}
 	})
@@ -224,7 +224,7 @@ func TestSweepRestore(t *testing.T) {
 		snap := l.takeSnapshot()
 		return func() {
 			l.mustHold(1, "k3s kubectl label node k3s-1 --overwrite data=damaged", "rm -rf "+k3s.OldServerDir)
-			restoring := l.restoring(snap)
+			restoring := l.asRestore(snap)
 			l.do(1, haltStep, restoring)
 
 			l.disturb("save and clean", 1, cleanStep, restoring)

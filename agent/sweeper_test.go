@@ -204,7 +204,7 @@ func (l *lab) repeatAsController(attempt func(repeats func(*agentv1.RunRequest))
 // tryLeave removes guest n from the cluster, with the calls going through in.
 func (l *lab) tryLeave(in *injector, n int, ref *homelabv1.MemberRef) error {
 	return l.repeatAsController(func(repeats func(*agentv1.RunRequest)) error {
-		return l.tryThrough(in, 1, leaveStep, l.about(n, ref), repeats)
+		return l.tryThrough(in, 1, leaveStep, l.aboutGuest(n, ref), repeats)
 	})
 }
 
@@ -228,7 +228,7 @@ func (l *lab) tryThrough(in *injector, n int, action homelabv1.Action, turn ...f
 	return err
 }
 
-// mustHold runs commands in guest n, each of which must succeed. It is cheaper than inGuest, because it uses SSH.
+// mustHold runs commands in guest n, each of which must succeed. It is cheaper than runInGuest, because it uses SSH.
 func (l *lab) mustHold(n int, commands ...string) {
 	l.t.Helper()
 	shell, err := l.agents[n-1].guests.Open(l.t.Context(), l.guest(n))

@@ -47,8 +47,8 @@ func asClone(kind homelabv1.CloneKind) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) { r.Want.Clone, r.Want.Template = kind, labTemplate() }
 }
 
-// die has the next program of host pve1 be killed when it comes to a point.
-func (l *lab) die(point string) {
+// killAt has the next program of host pve1 be killed when it comes to a point.
+func (l *lab) killAt(point string) {
 	l.t.Helper()
 	h, err := pve.Open(filepath.Join(l.dir, "hosts/pve1"))
 	if err != nil {
@@ -77,8 +77,8 @@ func (l *lab) inventory() []string {
 	return all
 }
 
-// seen is VM vmid as the agent observes it, and the open intents.
-func (l *lab) seen(vmid int32) (*homelabv1.VirtualMachine, []*homelabv1.Intent) {
+// observeVM is VM vmid as the agent observes it, and the open intents.
+func (l *lab) observeVM(vmid int32) (*homelabv1.VirtualMachine, []*homelabv1.Intent) {
 	l.t.Helper()
 	r, err := l.agents[0].Observe(l.t.Context(), &agentv1.ObserveRequest{Fresh: true})
 	if err != nil {
@@ -92,9 +92,9 @@ func (l *lab) seen(vmid int32) (*homelabv1.VirtualMachine, []*homelabv1.Intent) 
 	return nil, r.GetObservation().GetIntents()
 }
 
-// TestAGuestIsClonedBootsAndIsMadeAgain from a template, which stays as long as the
+// TestClonedGuestBootsAndIsRecreated from a template, which stays as long as the
 // guest stands on it.
-func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
+func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	linked := asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
@@ -104,7 +104,7 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	l.do(1, fetchStep)
 	_, err = l.try(1, createStep, linked)
 	expect.ErrorText(t, "without its template", err, "template 9000")
-	if _, intents := l.seen(9000); len(intents) != 0 {
+	if _, intents := l.observeVM(9000); len(intents) != 0 {
 		t.Errorf("what was refused left %v", intents)
 	}
 
@@ -132,7 +132,7 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	if s.result.GetLearned().GetImageSha256() == "" {
 		t.Error("clone: image sha256 is missing")
 	}
-	vm, intents := l.seen(201)
+	vm, intents := l.observeVM(201)
 	if !vm.GetLinkedClone() {
 		t.Error("clone: linked clone = false, want true")
 	}
@@ -143,7 +143,7 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 
 	l.do(1, startStep)
 	l.do(1, bootStep)
-	if b := l.look(1).GetBooted(); !fact.IsYes(b) {
+	if b := l.probeGuest(1).GetBooted(); !fact.IsYes(b) {
 		t.Fatalf("booted = %v, want yes", b)
 	}
 
@@ -194,9 +194,9 @@ func TestAGuestIsClonedBootsAndIsMadeAgain(t *testing.T) {
 	}
 }
 
-// TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun, and the VM of
+// TestNextRunRepairsKilledTemplateOrClone, and the VM of
 // somebody else that stands on the same template is not touched.
-func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
+func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 	t.Parallel()
 	// The others are tried in test/e2e, with the built programs.
 	for _, point := range []string{"template renamed", "clone drive"} {
@@ -214,13 +214,13 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 			}
 
 			before := l.inventory()
-			l.die(point)
+			l.killAt(point)
 			if _, err := l.try(1, step, about); err == nil {
 				t.Fatal("it was killed")
 			}
 
 			l.run++
-			vm, intents := l.seen(vmid)
+			vm, intents := l.observeVM(vmid)
 			if len(intents) != 1 {
 				t.Fatalf("intents = %v, want 1", intents)
 			}
@@ -247,7 +247,7 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 			}
 
 			l.do(1, step, about)
-			vm, intents = l.seen(vmid)
+			vm, intents = l.observeVM(vmid)
 			if vm == nil {
 				t.Error("VM is missing")
 			}
@@ -259,8 +259,8 @@ func TestAQMKilledInATemplateOrACloneIsMadeGoodByTheNextRun(t *testing.T) {
 	}
 }
 
-// TestAFailedCloneTellsProxmoxsOwnReason: at once, and whenever it is found half-built.
-func TestAFailedCloneTellsProxmoxsOwnReason(t *testing.T) {
+// TestFailedCloneReportsProxmoxReason: at once, and whenever it is found half-built.
+func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	l.do(1, fetchStep)
@@ -272,7 +272,7 @@ func TestAFailedCloneTellsProxmoxsOwnReason(t *testing.T) {
 	}
 	_, err := l.try(1, createStep, hooked)
 	expect.ErrorOf(t, "what can be seen is refused before", err, errdefs.ErrRefused, "the hook script local:snippets/not-there.sh is not there")
-	vm, intents := l.seen(201)
+	vm, intents := l.observeVM(201)
 	if vm != nil {
 		t.Fatalf("VM = %v, want none", vm)
 	}
@@ -295,8 +295,8 @@ func TestAFailedCloneTellsProxmoxsOwnReason(t *testing.T) {
 	l.do(1, rollbackStep, odd)
 }
 
-// TestACloneOfSomebodyElsesIsNotOursWithoutAnIntent although it bears our mark.
-func TestACloneOfSomebodyElsesIsNotOursWithoutAnIntent(t *testing.T) {
+// TestForeignCloneIsNotOursWithoutIntent although it bears our mark.
+func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	l.do(1, fetchStep)
@@ -312,7 +312,7 @@ func TestACloneOfSomebodyElsesIsNotOursWithoutAnIntent(t *testing.T) {
 	}
 
 	before := l.inventory()
-	if vm, _ := l.seen(201); vm.GetHalfBuilt() {
+	if vm, _ := l.observeVM(201); vm.GetHalfBuilt() {
 		t.Error("half built = true, want false")
 	}
 
@@ -327,8 +327,8 @@ func TestACloneOfSomebodyElsesIsNotOursWithoutAnIntent(t *testing.T) {
 	}
 }
 
-// TestAPruneThatIsCutOffIsFinished by the next one.
-func TestAPruneThatIsCutOffIsFinished(t *testing.T) {
+// TestInterruptedPruneIsFinished by the next one.
+func TestInterruptedPruneIsFinished(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	l.do(1, fetchStep)
@@ -354,9 +354,9 @@ func TestAPruneThatIsCutOffIsFinished(t *testing.T) {
 	expect.None(t, "intents", svc.intents.List())
 }
 
-// TestAnISOFileThatIsInADriveIsNotPruned, whosever the VM is, and also when it is
+// TestISOInDriveIsNotPruned, whosever the VM is, and also when it is
 // only a snapshot of it that has the file: without it the VM would not start.
-func TestAnISOFileThatIsInADriveIsNotPruned(t *testing.T) {
+func TestISOInDriveIsNotPruned(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	content := make([]byte, 64<<10)

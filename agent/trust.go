@@ -74,7 +74,7 @@ func (t *trust) apply(told *trustv1.Trust) error {
 	defer t.mu.Unlock()
 
 	if c := told.GetController(); c.GetName() != "" && c.GetAddress() != "" {
-		if err := t.remember(knownController{c.GetName(), c.GetAddress(), c.GetEnrol()}); err != nil {
+		if err := t.storeControllers(knownController{c.GetName(), c.GetAddress(), c.GetEnrol()}); err != nil {
 			t.log.Warn("controller address not stored", "controller", c.GetName(), "error", err)
 		}
 	}
@@ -136,8 +136,8 @@ func (t *trust) applyGossipKeys(keys [][]byte) error {
 	return t.ring(keys)
 }
 
-// setRing sets the function that take calls to replace the gossip keys.
-func (t *trust) setRing(ring func([][]byte) error) {
+// setKeyringUpdater sets the function that take calls to replace the gossip keys.
+func (t *trust) setKeyringUpdater(ring func([][]byte) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ring = ring
@@ -151,11 +151,11 @@ type knownController struct {
 	Enrol string `json:"enrol,omitempty"`
 }
 
-// ask requests the current trust from all known controllers, and applies the first valid response.
+// fetchFromControllers requests the current trust from all known controllers, and applies the first valid response.
 // If none answers, the stored trust stays in force. At startup, ask runs before any other call, so
 // that an agent that was off first learns which certificates were revoked.
-func (t *trust) ask(ctx context.Context) error {
-	controllers, err := t.remembered()
+func (t *trust) fetchFromControllers(ctx context.Context) error {
+	controllers, err := t.loadControllers()
 	if err != nil {
 		t.log.Warn("stored controller addresses not read", "error", err)
 	}
@@ -172,7 +172,7 @@ func (t *trust) ask(ctx context.Context) error {
 	answers := make(chan answer, len(controllers))
 	for _, c := range controllers {
 		go func() {
-			told, err := t.present(ctx, c)
+			told, err := t.fetchFrom(ctx, c)
 			answers <- answer{told, err}
 		}()
 	}
@@ -190,8 +190,8 @@ func (t *trust) ask(ctx context.Context) error {
 	return err
 }
 
-// present requests the current trust from one controller.
-func (t *trust) present(ctx context.Context, c knownController) (*trustv1.Trust, error) {
+// fetchFrom requests the current trust from one controller.
+func (t *trust) fetchFrom(ctx context.Context, c knownController) (*trustv1.Trust, error) {
 	conn, err := rpc.Dial(rpc.Target{Address: c.Address, Role: pki.RoleController, Name: c.Name, Credentials: t.creds, Log: t.log})
 	if err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (t *trust) present(ctx context.Context, c knownController) (*trustv1.Trust,
 	return resp.GetTrust(), err
 }
 
-func (t *trust) remembered() ([]knownController, error) {
+func (t *trust) loadControllers() ([]knownController, error) {
 	data, err := os.ReadFile(t.controllers)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -213,12 +213,12 @@ func (t *trust) remembered() ([]knownController, error) {
 	return all, err
 }
 
-// follow records the controllers that appear in the gossip, until ctx ends. The gossip proves
+// watchGossip records the controllers that appear in the gossip, until ctx ends. The gossip proves
 // nothing: a controller's certificate is verified when the agent calls it.
-func (t *trust) follow(ctx context.Context, g *gossip.Gossip) error {
+func (t *trust) watchGossip(ctx context.Context, g *gossip.Gossip) error {
 	changed := g.Watch(ctx)
 	for {
-		if err := t.rememberAll(g.Peers()); err != nil {
+		if err := t.storeLiveControllers(g.Peers()); err != nil {
 			t.log.Warn("controller addresses not stored", "error", err)
 		}
 		if _, more := <-changed; !more {
@@ -227,8 +227,8 @@ func (t *trust) follow(ctx context.Context, g *gossip.Gossip) error {
 	}
 }
 
-// rememberAll records the live controllers among peers.
-func (t *trust) rememberAll(peers []gossip.Peer) error {
+// storeLiveControllers records the live controllers among peers.
+func (t *trust) storeLiveControllers(peers []gossip.Peer) error {
 	var all []knownController
 	for _, p := range peers {
 		if p.Role == pki.RoleController && p.Alive && p.Address != "" {
@@ -237,16 +237,16 @@ func (t *trust) rememberAll(peers []gossip.Peer) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.remember(all...)
+	return t.storeControllers(all...)
 }
 
 // maxKnown limits the number of stored controllers, because anybody with the gossip key can claim
 // to be a controller.
 const maxKnown = 16
 
-// remember adds controllers to the front of the stored list. t.mu must be held.
-func (t *trust) remember(all ...knownController) error {
-	old, err := t.remembered()
+// storeControllers adds controllers to the front of the stored list. t.mu must be held.
+func (t *trust) storeControllers(all ...knownController) error {
+	old, err := t.loadControllers()
 	if err != nil {
 		old = nil // overwrite an unreadable file
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// trusting is an agent's trust with files of its own.
-func (p *fleetCA) trusting(creds *rpc.Credentials) (*trust, Config) {
+// newTrust is an agent's trust with files of its own.
+func (p *fleetCA) newTrust(creds *rpc.Credentials) (*trust, Config) {
 	p.t.Helper()
 	dir := p.t.TempDir()
 	cfg := Config{Daemon: config.Daemon{State: dir, GossipKeys: filepath.Join(dir, "gossip.keys")}}
@@ -36,7 +36,7 @@ func (p *fleetCA) trusting(creds *rpc.Credentials) (*trust, Config) {
 	return tr, cfg
 }
 
-func (p *fleetCA) list(number int64, serials ...string) []byte {
+func (p *fleetCA) revocationList(number int64, serials ...string) []byte {
 	p.t.Helper()
 	revoked := make(map[string]time.Time)
 	for _, s := range serials {
@@ -49,15 +49,15 @@ func (p *fleetCA) list(number int64, serials ...string) []byte {
 	return list.PEM()
 }
 
-func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
+func TestAgentStoresAndAppliesTrust(t *testing.T) {
 	p := newFleet(t)
 	w := newWorld(t)
-	creds := p.of(pki.RoleAgent, "pve1")
-	tr, cfg := p.trusting(creds)
+	creds := p.credentialsFor(pki.RoleAgent, "pve1")
+	tr, cfg := p.newTrust(creds)
 	w.svc.trust = tr
 	address := w.listen(creds)
 	call := func(as string, told *trustv1.Trust) (*agentv1.SetTrustResponse, error) {
-		conn, err := rpc.Dial(rpc.Target{Address: address, Role: pki.RoleAgent, Credentials: p.of(as, "one")})
+		conn, err := rpc.Dial(rpc.Target{Address: address, Role: pki.RoleAgent, Credentials: p.credentialsFor(as, "one")})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,8 +67,8 @@ func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
 
 	keys := [][]byte{gossip.NewKey(), gossip.NewKey()}
 	var ring [][]byte
-	tr.setRing(func(k [][]byte) error { ring = k; return nil })
-	resp, err := call(pki.RoleController, &trustv1.Trust{Revocations: p.list(3, "abc"), Roots: p.ca.Cert(), GossipKeys: keys})
+	tr.setKeyringUpdater(func(k [][]byte) error { ring = k; return nil })
+	resp, err := call(pki.RoleController, &trustv1.Trust{Revocations: p.revocationList(3, "abc"), Roots: p.ca.Cert(), GossipKeys: keys})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
 	}
 
 	// An older list is left aside, and the teller sees by the answer.
-	resp, err = call(pki.RoleController, &trustv1.Trust{Revocations: p.list(2)})
+	resp, err = call(pki.RoleController, &trustv1.Trust{Revocations: p.revocationList(2)})
 	list, _ = pki.ParseRevocations(resp.GetRevocations())
 	if err != nil {
 		t.Fatalf("call: %v", err)
@@ -105,7 +105,7 @@ func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
 
 	stranger := newFleet(t)
 	for name, told := range map[string]*trustv1.Trust{
-		"a list of strangers":  {Revocations: stranger.list(9)},
+		"a list of strangers":  {Revocations: stranger.revocationList(9)},
 		"roots of strangers":   {Roots: stranger.ca.Cert()},
 		"a key of three bytes": {GossipKeys: [][]byte{{1, 2, 3}}},
 		"no list":              {Revocations: []byte("x")},
@@ -121,7 +121,7 @@ func TestAnAgentKeepsWhoIsTrustedAndAppliesIt(t *testing.T) {
 		}
 	}
 
-	again, err := openTrust(cfg, p.of(pki.RoleAgent, "pve1"), tr.log)
+	again, err := openTrust(cfg, p.credentialsFor(pki.RoleAgent, "pve1"), tr.log)
 	if err != nil {
 		t.Fatalf("after a restart: %v", err)
 	}
@@ -159,25 +159,25 @@ func (p *fleetCA) serve(creds *rpc.Credentials, told *trustv1.Trust) string {
 	return srv.Addr().String()
 }
 
-func TestAnAgentThatWasOffAsksWhoIsTrustedBeforeItServes(t *testing.T) {
+func TestAgentFetchesTrustBeforeServing(t *testing.T) {
 	p := newFleet(t)
-	tr, _ := p.trusting(p.of(pki.RoleAgent, "pve1"))
-	_ = tr.ask(t.Context()) // it knows nobody: nothing to wait for
+	tr, _ := p.newTrust(p.credentialsFor(pki.RoleAgent, "pve1"))
+	_ = tr.fetchFromControllers(t.Context()) // it knows nobody: nothing to wait for
 
-	good := p.serve(p.of(pki.RoleController, "c1"), &trustv1.Trust{Revocations: p.list(4, "abc")})
+	good := p.serve(p.credentialsFor(pki.RoleController, "c1"), &trustv1.Trust{Revocations: p.revocationList(4, "abc")})
 	// What claims to be a controller in the gossip and is none is not believed.
-	liar := p.serve(p.of(pki.RoleAgent, "pve9"), &trustv1.Trust{Revocations: p.list(9)})
+	liar := p.serve(p.credentialsFor(pki.RoleAgent, "pve9"), &trustv1.Trust{Revocations: p.revocationList(9)})
 	// A plain port that closes: refused at once.
 	gone := "127.0.0.1:1"
 	for _, peers := range [][]gossip.Peer{
 		{{Role: pki.RoleController, Name: "c1", Address: good, Alive: true}, {Role: pki.RoleController, Name: "c2", Address: liar, Alive: true}},
 		{{Role: pki.RoleController, Name: "c3", Address: gone, Alive: true}, {Role: pki.RoleAgent, Name: "pve2", Address: gone, Alive: true}},
 	} {
-		if err := tr.rememberAll(peers); err != nil {
+		if err := tr.storeLiveControllers(peers); err != nil {
 			t.Fatal(err)
 		}
 	}
-	all, err := tr.remembered()
+	all, err := tr.loadControllers()
 	if err != nil {
 		t.Fatalf("remembered: %v", err)
 	}
@@ -188,7 +188,7 @@ func TestAnAgentThatWasOffAsksWhoIsTrustedBeforeItServes(t *testing.T) {
 		t.Errorf("name = %q, want c3", all[0].Name)
 	}
 
-	_ = tr.ask(t.Context())
+	_ = tr.fetchFromControllers(t.Context())
 	if n := tr.creds.Revocations().Number(); n != 4 {
 		t.Errorf("Number = %v, want 4", n)
 	}
@@ -196,8 +196,8 @@ func TestAnAgentThatWasOffAsksWhoIsTrustedBeforeItServes(t *testing.T) {
 	if err := os.WriteFile(tr.controllers, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_ = tr.ask(t.Context()) // what is lost is not fatal
-	if err := tr.rememberAll([]gossip.Peer{{Role: pki.RoleController, Name: "c1", Address: good, Alive: true}}); err != nil {
+	_ = tr.fetchFromControllers(t.Context()) // what is lost is not fatal
+	if err := tr.storeLiveControllers([]gossip.Peer{{Role: pki.RoleController, Name: "c1", Address: good, Alive: true}}); err != nil {
 		t.Error(err)
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestAnOldSystemDiskIsKeptAndComesBack by the real driver on a simulated host: with its files, its
+// TestOldSystemDiskIsRetainedAndRestored by the real driver on a simulated host: with its files, its
 // machine-id and its SSH host key, and without another run of cloud-init.
-func TestAnOldSystemDiskIsKeptAndComesBack(t *testing.T) {
+func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	uuid := l.guest(1).GetIdentity().GetUuid()

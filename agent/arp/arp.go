@@ -62,11 +62,11 @@ func probe(ctx context.Context, l link, from net.HardwareAddr, ports []Port, add
 	var answers Answers
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		answers, err = listen(l, addresses)
+		answers, err = collectAnswers(l, addresses)
 		return err
 	})
 	g.Go(func() error {
-		if err := ask(ctx, l, from, ports, addresses); err != nil {
+		if err := sendProbes(ctx, l, from, ports, addresses); err != nil {
 			return errors.Join(err, l.SetReadDeadline(time.Now()))
 		}
 		return l.SetReadDeadline(time.Now().Add(lastWait))
@@ -78,8 +78,8 @@ func probe(ctx context.Context, l link, from net.HardwareAddr, ports []Port, add
 	return answers, nil
 }
 
-// ask sends all rounds of probes.
-func ask(ctx context.Context, l link, from net.HardwareAddr, ports []Port, addresses []netip.Addr) error {
+// sendProbes sends all rounds of probes.
+func sendProbes(ctx context.Context, l link, from net.HardwareAddr, ports []Port, addresses []netip.Addr) error {
 	next := time.Now()
 	for range rounds {
 		time.Sleep(time.Until(next))
@@ -90,7 +90,7 @@ func ask(ctx context.Context, l link, from net.HardwareAddr, ports []Port, addre
 			}
 			for _, a := range some {
 				for i, p := range ports {
-					if err := l.send(p.Name, request(from, p.VLAN, a)); err != nil && i == 0 {
+					if err := l.send(p.Name, probeFrame(from, p.VLAN, a)); err != nil && i == 0 {
 						return err
 					}
 				}
@@ -101,9 +101,9 @@ func ask(ctx context.Context, l link, from net.HardwareAddr, ports []Port, addre
 	return nil
 }
 
-// listen collects answers until the link's deadline. Any ARP frame counts whose sender has one of the addresses,
+// collectAnswers collects answers until the link's deadline. Any ARP frame counts whose sender has one of the addresses,
 // because some systems answer a probe with a broadcast of their own.
-func listen(l link, addresses []netip.Addr) (Answers, error) {
+func collectAnswers(l link, addresses []netip.Addr) (Answers, error) {
 	asked := make(map[netip.Addr]bool, len(addresses))
 	for _, a := range addresses {
 		asked[a] = true
@@ -119,7 +119,7 @@ func listen(l link, addresses []netip.Addr) (Answers, error) {
 		if err != nil {
 			return nil, err
 		}
-		if address, mac, ok := sender(frame[:n]); ok && asked[address] {
+		if address, mac, ok := parseSender(frame[:n]); ok && asked[address] {
 			answers[address] = mac
 		}
 	}
@@ -137,8 +137,8 @@ const (
 	typeVLAN  = "\x81\x00"
 )
 
-// request returns the probe for an address.
-func request(from net.HardwareAddr, vlan uint16, address netip.Addr) []byte {
+// probeFrame returns the probe for an address.
+func probeFrame(from net.HardwareAddr, vlan uint16, address netip.Addr) []byte {
 	f := append(append(make([]byte, 0, shortestFrame), broadcast...), from...)
 	if vlan != 0 {
 		f = binary.BigEndian.AppendUint16(append(f, typeVLAN...), vlan)
@@ -148,8 +148,8 @@ func request(from net.HardwareAddr, vlan uint16, address netip.Addr) []byte {
 	return append(f, address.AsSlice()...)[:shortestFrame]
 }
 
-// sender returns the sender of an ARP frame.
-func sender(frame []byte) (netip.Addr, net.HardwareAddr, bool) {
+// parseSender returns the sender of an ARP frame.
+func parseSender(frame []byte) (netip.Addr, net.HardwareAddr, bool) {
 	if len(frame) < senderOffset+6+4 || string(frame[typeOffset:typeOffset+len(header)]) != header {
 		return netip.Addr{}, nil, false
 	}

@@ -21,12 +21,12 @@ var (
 	theirs = net.HardwareAddr{2, 0, 0, 0, 0, 2}
 )
 
-func TestAProbeHasNoSenderAddress(t *testing.T) {
+func TestProbeHasNoSenderAddress(t *testing.T) {
 	const arp = "0806 0001 0800 06 04 0001 020000000001 00000000 000000000000 c0000214"
 	for vlan, text := range map[uint16]string{0: "ffffffffffff 020000000001" + arp, 300: "ffffffffffff 020000000001 8100 012c" + arp} {
 		want, _ := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
 		want = append(want, make([]byte, 60-len(want))...)
-		if got := request(ours, vlan, netip.MustParseAddr("192.0.2.20")); !bytes.Equal(got, want) {
+		if got := probeFrame(ours, vlan, netip.MustParseAddr("192.0.2.20")); !bytes.Equal(got, want) {
 			t.Errorf("VLAN %d:\n got %x\nwant %x", vlan, got, want)
 		}
 	}
@@ -101,7 +101,7 @@ func TestThousandsOfAddressesAreProbedWithinASecond(t *testing.T) {
 	})
 }
 
-func TestSilenceOnABridgeThatCannotSendIsAnError(t *testing.T) {
+func TestProbeFailsWithoutAnswerIfBridgeCannotSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, err := probe(t.Context(), newWire("vmbr0", nil), ours, []Port{{Name: "vmbr0"}}, []netip.Addr{netip.MustParseAddr("192.0.2.20")})
 		if err == nil || err.Error() != "vmbr0 is down" {

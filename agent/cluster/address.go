@@ -15,7 +15,7 @@ import (
 
 // updateAddresses updates a node's k3s with the current token, the guest's current addresses, and the
 // current address of the server it joined through. k3s does not start with an address that the
-// guest no longer has. A server then waits until etcd knows its new address (movePeer), even after
+// guest no longer has. A server then waits until etcd knows its new address (updatePeerAddress), even after
 // an interrupted attempt.
 func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	if err := j.startWithToken(ctx, p); err != nil {
@@ -33,7 +33,7 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 		text = "restarting k3s to use another server"
 	}
 
-	through, err := j.newServer(ctx, server)
+	through, err := j.replacementServerAddress(ctx, server)
 	upToDate := lost == "" && !through.IsValid()
 	if err != nil || upToDate {
 		return err
@@ -41,7 +41,7 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 
 	j.moved = lost != ""
 	if !j.moved { // a connected member needs the new server address only at its next start
-		missing, err := j.health.missing(ctx, false)
+		missing, err := j.health.whyNotReady(ctx, false)
 		if errdefs.IsUnknown(err) {
 			return err
 		}
@@ -76,10 +76,10 @@ func currentAddresses(used []string, has []netip.Addr, p k3s.Probe) (own []netip
 	return own, lost
 }
 
-// newServer returns another server address for a k3s agent whose configured address no longer
+// replacementServerAddress returns another server address for a k3s agent whose configured address no longer
 // belongs to any server. Otherwise it returns the zero Addr. A server with etcd data does not use
 // this address.
-func (j *joining) newServer(ctx context.Context, used string) (netip.Addr, error) {
+func (j *joining) replacementServerAddress(ctx context.Context, used string) (netip.Addr, error) {
 	servers := j.k3s.GetServers()
 	serversKnown := len(servers) > 0 && j.k3s.GetServerUrl() != ""
 	outdated := used != "" && !slices.Contains(slices.Concat(servers, j.k3s.GetTlsSans()), used)
@@ -89,19 +89,19 @@ func (j *joining) newServer(ctx context.Context, used string) (netip.Addr, error
 	return joinAddress(ctx, j.sh, j.k3s)
 }
 
-// movePeer sets this server's peer address in etcd; a zero address does nothing. etcd keeps the old
+// updatePeerAddress sets this server's peer address in etcd; a zero address does nothing. etcd keeps the old
 // address, and k3s waits until both agree. The update goes to any server that knows a leader: this
-// member may know none if the leader has moved too. movePeer returns what still blocks the update.
-func (m *etcdMember) movePeer(ctx context.Context, to netip.Addr, servers []string, e step.Emit) (missing string) {
+// member may know none if the leader has moved too. updatePeerAddress returns what still blocks the update.
+func (m *etcdMember) updatePeerAddress(ctx context.Context, to netip.Addr, servers []string, e step.Emit) (missing string) {
 	if !to.IsValid() || m.name == "" {
 		return ""
 	}
 
 	all := []*etcdserverpb.Member{{ClientURLs: []string{"https://" + localEtcd}}}
 	for i, host := range servers {
-		all = append(all, &etcdserverpb.Member{ID: uint64(i) + 1, ClientURLs: []string{"https://" + etcdAt(host)}})
+		all = append(all, &etcdserverpb.Member{ID: uint64(i) + 1, ClientURLs: []string{"https://" + etcdClientAddress(host)}})
 	}
-	statuses := m.askAll(ctx, all)
+	statuses := m.readMemberStatuses(ctx, all)
 	n := slices.IndexFunc(all, func(one *etcdserverpb.Member) bool { return statuses[one.ID].answers && !statuses[one.ID].leaderless })
 	if n < 0 {
 		return "" // no quorum yet; another check reports that
@@ -109,7 +109,7 @@ func (m *etcdMember) movePeer(ctx context.Context, to netip.Addr, servers []stri
 
 	m.client.SetEndpoints(all[n].ClientURLs...)
 	defer m.client.SetEndpoints(all[0].ClientURLs...)
-	list, err := m.members(ctx)
+	list, err := m.listMembers(ctx)
 	if err != nil {
 		return err.Error()
 	}
@@ -119,7 +119,7 @@ func (m *etcdMember) movePeer(ctx context.Context, to netip.Addr, servers []stri
 	}
 
 	err = e.Call(step.CallEtcd, []string{"update-member", m.name, k3s.PeerURL(to)}, func() (int, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*etcdLimit)
+		ctx, cancel := context.WithTimeout(ctx, 2*etcdTimeout)
 		defer cancel()
 		_, err := m.client.MemberUpdate(ctx, list.Members[i].ID, []string{k3s.PeerURL(to)})
 		return 0, err

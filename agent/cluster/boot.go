@@ -23,7 +23,7 @@ import (
 // are the expected ones. It changes nothing, unless it takes the guest back.
 func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	b := &booting{s: s, want: req.GetWant(), began: time.Now()}
-	defer b.drop()
+	defer b.closeShell()
 	if err := b.awaitShell(ctx, e); err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if id := want.GetMachineId(); id != "" && p.MachineID.Known && p.MachineID.Value != id {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "another machine answers: its machine-id is %s and should be %s", p.MachineID.Value, id)
 	}
-	s.Looker.memory.change(want.GetIdentity(), func(l *remembered) { l.boot = max(time.Since(b.began), l.boot*3/4) })
+	s.Looker.memory.change(want.GetIdentity(), func(l *cachedGuest) { l.boot = max(time.Since(b.began), l.boot*3/4) })
 	if firstBoot := want.GetMachineId() == "" && want.GetIdentity().GetGeneration() > 0; firstBoot && p.MappedRoot {
 		e.Warn("the root file system of " + want.GetIdentity().GetGuest() + " is on LVM or encrypted, so it may not fill the disk; for LVM, run growpart, pvresize and lvextend -r in the guest")
 	}
@@ -76,44 +76,44 @@ type booting struct {
 	// to poll.
 	refused bool
 	vm      *homelabv1.VirtualMachine // as last seen
-	// learned is what takeBack has read, or nil. takenBack is its part of the step's text.
+	// learned is what reclaimGuest has read, or nil. takenBack is its part of the step's text.
 	learned   *agentv1.Learned
 	takenBack string
 }
 
-// inDoubt reports whether a guest that has booted cannot be reached over SSH, or differs from its record.
-func (b *booting) inDoubt(p k3s.Probe) bool {
+// isUnreachableOrChanged reports whether a guest that has booted cannot be reached over SSH, or differs from its record.
+func (b *booting) isUnreachableOrChanged(p k3s.Probe) bool {
 	if b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.Finished(b.want, p) {
 		return false
 	}
 	if !b.want.GetTakesBack() { // its user-data may be from an agent that has lost its key since
-		return sshWhy(b.sh.SSHError()) == string(guest.Auth)
+		return sshFailureReason(b.sh.SSHError()) == string(guest.Auth)
 	}
 	seen := guest.System{MachineID: p.MachineID.Value, Name: p.Hostname.Value}
 	return b.sh.SSHError() != nil || len(seen.Differences(b.want, guest.Target{})) > 0
 }
 
-// takeBack corrects what is wanted of the guest through its guest agent, and gives this agent access. Nobody can know
+// reclaimGuest corrects what is wanted of the guest through its guest agent, and gives this agent access. Nobody can know
 // that this is needed while the VM is stopped. A failure does not fail the boot: sshd may only be late.
-func (b *booting) takeBack(ctx context.Context, e step.Emit) {
+func (b *booting) reclaimGuest(ctx context.Context, e step.Emit) {
 	b.learned = &agentv1.Learned{}
 	if text, err := b.s.Guests.GainAccess(ctx, b.vm, b.want, b.learned, e); err == nil {
 		b.takenBack = "; checked through its guest agent: " + text
 	}
 	b.want = guest.Corrected(b.want, b.learned)
-	b.drop()
+	b.closeShell()
 }
 
-func (b *booting) drop() {
+func (b *booting) closeShell() {
 	if b.sh != nil {
 		_ = b.sh.Close()
 		b.sh = nil
 	}
 }
 
-// reach connects to the guest. It switches from the guest agent to SSH as soon as SSH answers.
+// connect connects to the guest. It switches from the guest agent to SSH as soon as SSH answers.
 // missing describes what it is still waiting for; an error means that waiting will not help.
-func (b *booting) reach(ctx context.Context) (missing string, err error) {
+func (b *booting) connect(ctx context.Context) (missing string, err error) {
 	if b.sh != nil && b.sh.SSHError() == nil {
 		return "", nil
 	}
@@ -138,7 +138,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	t.HandshakeTimeout = guest.SlowHandshakeTimeout
 	if b.sh != nil {
 		if sh, err := guest.Open(ctx, t, nil, nil, guest.Identity{}); err == nil {
-			b.drop()
+			b.closeShell()
 			b.sh = sh
 		}
 		return "", nil
@@ -149,7 +149,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if err == nil {
 		ssh = sh.SSHError()
 	}
-	b.refused = s.Guests.Agent(vm) == nil && sshWhy(ssh) == string(guest.Refused)
+	b.refused = s.Guests.Agent(vm) == nil && sshFailureReason(ssh) == string(guest.Refused)
 	if !errors.Is(ssh, errdefs.ErrDenied) {
 		b.wrongSince = time.Time{}
 	} else if b.wrongSince.IsZero() {
@@ -166,9 +166,9 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	case errors.Is(err, errdefs.ErrDenied) && !patient:
 		return "", fmt.Errorf("%w%s", err, b.templateHint())
 	case errors.Is(err, errdefs.ErrUnsupported) && time.Since(b.began) > time.Minute: // before that, SSH may still come up
-		return guest.Diagnose(b.want, vm, ssh, b.late(), 0) + "; " + guest.ExecBlocked, nil
+		return guest.Diagnose(b.want, vm, ssh, b.delayOverLastBoot(), 0) + "; " + guest.ExecBlocked, nil
 	}
-	return guest.Diagnose(b.want, vm, ssh, b.late(), b.hostCPU()), nil
+	return guest.Diagnose(b.want, vm, ssh, b.delayOverLastBoot(), b.hostCPU()), nil
 }
 
 // templateHint names the likely cause if a guest from somebody's template cannot be reached at its first boot. Only a
@@ -181,29 +181,29 @@ func (b *booting) templateHint() string {
 	return "\nthe template of image " + src.GetName() + " probably has no cloud-init, or has it disabled; if so, rebuild it with cloud-init"
 }
 
-// late returns how much longer this boot has taken than the guest's last boot.
-func (b *booting) late() time.Duration {
+// delayOverLastBoot returns how much longer this boot has taken than the guest's last boot.
+func (b *booting) delayOverLastBoot() time.Duration {
 	return time.Since(b.began) - b.s.Looker.memory.get(b.want.GetIdentity()).boot
 }
 
 // awaitShell waits until the guest can be reached.
 func (b *booting) awaitShell(ctx context.Context, e step.Emit) error {
 	limit := action.BootTimeout(b.want)
-	err := b.awaitReached(ctx, e, limit)
+	err := b.awaitReachable(ctx, e, limit)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		if extra := b.s.Looker.ExtraBootTime(b.want, b.hostCPU()); extra > 0 {
 			// Remember this slow boot, so that the extra time still applies when the host is less
 			// busy.
-			b.s.Looker.memory.change(b.want.GetIdentity(), func(l *remembered) { l.boot = max(l.boot, time.Since(b.began)) })
-			return b.awaitReached(ctx, e, extra)
+			b.s.Looker.memory.change(b.want.GetIdentity(), func(l *cachedGuest) { l.boot = max(l.boot, time.Since(b.began)) })
+			return b.awaitReachable(ctx, e, extra)
 		}
 	}
 	return err
 }
 
-func (b *booting) awaitReached(ctx context.Context, e step.Emit, limit time.Duration) error {
+func (b *booting) awaitReachable(ctx context.Context, e step.Emit, limit time.Duration) error {
 	return e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
-		missing, err := b.reach(ctx)
+		missing, err := b.connect(ctx)
 		return b.sh != nil, missing, err
 	}, Soon: func() bool { return b.refused }, Overdue: func(text string) error {
 		if hint := guest.ConsoleHint(b.want.GetIdentity().GetVmid()); !strings.Contains(text, hint) {
@@ -217,10 +217,10 @@ func (b *booting) awaitReached(ctx context.Context, e step.Emit, limit time.Dura
 // hostCPU returns the host's CPU usage, from 0 to 1.
 func (b *booting) hostCPU() float64 { return b.s.Host.Observe(b.s.Now()).GetCpuLoad() }
 
-// longerBoot returns the extra boot time for a guest whose host is busy, or that booted slowly
+// extraBootTime returns the extra boot time for a guest whose host is busy, or that booted slowly
 // before. It returns 0 otherwise, and if the Spec sets its own timeout. The total, with
 // cloud-init's time, stays within the step's deadline.
-func longerBoot(want *homelabv1.GuestWant, cpu float64, before time.Duration) time.Duration {
+func extraBootTime(want *homelabv1.GuestWant, cpu float64, before time.Duration) time.Duration {
 	quick := cpu < guest.BusyHost && before < action.DefaultBoot/2
 	if action.BootTimeout(want) != action.DefaultBoot || quick {
 		return 0
@@ -241,7 +241,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 	left := action.BootTimeout(b.want) + action.CloudInitTimeout(b.want) - time.Since(b.began)
 	limit := min(action.CloudInitTimeout(b.want), left)
 	err := e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
-		if missing, err := b.reach(ctx); err != nil || b.sh == nil {
+		if missing, err := b.connect(ctx); err != nil || b.sh == nil {
 			return false, missing, err
 		}
 
@@ -251,38 +251,38 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		}
 		res, err := b.sh.Run(ctx, k3s.SystemScript, nil)
 		if err != nil {
-			b.drop()
+			b.closeShell()
 			return false, "waiting for the guest to respond again", nil //nolint:nilerr // the returned text reports the wait
 		}
 		if p, err = k3s.ParseProbe(res.Stdout); err != nil {
 			return false, "waiting for the guest's shell: " + err.Error(), nil //nolint:nilerr // the returned text reports the wait
 		}
 
-		if b.inDoubt(p) {
-			b.takeBack(ctx, e)
+		if b.isUnreachableOrChanged(p) {
+			b.reclaimGuest(ctx, e)
 			return false, "reconnecting", nil
 		}
 
 		v := guest.CheckBoot(b.want, p)
 		switch {
 		case v.Cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, remediation.Apply.To("correct the cause, then"), b.log(ctx))
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s; %v%s", v.Wrong, remediation.Apply.To("correct the cause, then"), b.cloudInitLogTail(ctx))
 		case v.Wrong != "":
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}
 		return v.Booted, v.Waiting, nil
 	}, Soon: waitsInside, Overdue: func(text string) error {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest did not finish booting within %s: %s%s", limit.Round(min(time.Second, limit)), text, b.log(context.WithoutCancel(ctx)))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest did not finish booting within %s: %s%s", limit.Round(min(time.Second, limit)), text, b.cloudInitLogTail(context.WithoutCancel(ctx)))
 	}})
 	return p, err
 }
 
-// log returns a newline and the end of cloud-init's log, or "" if the log cannot be read.
-func (b *booting) log(ctx context.Context) string {
+// cloudInitLogTail returns a newline and the end of cloud-init's log, or "" if the log cannot be read.
+func (b *booting) cloudInitLogTail(ctx context.Context) string {
 	if b.sh == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, slowCheckLimit)
+	ctx, cancel := context.WithTimeout(ctx, slowCheckTimeout)
 	defer cancel()
 	res, _ := b.sh.Run(ctx, guest.CloudInitLog, nil)
 	return strings.TrimRight("\n"+strings.TrimSpace(string(res.Stdout)), "\n")

@@ -28,7 +28,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		faults = append(faults, errors.New(text))
 	}
 	if req.GetSnapshot() != nil {
-		if _, _, err := s.Snapshots.forRestore(ctx, req); err != nil {
+		if _, _, err := s.Snapshots.getForRestore(ctx, req); err != nil {
 			faults = append(faults, err)
 		}
 	}
@@ -52,12 +52,12 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		if _, _, err := nodeSettings(want, ownAddresses(in.want, want.GetVip(), p), ""); err != nil {
 			faults = append(faults, err)
 		}
-		if req.GetSnapshot() == nil || !active(p, roleOf(want)) {
+		if req.GetSnapshot() == nil || !isUnitActive(p, roleOf(want)) {
 			need = 0 // removing the old k3s frees space, and may be the fix for a full disk
 		}
 	}
 
-	room, err := in.room(ctx, "")
+	room, err := in.readDiskSpace(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +66,9 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			in.guestName(), human.Size(room.Free), room.At, human.Size(need), remediation.InGuest(in.guestName(), "to remove unused container images", "sudo k3s crictl rmi --prune")))
 	}
 
-	release.supplied = hasVersion || release.binary().sha256 != ""
+	release.supplied = hasVersion || release.binaryFile().sha256 != ""
 	if len(faults) == 0 && !req.GetReinstalls() {
-		if err := release.supply(ctx, release.stageFile); err != nil {
+		if err := release.forEachFile(ctx, release.stageFile); err != nil {
 			return nil, err
 		}
 	}

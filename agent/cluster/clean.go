@@ -22,7 +22,7 @@ type leftover struct {
 	installation *k3s.Installation
 }
 
-func (l leftover) none() bool { return len(l.roles) == 0 && !l.data }
+func (l leftover) isEmpty() bool { return len(l.roles) == 0 && !l.data }
 
 // needsUninstaller reports whether k3s has a foreign unit that no uninstall script removes.
 func (l leftover) needsUninstaller() bool {
@@ -30,8 +30,8 @@ func (l leftover) needsUninstaller() bool {
 	return in.Foreign() && !(in.Uninstalls() && slices.Contains(l.roles, in.Role))
 }
 
-// leftovers reads the remains of k3s from a probe. It returns an error if any reading is unknown.
-func leftovers(p k3s.Probe) (leftover, error) {
+// leftoversFromProbe reads the remains of k3s from a probe. It returns an error if any reading is unknown.
+func leftoversFromProbe(p k3s.Probe) (leftover, error) {
 	l := leftover{installation: p.Installation}
 	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.ServerUninstall, p.AgentUninstall} {
 		if !r.Known {
@@ -63,11 +63,11 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	keeps := req.GetStep().GetKeepsInstallation()
-	if l.none() && (!keeps || l.installation == nil) {
+	if l.isEmpty() && (!keeps || l.installation == nil) {
 		return step.Done(false, "k3s is not installed"), nil
 	}
 
-	running, err := notHalted(ctx, in.sh)
+	running, err := rolesNotHalted(ctx, in.sh)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (s *Steps) uninstall(ctx context.Context, req *agentv1.RunRequest, in *sess
 		}
 	}
 
-	if err := wipe(ctx, in, l); err != nil {
+	if err := runUninstallScripts(ctx, in, l); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "%s", done), nil
@@ -163,7 +163,7 @@ func editFiles(ctx context.Context, s *session, edits []k3s.FileEdit) error {
 
 func saveServerData(ctx context.Context, s *session, script string) error {
 	s.progress("moving the server data to " + k3s.OldServerDir)
-	return change(ctx, s.sh, s.e, script, "save the server data", "keep", k3s.OldServerDir)
+	return runChangeScript(ctx, s.sh, s.e, script, "save the server data", "keep", k3s.OldServerDir)
 }
 
 // runRemoval runs k3s.CleanScript or k3s.RemoveStateScript, and verifies that the data is gone.
@@ -174,7 +174,7 @@ func runRemoval(ctx context.Context, s *session, role k3s.Role, script func(k3s.
 			return 0, err
 		}
 		if c := k3s.ParseStopped(res.Stdout, true); !c.Cleaned {
-			return res.Exit, notRemoved(s.guestName(), c)
+			return res.Exit, uninstallError(s.guestName(), c)
 		}
 		return 0, nil
 	})
@@ -185,11 +185,11 @@ func findLeftovers(ctx context.Context, s *session) (leftover, error) {
 	if err != nil {
 		return leftover{}, err
 	}
-	return leftovers(p)
+	return leftoversFromProbe(p)
 }
 
-// notRemoved returns the error for an uninstall that was not begun, or left something behind.
-func notRemoved(guestName string, c k3s.Stopped) error {
+// uninstallError returns the error for an uninstall that was not begun, or left something behind.
+func uninstallError(guestName string, c k3s.Stopped) error {
 	if len(c.Mounted) == 0 {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
 	}
@@ -197,8 +197,8 @@ func notRemoved(guestName string, c k3s.Stopped) error {
 		c.Reason, remediation.InGuest(guestName, "unmount these folders, then run the same command again", "umount --lazy "+sh.Typed(c.Mounted)))
 }
 
-// wipe runs the existing uninstall scripts and verifies the result.
-func wipe(ctx context.Context, s *session, l leftover) error {
+// runUninstallScripts runs the existing uninstall scripts and verifies the result.
+func runUninstallScripts(ctx context.Context, s *session, l leftover) error {
 	roles := l.roles
 	if len(roles) == 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "the guest has k3s data, but no uninstall script to remove it; %v",
@@ -224,7 +224,7 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 	if err != nil {
 		return err
 	}
-	if !left.none() {
+	if !left.isEmpty() {
 		var what []string
 		for _, r := range left.roles {
 			what = append(what, r.Uninstall())

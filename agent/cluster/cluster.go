@@ -65,5 +65,5 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	}
 }
 
-// ready returns an error if the host must not be changed now (see host.Ready).
-func (s *Steps) ready() error { return host.Ready(s.Host.Observe(s.Now())) }
+// checkHostReady returns an error if the host must not be changed now (see host.Ready).
+func (s *Steps) checkHostReady() error { return host.Ready(s.Host.Observe(s.Now())) }

@@ -27,7 +27,7 @@ func joinAddress(ctx context.Context, sh *guest.Shell, want *homelabv1.K3SWant) 
 	if err != nil {
 		return netip.Addr{}, errdefs.Errorf(errdefs.ErrInvalid, "server %q: %w", want.GetServerUrl(), err)
 	}
-	if vip, err := netip.ParseAddr(want.GetVip()); err == nil && reachAPI(ctx, sh, vip, want.GetCaHash(), vipLimit) == nil {
+	if vip, err := netip.ParseAddr(want.GetVip()); err == nil && checkAPIReachable(ctx, sh, vip, want.GetCaHash(), vipTimeout) == nil {
 		return vip, nil
 	}
 	return server, nil
@@ -63,8 +63,8 @@ func nodeSettings(want *homelabv1.K3SWant, own []netip.Addr, serverConfig string
 	return user, nodeIPs, nil
 }
 
-// config returns the node's config.yaml.
-func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
+// renderConfig returns the node's config.yaml.
+func (j *joining) renderConfig(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if p.Datastore == homelabv1.Datastore_DATASTORE_SQLITE { // cluster-init would convert the database
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "cannot reinstall k3s: %w", k3s.ErrSQLite)
 	}
@@ -89,7 +89,7 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if c.User, c.NodeIPs, err = nodeSettings(j.k3s, ownAddresses(j.want, j.k3s.GetVip(), p), serverConfig); err != nil {
 		return nil, err
 	}
-	if j.installer.kept {
+	if j.installer.keptInstallation {
 		if err := j.addOwnSettings(ctx, &c, p); err != nil {
 			return nil, err
 		}
@@ -134,7 +134,7 @@ func (j *joining) addOwnSettings(ctx context.Context, c *k3s.Config, p k3s.Probe
 // findOwnRegistries returns the path of registries.yaml if the node's file stays, although the Spec has a text for it.
 func (j *joining) findOwnRegistries(ctx context.Context) ([]string, error) {
 	for _, f := range j.k3s.GetFiles() {
-		if !j.installer.kept || f.GetPath() != k3s.RegistriesPath || f.GetText() == "" {
+		if !j.installer.keptInstallation || f.GetPath() != k3s.RegistriesPath || f.GetText() == "" {
 			continue
 		}
 		own, err := readOutput(ctx, j.sh, k3s.ReadIfExistsScript(f.GetPath()), f.GetPath())

@@ -68,7 +68,7 @@ func describeExternal(ctx context.Context, sh *guest.Shell, req *agentv1.Credent
 	answer.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)
 	answer.K3S = &homelabv1.K3SLook{Version: p.Version.Value, Datastore: p.Datastore, Installation: p.Installation.Description()}
 	if req.GetFindKubeVips() && p.Nodes.Known {
-		answer.Nodes.KubeVips, err = findKubeVIPs(ctx, sh, serverCallLimit)
+		answer.Nodes.KubeVips, err = findKubeVIPs(ctx, sh, serverCallTimeout)
 	}
 	return err
 }

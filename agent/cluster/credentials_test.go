@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestAnExistingServerIsUserAtAddressWithOrWithoutPort(t *testing.T) {
+func TestSplitServer(t *testing.T) {
 	for _, c := range []struct {
 		in, user, address string
 		port              int

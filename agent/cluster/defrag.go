@@ -27,12 +27,12 @@ import (
 
 // defrag drops etcd's history, and shrinks the database of the guest's member to what is in use.
 func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	sh, m, closeBoth, err := s.openMember(ctx, req.GetWant())
+	sh, m, closeBoth, err := s.openEtcdMember(ctx, req.GetWant())
 	if err != nil {
 		return nil, err
 	}
 	defer closeBoth()
-	if err := checkPause(m.view(ctx), req.GetStep().GetEtcdFull()); err != nil {
+	if err := checkCanPauseMember(m.readView(ctx), req.GetStep().GetEtcdFull()); err != nil {
 		return nil, err
 	}
 
@@ -58,7 +58,7 @@ func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	}
 
 	// A linearizable call returns only when the member has caught up, so that the next one may pause.
-	if _, err := m.members(ctx); err != nil {
+	if _, err := m.listMembers(ctx); err != nil {
 		return nil, err
 	}
 	after, err := m.status(ctx)
@@ -68,9 +68,9 @@ func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return step.Done(true, "etcd's database: %s -> %s", human.Size(before.DbSize), human.Size(after.DbSize)), nil
 }
 
-// checkPause returns an error unless the cluster can do without one healthy member for a moment. full is true if etcd
+// checkCanPauseMember returns an error unless the cluster can do without one healthy member for a moment. full is true if etcd
 // was full when the step was planned. It does no I/O.
-func checkPause(v *homelabv1.EtcdView, full bool) error {
+func checkCanPauseMember(v *homelabv1.EtcdView, full bool) error {
 	if !fact.IsYes(v.GetKnown()) {
 		return errdefs.Unknownf("%s", v.GetKnown().GetReason())
 	}
@@ -86,7 +86,7 @@ func checkPause(v *homelabv1.EtcdView, full bool) error {
 	}
 
 	if ok, why := k3s.CanPause(voters, healthy, full); !ok {
-		return doubtIfSilent(v, nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, remediation.K3sMembers.See()))
+		return unknownIfUnreachable(v, nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s; %v", why, remediation.K3sMembers.See()))
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (m *etcdMember) compact(ctx context.Context, e step.Emit) error {
 
 // checkRoomForCopy returns an error if the guest's disk cannot hold the new database beside the old one.
 func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
-	room, err := k3s.ParseDiskSpace(check(ctx, sh, k3s.DiskSpaceScript(""), time.Minute))
+	room, err := k3s.ParseDiskSpace(runCheckScript(ctx, sh, k3s.DiskSpaceScript(""), time.Minute))
 	switch {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
@@ -122,13 +122,13 @@ func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
 
 // disarm ends the alarm NOSPACE if every member that answers has room, and warns if little room is left.
 func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	sh, m, closeBoth, err := s.openMember(ctx, req.GetWant())
+	sh, m, closeBoth, err := s.openEtcdMember(ctx, req.GetWant())
 	if err != nil {
 		return nil, err
 	}
 	defer closeBoth()
 
-	name, space, err := m.fullest(ctx, sh)
+	name, space, err := m.fullestMember(ctx, sh)
 	if err != nil {
 		return nil, err
 	}
@@ -154,18 +154,18 @@ func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return step.Done(changed, "etcd accepts writes"), nil
 }
 
-// fullest returns the member that has the least room, of those that answer.
-func (m *etcdMember) fullest(ctx context.Context, sh *guest.Shell) (name string, least *homelabv1.EtcdSpace, err error) {
-	list, err := m.members(ctx)
+// fullestMember returns the member that has the least room, of those that answer.
+func (m *etcdMember) fullestMember(ctx context.Context, sh *guest.Shell) (name string, least *homelabv1.EtcdSpace, err error) {
+	list, err := m.listMembers(ctx)
 	if err != nil {
 		return "", nil, err
 	}
-	p, err := k3s.ParseProbe(check(ctx, sh, k3s.K3sScript, time.Minute))
+	p, err := k3s.ParseProbe(runCheckScript(ctx, sh, k3s.K3sScript, time.Minute))
 	if err != nil {
 		return "", nil, err
 	}
 
-	statuses := m.askAll(ctx, list.Members)
+	statuses := m.readMemberStatuses(ctx, list.Members)
 	for _, member := range list.Members {
 		if space := fillQuota(statuses[member.ID].space, p.Config); space != nil && (least == nil || k3s.Fuller(space, least)) {
 			name = member.Name
@@ -189,7 +189,7 @@ func spaceAdvice(member string, s *homelabv1.EtcdSpace) remediation.Text {
 
 // disarmNoSpace ends the alarm NOSPACE of every member, and reports whether there was one. It leaves CORRUPT raised.
 func (m *etcdMember) disarmNoSpace(ctx context.Context, e step.Emit) (changed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, 4*etcdTimeout)
 	defer cancel()
 	list, err := m.client.AlarmList(ctx)
 	if err != nil {

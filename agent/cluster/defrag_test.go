@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestOnlyNoSpaceLeavesAMemberItsVote(t *testing.T) {
+func TestEtcdMemberKeepsVoteOnlyWithNoSpaceAlarm(t *testing.T) {
 	for _, c := range []struct {
 		errors, alarms []string
 		votes          bool
@@ -43,7 +43,7 @@ func TestOnlyNoSpaceLeavesAMemberItsVote(t *testing.T) {
 	}
 }
 
-func TestAnOlderEtcdHasTheQuotaOfItsConfiguration(t *testing.T) {
+func TestOlderEtcdQuotaComesFromConfig(t *testing.T) {
 	config := k3s.Reading[string]{Known: true, Value: "etcd-arg: [quota-backend-bytes=4096]"}
 	if s := fillQuota(&homelabv1.EtcdSpace{}, config); s.GetQuotaBytes() != 4096 {
 		t.Errorf("etcd 3.5: quota bytes = %v, want 4096", s.GetQuotaBytes())
@@ -90,14 +90,14 @@ func TestDefragNeedsRoomAndLeavesCorruptRaised(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v := m.view(t.Context())
+	v := m.readView(t.Context())
 	if got, want := v.GetAlarms(), []string{"CORRUPT", "NOSPACE"}; !slices.Equal(got, want) {
 		t.Errorf("with both alarms: alarms = %q, want %q", got, want)
 	}
 	if v.GetSpace().GetUsedBytes() == 0 {
 		t.Error("with both alarms: space used bytes = 0, want more")
 	}
-	if checkPause(v, true) == nil {
+	if checkCanPauseMember(v, true) == nil {
 		t.Error("with both alarms: a member may pause, want a refusal")
 	}
 	changed, err := m.disarmNoSpace(t.Context(), quiet)
@@ -107,7 +107,7 @@ func TestDefragNeedsRoomAndLeavesCorruptRaised(t *testing.T) {
 	if !changed {
 		t.Error("disarm: changed = false, want true")
 	}
-	if alarms := m.view(t.Context()).GetAlarms(); !slices.Equal(alarms, []string{"CORRUPT"}) {
+	if alarms := m.readView(t.Context()).GetAlarms(); !slices.Equal(alarms, []string{"CORRUPT"}) {
 		t.Errorf("alarms afterwards: %q", alarms)
 	}
 }

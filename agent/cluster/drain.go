@@ -24,7 +24,7 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if before == nil {
-		return judged(step.Done(false, "node %s does not exist, so no pods run on it", name)), nil
+		return markDrainJudged(step.Done(false, "node %s does not exist, so no pods run on it", name)), nil
 	}
 
 	e.Progress("draining", "cordoning node "+name)
@@ -38,14 +38,14 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if len(staying.Pods()) == 0 {
-		return judged(step.Done(true, "drained node %s", name)), nil
+		return markDrainJudged(step.Done(true, "drained node %s", name)), nil
 	}
 
 	after, err := api.node(ctx, req.GetMember())
 	if err != nil {
 		return nil, err
 	}
-	result := judged(step.Done(true, "node %s is cordoned, but %s", name, oldtext.IncompleteDrain+why))
+	result := markDrainJudged(step.Done(true, "node %s is cordoned, but %s", name, oldtext.IncompleteDrain+why))
 	result.Learned.WhyPodsStayed = why
 	if after == nil || !after.Works(req.GetWant().GetOwnCni()) {
 		return result, nil
@@ -62,8 +62,8 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return result, nil
 }
 
-// judged tells the controller that this agent has applied the rule for pods that stay.
-func judged(result *agentv1.StepResult) *agentv1.StepResult {
+// markDrainJudged tells the controller that this agent has applied the rule for pods that stay.
+func markDrainJudged(result *agentv1.StepResult) *agentv1.StepResult {
 	result.Learned = &agentv1.Learned{DrainJudged: true}
 	return result
 }
@@ -77,7 +77,7 @@ func (s *Steps) uncordon(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 	defer sh.Close()
 
-	node, err := nodeOf(ctx, sh, ref)
+	node, err := readK3sNode(ctx, sh, ref)
 	switch {
 	case err != nil:
 		return nil, err

@@ -31,21 +31,23 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec"
 )
 
-// etcdLimit is the timeout of one etcd call.
-const etcdLimit = 3 * time.Second
+// etcdTimeout is the timeout of one etcd call.
+const etcdTimeout = 3 * time.Second
 
-// peerLimit is the timeout of a status call to another member, which may be powered off. A busy member
-// can take longer, so a step that needs that member's vote asks again (see viewFor).
-const peerLimit = time.Second
+// peerTimeout is the timeout of a status call to another member, which may be powered off. A busy member
+// can take longer, so a step that needs that member's vote asks again (see readViewForDecision).
+const peerTimeout = time.Second
 
 // slowMemberTime is added to those timeouts when a decision depends on a member that was late.
 const slowMemberTime = 4 * time.Second
 
 // localEtcd is etcd's client address as seen from inside a k3s server.
-var localEtcd = etcdAt("127.0.0.1")
+var localEtcd = etcdClientAddress("127.0.0.1")
 
-// etcdAt returns etcd's client address on the k3s server at host.
-func etcdAt(host string) string { return net.JoinHostPort(host, strconv.Itoa(k3s.EtcdClientPort)) }
+// etcdClientAddress returns etcd's client address on the k3s server at host.
+func etcdClientAddress(host string) string {
+	return net.JoinHostPort(host, strconv.Itoa(k3s.EtcdClientPort))
+}
 
 // etcdMember is a client for the etcd member of one k3s server. It connects through SSH, with the
 // certificates from that server. The agent keeps the private key only in memory.
@@ -55,8 +57,8 @@ type etcdMember struct {
 	extraTime time.Duration // 0 or slowMemberTime
 }
 
-// openMember opens a shell in a server, and a client of its etcd member through that shell.
-func (s *Steps) openMember(ctx context.Context, want *homelabv1.GuestWant) (sh *guest.Shell, m *etcdMember, closeBoth func(), err error) {
+// openEtcdMember opens a shell in a server, and a client of its etcd member through that shell.
+func (s *Steps) openEtcdMember(ctx context.Context, want *homelabv1.GuestWant) (sh *guest.Shell, m *etcdMember, closeBoth func(), err error) {
 	if sh, err = s.Guests.Open(ctx, want); err != nil {
 		return nil, nil, nil, err
 	}
@@ -111,7 +113,7 @@ func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 }
 
 // redial sets how quickly a long-lived client reconnects to a member that was down.
-var redial = grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: step.FirstPoll, Multiplier: 1, MaxDelay: step.FirstPoll}, MinConnectTimeout: etcdLimit + slowMemberTime}
+var redial = grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: step.FirstPoll, Multiplier: 1, MaxDelay: step.FirstPoll}, MinConnectTimeout: etcdTimeout + slowMemberTime}
 
 // failFast makes status, member list and promote calls fail as soon as the connection fails. By
 // default the client redials until the deadline and then reports only a timeout, although a refused
@@ -137,18 +139,18 @@ func dialCause(err error) error {
 
 func (m *etcdMember) close() { _ = m.client.Close() }
 
-// self reports whether this server's member is a voter. It returns an error if the member has no
+// isVoter reports whether this server's member is a voter. It returns an error if the member has no
 // leader. It also works on a learner, which refuses most other calls.
-func (m *etcdMember) self(ctx context.Context) (voter bool, err error) {
+func (m *etcdMember) isVoter(ctx context.Context) (voter bool, err error) {
 	st, err := m.status(ctx)
 	return err == nil && !st.IsLearner, err
 }
 
 func (m *etcdMember) status(ctx context.Context) (*clientv3.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
 	st, err := m.client.Status(ctx, "https://"+localEtcd)
-	if err != nil && !isRefusal(err) {
+	if err != nil && !isConnectionRefused(err) {
 		return nil, errdefs.Unknownf("etcd does not respond: %w", dialCause(err))
 	}
 	if err != nil {
@@ -165,9 +167,9 @@ func (m *etcdMember) status(ctx context.Context) (*clientv3.StatusResponse, erro
 // every 15 s, and may succeed first.
 func (m *etcdMember) promote(ctx context.Context, id uint64, through string, e step.Emit) error {
 	return e.Call(step.CallEtcd, []string{"promote", fmt.Sprintf("%x", id)}, func() (int, error) {
-		ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+		ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 		defer cancel()
-		conn, err := m.client.Dial("https://" + etcdAt(through))
+		conn, err := m.client.Dial("https://" + etcdClientAddress(through))
 		if err != nil {
 			return 0, err
 		}
@@ -177,9 +179,9 @@ func (m *etcdMember) promote(ctx context.Context, id uint64, through string, e s
 	})
 }
 
-// members lists the etcd members. It needs a quorum.
-func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit+m.extraTime)
+// listMembers lists the etcd members. It needs a quorum.
+func (m *etcdMember) listMembers(ctx context.Context) (*clientv3.MemberListResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout+m.extraTime)
 	defer cancel()
 	list, err := m.client.MemberList(ctx)
 	if err != nil {
@@ -191,7 +193,7 @@ func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse,
 // localMembers lists the members that this server's member knows. It works without a quorum, so the
 // list may be stale. Use it only to explain a lost quorum.
 func (m *etcdMember) localMembers(ctx context.Context) []*etcdserverpb.Member {
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
 	list, err := m.client.MemberList(ctx, clientv3.WithSerializable())
 	if err != nil {
@@ -234,16 +236,16 @@ func statusOf(st *clientv3.StatusResponse) memberStatus {
 	return s
 }
 
-// ask reads the status of one member at its client addresses. Another member's answer does not count: a restored server
+// readMemberStatus reads the status of one member at its client addresses. Another member's answer does not count: a restored server
 // keeps its address and its certificates. If member has no name, any answer counts.
-func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) memberStatus {
+func (m *etcdMember) readMemberStatus(ctx context.Context, member *etcdserverpb.Member) memberStatus {
 	if len(member.ClientURLs) == 0 {
 		return memberStatus{healthy: fact.No("the etcd member has not started")}
 	}
 
-	limit := peerLimit
+	limit := peerTimeout
 	if m.name != "" && member.Name == m.name {
-		limit = etcdLimit
+		limit = etcdTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit+m.extraTime)
 	defer cancel()
@@ -266,24 +268,24 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 	}
 
 	healthy := fact.No("the etcd member does not respond: " + dialCause(last).Error())
-	if !isRefusal(last) {
+	if !isConnectionRefused(last) {
 		healthy.Cause = homelabv1.Cause_CAUSE_NO_ANSWER
 	}
 	return memberStatus{healthy: healthy}
 }
 
-// isRefusal reports whether a call has failed because nothing listens at etcd's address. OpenSSH reports that only as the
+// isConnectionRefused reports whether a call has failed because nothing listens at etcd's address. OpenSSH reports that only as the
 // text of strerror.
-func isRefusal(err error) bool {
+func isConnectionRefused(err error) bool {
 	return strings.Contains(strings.ToLower(err.Error()), "connection refused")
 }
 
-// askAll reads the members' statuses in parallel, and returns them by member id.
-func (m *etcdMember) askAll(ctx context.Context, members []*etcdserverpb.Member) map[uint64]memberStatus {
+// readMemberStatuses reads the members' statuses in parallel, and returns them by member id.
+func (m *etcdMember) readMemberStatuses(ctx context.Context, members []*etcdserverpb.Member) map[uint64]memberStatus {
 	statuses := make([]memberStatus, len(members))
 	var asked sync.WaitGroup
 	for i, member := range members {
-		asked.Go(func() { statuses[i] = m.ask(ctx, member) })
+		asked.Go(func() { statuses[i] = m.readMemberStatus(ctx, member) })
 	}
 	asked.Wait()
 	all := make(map[uint64]memberStatus, len(members))
@@ -293,9 +295,9 @@ func (m *etcdMember) askAll(ctx context.Context, members []*etcdserverpb.Member)
 	return all
 }
 
-// quorumLost explains a lost quorum with the number of voters that exist, answer and are needed.
+// whyQuorumLost explains a lost quorum with the number of voters that exist, answer and are needed.
 // why is empty if enough voters answer, or if no voter is known.
-func quorumLost(members []*etcdserverpb.Member, statuses map[uint64]memberStatus) (why string, voters int) {
+func whyQuorumLost(members []*etcdserverpb.Member, statuses map[uint64]memberStatus) (why string, voters int) {
 	answer := 0
 	for _, member := range members {
 		if member.IsLearner {
@@ -312,14 +314,14 @@ func quorumLost(members []*etcdserverpb.Member, statuses map[uint64]memberStatus
 	return "", voters
 }
 
-// etcdView returns etcd's membership as one server reports it. Errors are reported in the view.
-func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
+// readEtcdView returns etcd's membership as one server reports it. Errors are reported in the view.
+func readEtcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	m, err := openEtcd(ctx, sh)
 	if err != nil {
 		return &homelabv1.EtcdView{Known: fact.Unknown(err.Error())}
 	}
 	defer m.close()
-	v := m.view(ctx)
+	v := m.readView(ctx)
 	v.SelfName = m.name
 	if fact.IsYes(v.GetKnown()) {
 		v.TokenId = m.tokenID(ctx)
@@ -327,25 +329,25 @@ func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	return v
 }
 
-// view lists the members and reads the status of each. Errors are reported in the view. Without a
+// readView lists the members and reads the status of each. Errors are reported in the view. Without a
 // quorum etcd returns no list, and the view reports the lost quorum.
-func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
+func (m *etcdMember) readView(ctx context.Context) *homelabv1.EtcdView {
 	var list *clientv3.MemberListResponse
 	var err error
 	var listed sync.WaitGroup
-	listed.Go(func() { list, err = m.members(ctx) })
+	listed.Go(func() { list, err = m.listMembers(ctx) })
 	known := m.localMembers(ctx)
-	statuses := m.askAll(ctx, known)
+	statuses := m.readMemberStatuses(ctx, known)
 	listed.Wait()
 	if err != nil {
-		if why, voters := quorumLost(known, statuses); why != "" {
+		if why, voters := whyQuorumLost(known, statuses); why != "" {
 			return &homelabv1.EtcdView{Known: fact.No(why), VotersWithoutQuorum: int32(voters)}
 		}
 		return &homelabv1.EtcdView{Known: fact.Unknown(err.Error())}
 	}
 
 	// The list proves a quorum. If too few members have answered for one, some are only slow.
-	tooFew, _ := quorumLost(list.Members, statuses)
+	tooFew, _ := whyQuorumLost(list.Members, statuses)
 	if tooFew != "" {
 		m.extraTime = slowMemberTime
 	}
@@ -358,7 +360,7 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 			again = append(again, member)
 		}
 	}
-	maps.Copy(statuses, m.askAll(ctx, again))
+	maps.Copy(statuses, m.readMemberStatuses(ctx, again))
 
 	v := &homelabv1.EtcdView{
 		Known: fact.Yes(""), Space: statuses[list.Header.GetMemberId()].space,
@@ -376,14 +378,14 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	return v
 }
 
-// viewFor returns a view for a decision. It asks again with longer timeouts only if the first view leaves that decision open,
+// readViewForDecision returns a view for a decision. It asks again with longer timeouts only if the first view leaves that decision open,
 // so that nothing waits for a member whose vote is not needed.
-func (m *etcdMember) viewFor(ctx context.Context, isOpen func(*homelabv1.EtcdView) bool) *homelabv1.EtcdView {
-	if v := m.view(ctx); !isOpen(v) {
+func (m *etcdMember) readViewForDecision(ctx context.Context, isOpen func(*homelabv1.EtcdView) bool) *homelabv1.EtcdView {
+	if v := m.readView(ctx); !isOpen(v) {
 		return v
 	}
 	m.extraTime = slowMemberTime
-	return m.view(ctx)
+	return m.readView(ctx)
 }
 
 // fillQuota takes a member's quota from the config.yaml of its k3s, if etcd did not tell it, as before etcd 3.6. It
@@ -405,7 +407,7 @@ func fillQuota(space *homelabv1.EtcdSpace, config k3s.Reading[string]) *homelabv
 func learnersAt(members []*etcdserverpb.Member, address string) []*etcdserverpb.Member {
 	var out []*etcdserverpb.Member
 	for _, m := range members {
-		if peersAt(m.PeerURLs, address) && m.IsLearner {
+		if hasPeerAddress(m.PeerURLs, address) && m.IsLearner {
 			out = append(out, m)
 		}
 	}
@@ -421,7 +423,7 @@ func removeLearners(ctx context.Context, sh *guest.Shell, address string, e step
 	}
 	defer m.close()
 
-	list, err := m.members(ctx)
+	list, err := m.listMembers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -430,7 +432,7 @@ func removeLearners(ctx context.Context, sh *guest.Shell, address string, e step
 	for _, one := range learnersAt(list.Members, address) {
 		what := cmp.Or(one.Name, "unstarted member at "+address)
 		err := e.Call(step.CallEtcd, []string{"remove-learner", what, fmt.Sprintf("%x", one.ID)}, func() (int, error) {
-			rctx, cancel := context.WithTimeout(ctx, 2*etcdLimit)
+			rctx, cancel := context.WithTimeout(ctx, 2*etcdTimeout)
 			defer cancel()
 			_, err := m.client.MemberRemove(rctx, one.ID)
 			return 0, err

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
+func TestEtcdIsReadAndLearnerRemovedThroughServer(t *testing.T) {
 	p := etcdtest.NewCA(t)
 	etcd := etcdtest.Server(t, p)
 	s, want, srv := newGuest(t, func(c sshtest.Command) int {
@@ -39,7 +39,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 	}
 	defer sh.Close()
 
-	v := etcdView(t.Context(), sh)
+	v := readEtcdView(t.Context(), sh)
 	if got := v.GetKnown(); !fact.IsYes(got) {
 		t.Fatalf("known = %v, want yes", got)
 	}
@@ -64,7 +64,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.close()
-	voter, err := m.self(t.Context())
+	voter, err := m.isVoter(t.Context())
 	if err != nil {
 		t.Fatalf("self: %v", err)
 	}
@@ -73,11 +73,11 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 	}
 
 	for range 2 { // the second time there is nothing to tell it
-		if missing := m.movePeer(t.Context(), netip.MustParseAddr("127.77.0.7"), nil, func(*homelabv1.Event) {}); missing != "" {
+		if missing := m.updatePeerAddress(t.Context(), netip.MustParseAddr("127.77.0.7"), nil, func(*homelabv1.Event) {}); missing != "" {
 			t.Errorf("missing = %q, want none", missing)
 		}
 	}
-	if peers := etcdView(t.Context(), sh).GetMembers()[0].GetPeerUrls(); !slices.Equal(peers, []string{"https://127.77.0.7:2380"}) {
+	if peers := readEtcdView(t.Context(), sh).GetMembers()[0].GetPeerUrls(); !slices.Equal(peers, []string{"https://127.77.0.7:2380"}) {
 		t.Errorf("the server with a new address has %v", peers)
 	}
 
@@ -91,7 +91,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 	err = m.promote(t.Context(), m.localMembers(t.Context())[learner].ID, "127.0.0.1", func(*homelabv1.Event) {})
 	expect.ErrorText(t, "promote a learner that never started", err, "in sync with leader")
 
-	v = etcdView(t.Context(), sh)
+	v = readEtcdView(t.Context(), sh)
 	if got := v.GetMembers(); len(got) != 2 {
 		t.Errorf("with a learner that never started: members = %v, want 2 of them", got)
 	}
@@ -132,7 +132,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 		t.Errorf("calls = %q, want %q", calls, want)
 	}
 
-	v = etcdView(t.Context(), sh)
+	v = readEtcdView(t.Context(), sh)
 	if got := v.GetMembers(); len(got) != 1 {
 		t.Errorf("afterwards: members = %v, want 1", got)
 	}
@@ -145,7 +145,7 @@ func TestEtcdIsSeenAndALearnerTakenBackThroughAServer(t *testing.T) {
 	}
 }
 
-func TestAVoterIsNeverTakenBack(t *testing.T) {
+func TestRemoveLearnersNeverRemovesVoter(t *testing.T) {
 	peer := []string{"https://10.0.0.7:2380"}
 	members := []*etcdserverpb.Member{
 		{ID: 1, Name: "k3s-2-aa", PeerURLs: peer},
@@ -162,8 +162,8 @@ func TestAVoterIsNeverTakenBack(t *testing.T) {
 	}
 }
 
-func TestWithoutSSHEtcdIsUnknown(t *testing.T) {
-	v := etcdView(t.Context(), new(guest.Shell))
+func TestEtcdIsUnknownWithoutSSH(t *testing.T) {
+	v := readEtcdView(t.Context(), new(guest.Shell))
 	if got := v.GetKnown(); !fact.IsUnknown(got) {
 		t.Errorf("known = %v, want unknown", got)
 	}

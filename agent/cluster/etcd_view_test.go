@@ -80,7 +80,7 @@ func healthOf(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fakeEtc
 	m := &etcdMember{client: client, name: "k3s-1"}
 	defer m.close()
 
-	v := m.view(t.Context())
+	v := m.readView(t.Context())
 	if got := v.GetKnown(); !fact.IsYes(got) {
 		t.Fatalf("known = %v, want yes", got)
 	}
@@ -97,7 +97,7 @@ func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fa
 	}
 }
 
-func TestAnotherMemberAtTheSameAddressDoesNotCount(t *testing.T) {
+func TestOtherEtcdMemberAtSameAddressDoesNotCount(t *testing.T) {
 	health := healthOf(t, func(members []*etcdserverpb.Member) fakeEtcd {
 		members[0].ID = 2
 		return &electing{asked: make(chan struct{}), members: members, leader: 1}
@@ -107,7 +107,7 @@ func TestAnotherMemberAtTheSameAddressDoesNotCount(t *testing.T) {
 	}
 }
 
-func TestAMemberThatWasAskedInTheMiddleOfAnElectionIsWell(t *testing.T) {
+func TestEtcdMemberAskedDuringElectionIsHealthy(t *testing.T) {
 	mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
 		return &electing{asked: make(chan struct{}), members: members}
 	})
@@ -128,7 +128,7 @@ func (s slow) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etc
 }
 
 func TestViewWaitsForASlowMemberThatTheQuorumNeeds(t *testing.T) {
-	for _, limit := range []time.Duration{peerLimit, etcdLimit} {
+	for _, limit := range []time.Duration{peerTimeout, etcdTimeout} {
 		mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
 			return slow{&electing{asked: make(chan struct{}), members: members, leader: 1}, limit}
 		})

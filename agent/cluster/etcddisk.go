@@ -50,7 +50,7 @@ func diskKey(vm *homelabv1.VirtualMachine) string {
 
 // refresh reads a server's metrics if that is due. It reads in the background, so that a slow server delays no observation.
 func (e *etcdDisks) refresh(ctx context.Context, key string, dial dialer, now time.Time) {
-	if !e.claim(key, now) {
+	if !e.claimReading(key, now) {
 		return
 	}
 	go func() {
@@ -62,8 +62,8 @@ func (e *etcdDisks) refresh(ctx context.Context, key string, dial dialer, now ti
 	}()
 }
 
-// claim reports whether a reading is due, and then notes the attempt.
-func (e *etcdDisks) claim(key string, now time.Time) bool {
+// claimReading reports whether a reading is due, and then notes the attempt.
+func (e *etcdDisks) claimReading(key string, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	d := e.of[key]

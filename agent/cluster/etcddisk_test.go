@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
+func TestEtcdMetricsAreReadRarelyAndDelayNoProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disks etcdDisks
 		// observe looks every 30 s for ten minutes, and counts the connections.
@@ -66,7 +66,7 @@ func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
 	})
 }
 
-func TestADiskThatHasMovedIsMeasuredAnew(t *testing.T) {
+func TestMovedDiskIsMeasuredAgain(t *testing.T) {
 	on := func(system, data string) string {
 		return diskKey(&homelabv1.VirtualMachine{Uuid: "uuid", Hardware: &homelabv1.Hardware{
 			SystemDisk: &homelabv1.Disk{Storage: system}, DataDisks: []*homelabv1.Disk{{Storage: data}},
@@ -78,7 +78,7 @@ func TestADiskThatHasMovedIsMeasuredAnew(t *testing.T) {
 		system, data string
 		due          bool
 	}{{"hdd", "hdd", true}, {"hdd", "hdd", false}, {"ssd", "hdd", true}, {"ssd", "ssd", true}} {
-		if got := disks.claim(on(c.system, c.data), now); got != c.due {
+		if got := disks.claimReading(on(c.system, c.data), now); got != c.due {
 			t.Errorf("%+v: due = %v, want %v", c, got, c.due)
 		}
 	}

@@ -79,9 +79,9 @@ type finding struct {
 	text     string // what it waits for
 }
 
-// repeat reads the cluster and calls check until that is done, or the time is over. It returns the last finding, or the error of the
+// pollCluster reads the cluster and calls check until that is done, or the time is over. It returns the last finding, or the error of the
 // last attempt to read.
-func (ev *eviction) repeat(ctx context.Context, timeout time.Duration, check func(context.Context, *workload.Cluster) finding) (last finding, err error) {
+func (ev *eviction) pollCluster(ctx context.Context, timeout time.Duration, check func(context.Context, *workload.Cluster) finding) (last finding, err error) {
 	extra := ev.req.GetExtraTime().AsDuration()
 	deadline := workload.NewDeadline(time.Now(), timeout, extra)
 	onlyWaits := sync.OnceFunc(ev.emit.OnlyWaits) // Ctrl-C must end minutes of waiting, and a drain can stop between any two pods
@@ -135,7 +135,7 @@ func (ev *eviction) readCluster(ctx context.Context) (*workload.Cluster, error) 
 func (ev *eviction) evictPods(
 	ctx context.Context, pick func(*workload.Cluster) workload.RemainingPods, givenUp workload.RemainingPods,
 ) (staying workload.RemainingPods, why string, err error) {
-	_, err = ev.repeat(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, c *workload.Cluster) finding {
+	_, err = ev.pollCluster(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, c *workload.Cluster) finding {
 		ev.First = cmp.Or(ev.First, c)
 		paced := ev.paceReplicas(ctx, c) // a budget may have opened
 		staying = pick(c)
@@ -165,7 +165,7 @@ func (ev *eviction) awaitReplacements(ctx context.Context) error {
 		return nil
 	}
 
-	_, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(_ context.Context, c *workload.Cluster) finding {
+	_, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(_ context.Context, c *workload.Cluster) finding {
 		states := c.States(moved)
 		if !workload.AnyStarting(states) {
 			return finding{done: true}

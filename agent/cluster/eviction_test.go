@@ -21,20 +21,20 @@ import (
 
 // shop is a Deployment on the cordoned Node a, beside the Node b.
 type shop struct {
-	here, there int           // its replicas on a and on b
-	start, end  time.Duration // how long a pod needs for that
-	grace       time.Duration
-	lateStart   time.Duration // of the replicas on b
-	successor   string        // the state in which a successor stays; empty if it gets Ready
-	returns     bool          // successors tolerate the cordon
-	needs       int           // the pods that its budget needs; 0 for no budget
-	a, b        string        // the states of the Nodes
-	silence     time.Duration // how long the API does not answer at first
-	webhook     bool          // a webhook denies all evictions
-	surges      bool          // it has a probe and a Service
-	staleTaint  time.Duration // how long b still has the taint of its cordon
-	sliceLag    time.Duration // until the EndpointSlice drops a pod
-	photos      bool          // a pod that cannot move runs beside it
+	here, there      int           // its replicas on a and on b
+	start, end       time.Duration // how long a pod needs for that
+	grace            time.Duration
+	lateStart        time.Duration // of the replicas on b
+	replacementState string        // the state in which a successor stays; empty if it gets Ready
+	returns          bool          // successors tolerate the cordon
+	needs            int           // the pods that its budget needs; 0 for no budget
+	a, b             string        // the states of the Nodes
+	unreachableFor   time.Duration // how long the API does not answer at first
+	webhook          bool          // a webhook denies all evictions
+	surges           bool          // it has a probe and a Service
+	staleTaint       time.Duration // how long b still has the taint of its cordon
+	sliceLag         time.Duration // until the EndpointSlice drops a pod
+	photos           bool          // a pod that cannot move runs beside it
 
 	began         time.Time
 	pods          []*replica
@@ -60,23 +60,23 @@ func (s *shop) add(node, state string, start time.Duration) {
 	s.pods = append(s.pods, &replica{name: fmt.Sprint("shop-", len(s.pods)), node: node, state: state, ready: time.Now().Add(start)})
 }
 
-func (s *shop) gone(r *replica) bool { return !r.evicted.IsZero() && time.Since(r.evicted) >= s.end }
+func (s *shop) isGone(r *replica) bool { return !r.evicted.IsZero() && time.Since(r.evicted) >= s.end }
 
-func (s *shop) ready() int {
+func (s *shop) readyCount() int {
 	return len(slices.DeleteFunc(slices.Clone(s.pods), func(r *replica) bool { return !r.serves() }))
 }
 
-var errSilent = errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
+var errUnreachable = errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 
 func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload.Cluster, error) {
-	if time.Since(s.began) < s.silence {
-		return nil, errSilent
+	if time.Since(s.began) < s.unreachableFor {
+		return nil, errUnreachable
 	}
 
 	c := &workload.Cluster{Now: time.Now(), Nodes: []workload.Node{wt.Node("a", wt.Cordoned, s.a), wt.Node("b", s.b)}}
 	for _, r := range s.pods {
 		switch {
-		case s.gone(r):
+		case s.isGone(r):
 		case !r.evicted.IsZero():
 			c.Pods = append(c.Pods, wt.Pod(r.name, r.node, append(r.patches, wt.Terminating(r.evicted.Add(s.grace)))...))
 		case r.serves(), !r.isolated.IsZero():
@@ -102,7 +102,7 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 		wt.Expose(c, "shop", s.here+s.there)
 	}
 	if s.needs > 0 {
-		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.ready()+s.uncounted, s.here+s.there)}
+		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.readyCount()+s.uncounted, s.here+s.there)}
 	}
 	return c, nil
 }
@@ -116,8 +116,8 @@ func (s *shop) change(_ context.Context, changes ...workload.Change) (err error)
 
 func (s *shop) apply(c workload.Change) error {
 	switch {
-	case time.Since(s.began) < s.silence:
-		return errSilent
+	case time.Since(s.began) < s.unreachableFor:
+		return errUnreachable
 	case s.webhook:
 		return errors.New("admission webhook denied the request")
 	case c.Verb == workload.Taint:
@@ -149,16 +149,16 @@ func (s *shop) apply(c workload.Change) error {
 	default:
 		s.evict(r)
 	}
-	s.lowest = min(s.lowest, s.ready())
+	s.lowest = min(s.lowest, s.readyCount())
 	return nil
 }
 
 func (s *shop) evict(r *replica) {
-	if kept := s.needs > 0 && r.serves() && s.ready() <= s.needs; kept || !r.evicted.IsZero() {
+	if kept := s.needs > 0 && r.serves() && s.readyCount() <= s.needs; kept || !r.evicted.IsZero() {
 		return
 	}
 	r.evicted = time.Now()
-	s.lowest = min(s.lowest, s.ready())
+	s.lowest = min(s.lowest, s.readyCount())
 	if r.isolated.IsZero() || time.Since(r.isolated) < s.sliceLag+workload.RoutingTime {
 		s.lostRequests = true
 	}
@@ -171,10 +171,10 @@ func (s *shop) replace() {
 	switch {
 	case s.returns:
 		s.add("a", "", s.start)
-	case s.successor == wt.Unschedulable:
-		s.add("", s.successor, 0)
+	case s.replacementState == wt.Unschedulable:
+		s.add("", s.replacementState, 0)
 	default:
-		s.add("b", s.successor, s.start)
+		s.add("b", s.replacementState, s.start)
 	}
 }
 
@@ -187,11 +187,11 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 	for range s.there {
 		s.add("b", "", s.lateStart)
 	}
-	s.lowest = s.ready()
+	s.lowest = s.readyCount()
 
 	req := &agentv1.RunRequest{
 		Step: &homelabv1.Step{Guest: "a", Through: "b", Restarts: true}, Member: &homelabv1.MemberRef{Node: "a"}, Outage: &homelabv1.Outage{Nodes: []string{"a"}, Surges: true},
-		Workloads: []*homelabv1.Workload{wt.Moved("shop", s.ready(), "a")}, WorkloadTimeout: durationpb.New(2 * time.Minute), ExtraTime: durationpb.New(workload.ExtraTime),
+		Workloads: []*homelabv1.Workload{wt.Moved("shop", s.readyCount(), "a")}, WorkloadTimeout: durationpb.New(2 * time.Minute), ExtraTime: durationpb.New(workload.ExtraTime),
 	}
 	if change != nil {
 		change(req)
@@ -233,30 +233,30 @@ func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 5*s, keeps: 1},
 		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 20 * s, keeps: 1},
 		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: 65 * s, keeps: 1},
-		"a surge crashes":                         {shop: shop{here: 1, surges: true, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
-		"a surge has no room":                     {shop: shop{here: 1, surges: true, successor: wt.Unschedulable}, says: "Insufficient memory"},
-		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a surge crashes":                         {shop: shop{here: 1, surges: true, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a surge has no room":                     {shop: shop{here: 1, surges: true, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
+		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
 		"a webhook denies a surge":                {shop: shop{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "without waiting for replacements"},
 		"two replicas leave one by one":           {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
 		"three replicas keep their majority":      {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
 		"twenty replicas take two rounds":         {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
-		"a successor crashes":                     {shop: shop{here: 2, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a successor crashes":                     {shop: shop{here: 2, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
 		"a successor never gets Ready":            {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
-		"a successor has no room":                 {shop: shop{here: 2, successor: wt.Unschedulable}, says: "Insufficient memory"},
+		"a successor has no room":                 {shop: shop{here: 2, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
 		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "is still schedulable", fails: errdefs.ErrRefused},
-		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, successor: wt.Unschedulable}},
+		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, replacementState: wt.Unschedulable}},
 		"successors tolerate the cordon":          {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
 		"a budget opens":                          {shop: shop{here: 1, there: 1, needs: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},
 		"a budget could open, and does not":       {shop: shop{here: 1, there: 1, needs: 1, lateStart: time.Hour}, takes: 11 * minute, keeps: 1, says: "Budget home/shop"},
 		"a budget never opens":                    {shop: shop{here: 2, needs: 2}, takes: minute, keeps: 2, says: "prevents the eviction of home/shop-0 and home/shop-1"},
-		"a budget needs the drained Node":         {shop: shop{here: 2, needs: 1, b: wt.Cordoned, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a budget needs the drained Node":         {shop: shop{here: 2, needs: 1, b: wt.Cordoned, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
 		"a pod needs 90 s to end":                 {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
 		"a pod outlasts its grace period":         {shop: shop{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
 		"a dead kubelet ends no pod":              {shop: shop{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
 		"an older controller has no extra time":   {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, request: olderController, takes: minute, says: "still terminating"},
 		"a webhook denies it":                     {shop: shop{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
-		"the API is silent for 20 s":              {shop: shop{here: 1, silence: 20 * s}, request: olderController, takes: 20 * s},
-		"the API stays silent":                    {shop: shop{here: 1, silence: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
+		"the API is silent for 20 s":              {shop: shop{here: 1, unreachableFor: 20 * s}, request: olderController, takes: 20 * s},
+		"the API stays silent":                    {shop: shop{here: 1, unreachableFor: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
 		"the only server awaits the successor":    {shop: shop{here: 1, start: minute}, request: itself, takes: minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -287,7 +287,7 @@ func TestDrainLosesNoRequestOfAStatelessApplication(t *testing.T) {
 		"two replicas together":         {here: 2},
 		"seven replicas":                {here: 7},
 		"a budget that needs them all":  {here: 2, needs: 2},
-		"no room for a second replica":  {here: 1, there: 1, successor: wt.Unschedulable},
+		"no room for a second replica":  {here: 1, there: 1, replacementState: wt.Unschedulable},
 		"a budget that opens later":     {here: 1, there: 1, needs: 2, lateStart: 20 * time.Second},
 		"an EndpointSlice that is late": {here: 1, sliceLag: time.Minute},
 	} {
@@ -360,7 +360,7 @@ func (api *failingAfterChange) change(ctx context.Context, changes ...workload.C
 func (api *failingAfterChange) read(ctx context.Context, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
 	if api.changed {
 		api.failedReads++
-		return nil, errSilent
+		return nil, errUnreachable
 	}
 	return api.shop.read(ctx, moved, away)
 }
@@ -373,7 +373,7 @@ func TestDrainBacksOffWhileTheAPIDoesNotRespond(t *testing.T) {
 
 		began := time.Now()
 		_, _, err := newEviction(api, req, func(*homelabv1.Event) {}).run(t.Context())
-		if seconds := int(time.Since(began).Seconds()); !errors.Is(err, errSilent) || api.failedReads > seconds {
+		if seconds := int(time.Since(began).Seconds()); !errors.Is(err, errUnreachable) || api.failedReads > seconds {
 			t.Errorf("the drain ends with %v after %d reads in %d s; want the API's error, and at most one read a second", err, api.failedReads, seconds)
 		}
 	})

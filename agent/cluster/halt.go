@@ -22,7 +22,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	}
 	defer sh.Close()
 
-	running, err := notHalted(ctx, sh)
+	running, err := rolesNotHalted(ctx, sh)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		member.NotePriorities(ctx)
 	}
 	if req.GetStep().GetLeavesFirst() && slices.Contains(running, k3s.Server) {
-		if err := leaveFirst(ctx, sh, e); err != nil {
+		if err := leaveEtcdBeforeStop(ctx, sh, e); err != nil {
 			return nil, err
 		}
 	}
@@ -58,7 +58,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		return step.Done(false, "k3s is stopped and disabled"), nil
 	}
 
-	left, err := notHalted(ctx, sh)
+	left, err := rolesNotHalted(ctx, sh)
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func stopUnit(ctx context.Context, sh *guest.Shell, role k3s.Role, e step.Emit) 
 	return stopped, err
 }
 
-// notHalted returns the roles whose unit runs, or would start at the next boot.
-func notHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
+// rolesNotHalted returns the roles whose unit runs, or would start at the next boot.
+func rolesNotHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
 	res, err := sh.Run(ctx, k3s.UnitsScript, nil)
 	if err != nil {
 		return nil, err

@@ -14,11 +14,11 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// inspectVMLimit is the timeout for reading the k3s of one VM, and inspectedAtOnce the number of VMs that are read in
+// inspectVMTimeout is the timeout for reading the k3s of one VM, and inspectedAtOnce the number of VMs that are read in
 // parallel. Each costs a qm process on the host.
 const (
-	inspectVMLimit  = 30 * time.Second
-	inspectedAtOnce = 4
+	inspectVMTimeout = 30 * time.Second
+	inspectedAtOnce  = 4
 )
 
 // InspectVMs reads the k3s in VMs that need not be guests, through their guest agents. It changes nothing in them.
@@ -45,7 +45,7 @@ func (i *Inspector) InspectVMs(ctx context.Context, vmids []int32) map[int32]*ho
 }
 
 func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLook, error) {
-	ctx, cancel := context.WithTimeout(ctx, inspectVMLimit)
+	ctx, cancel := context.WithTimeout(ctx, inspectVMTimeout)
 	defer cancel()
 
 	vm, _, err := i.Guests.At(ctx, vmid)
@@ -64,13 +64,13 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 		return nil, err
 	}
 
-	look := k3sLook(p, nil, i.Now())
+	look := k3sFacts(p, nil, i.Now())
 	if unit := p.ServerUnit; unit.Known && (!unitExists(unit.Value) || unit.Value == "failed") {
 		look.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
 	look.Nodes = nodesView(p.Nodes)
 	if p.Nodes.Known {
-		look.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMLimit) // a Spec without an endpoint is valid too
+		look.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMTimeout) // a Spec without an endpoint is valid too
 	}
 	return look, nil
 }

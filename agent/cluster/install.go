@@ -27,10 +27,10 @@ type installer struct {
 	until   time.Time // deadline from the Spec's timeouts.join
 	// installed is true if the guest has the wanted version already.
 	installed bool
-	// kept is true if the guest has kept its installation when the cluster's state was removed.
-	kept bool
-	// newMember is true if the guest has never finished a join, so that a server may soon wait for its promotion.
-	newMember bool
+	// keptInstallation is true if the guest has kept its installation when the cluster's state was removed.
+	keptInstallation bool
+	// newNode is true if the guest has never finished a join, so that a server may soon wait for its promotion.
+	newNode bool
 }
 
 func (s *Steps) newInstaller(u *k3sUnit, req *agentv1.RunRequest) *installer {
@@ -41,11 +41,13 @@ func (s *Steps) newInstaller(u *k3sUnit, req *agentv1.RunRequest) *installer {
 }
 
 // timeForChecks returns how long a node may take to become healthy after the install script.
-func (i *installer) timeForChecks() time.Duration { return max(time.Until(i.until), i.reserve()) }
+func (i *installer) timeForChecks() time.Duration { return max(time.Until(i.until), i.reservedTime()) }
 
-// reserve returns the part of the join timeout that is set aside for diagnosing a failure and for
+// reservedTime returns the part of the join timeout that is set aside for diagnosing a failure and for
 // the checks after the install script.
-func (i *installer) reserve() time.Duration { return min(10*time.Second, action.JoinTimeout(i.want)/5) }
+func (i *installer) reservedTime() time.Duration {
+	return min(10*time.Second, action.JoinTimeout(i.want)/5)
+}
 
 // copyFiles copies the k3s binary and images into the guest: those of the host's release, and those that the Spec names.
 // The binary is last, because a repeated update copies nothing once the binary has the wanted version.
@@ -54,15 +56,15 @@ func (i *installer) copyFiles(ctx context.Context) error {
 	if err := i.copyFile(ctx, "images", images, path.Join(k3s.ImagesDir, path.Base(images)), 0o644); err != nil {
 		return err
 	}
-	if err := i.release.supply(ctx, i.release.placeFile); err != nil {
+	if err := i.release.forEachFile(ctx, i.release.placeFile); err != nil {
 		return err
 	}
 	return i.copyFile(ctx, "binary", i.k3s.GetBinary(), k3s.BinaryPath, 0o755)
 }
 
-// extraFiles writes the files that k3s reads besides config.yaml, and removes those that only an
+// writeExtraFiles writes the files that k3s reads besides config.yaml, and removes those that only an
 // earlier Spec had. It leaves the paths in stay unchanged.
-func (i *installer) extraFiles(ctx context.Context, stay []string) error {
+func (i *installer) writeExtraFiles(ctx context.Context, stay []string) error {
 	paths := slices.Clone(stay)
 	for _, f := range filesToWrite(i.k3s, stay) {
 		var err error
@@ -70,7 +72,7 @@ func (i *installer) extraFiles(ctx context.Context, stay []string) error {
 		if f.GetSource() != "" {
 			err = i.copyFile(ctx, "config", f.GetSource(), f.GetPath(), 0o600)
 		} else {
-			err = i.write(ctx, "config", f.GetPath(), 0o600, strings.NewReader(f.GetText()))
+			err = i.writeFile(ctx, "config", f.GetPath(), 0o600, strings.NewReader(f.GetText()))
 		}
 		if err != nil {
 			return err
@@ -92,7 +94,7 @@ func (i *installer) copyFile(ctx context.Context, verb, from, to string, mode ui
 	}
 	defer f.Close()
 	i.progress("copying " + path.Base(from) + " into the guest")
-	return i.write(ctx, verb, to, mode, f)
+	return i.writeFile(ctx, verb, to, mode, f)
 }
 
 // runScript runs the install script with its own timeout. The script returns only when k3s is
@@ -102,26 +104,26 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 	if err != nil {
 		return k3s.Failure{}, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 	}
-	limit := time.Until(i.until) - i.reserve()
+	limit := time.Until(i.until) - i.reservedTime()
 	if limit < time.Second {
 		return k3s.Failure{}, step.OverdueError("timed out (timeouts.join)")
 	}
 
-	skip := i.release.skip()
+	skip := i.release.downloadsToSkip()
 	if i.installed {
 		skip = k3s.SkipAll
 	}
-	if i.kept && start == k3s.StartByScript {
+	if i.keptInstallation && start == k3s.StartByScript {
 		start = k3s.StartBySystemctl
 	}
 	script := k3s.InstallScript(k3s.Install{
 		Role: i.role, Version: version, Timeout: limit, Skip: skip,
-		Releases: i.k3s.GetReleases(), Start: start, Proxy: i.want.GetProxy(), KeepsUnit: i.kept,
+		Releases: i.k3s.GetReleases(), Start: start, Proxy: i.want.GetProxy(), KeepsUnit: i.keptInstallation,
 	})
 
 	var in k3s.Installed
 	err = i.e.Call(step.CallGuest, []string{"install", string(i.role), version.String()}, func() (int, error) {
-		res, err := i.runReporting(ctx, limit, script)
+		res, err := i.runWithProgress(ctx, limit, script)
 		in = k3s.ParseInstall(res.Stdout)
 		return max(in.Exit, 0), err
 	})
@@ -132,7 +134,7 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 		return k3s.Failure{}, nil
 	}
 
-	why := k3s.Classify(in.Output+"\n"+in.Journal, i.where())
+	why := k3s.Classify(in.Output+"\n"+in.Journal, i.failureContext())
 	switch {
 	case in.TimedOut:
 		return why, step.Overduef("k3s was not ready within %s: %s", limit.Round(time.Second), why)
@@ -146,9 +148,9 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 	return why, errdefs.Errorf(kind, "the install script exited with code %d, and the unit %s is %s: %s", in.Exit, i.role.Unit(), in.Unit, why)
 }
 
-// runReporting runs the install script. Meanwhile it reports the stages of the join, and promotes
+// runWithProgress runs the install script. Meanwhile it reports the stages of the join, and promotes
 // the learner.
-func (i *installer) runReporting(ctx context.Context, limit time.Duration, script string) (guest.Result, error) {
+func (i *installer) runWithProgress(ctx context.Context, limit time.Duration, script string) (guest.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var res guest.Result
@@ -167,14 +169,14 @@ func (i *installer) runReporting(ctx context.Context, limit time.Duration, scrip
 		}
 	}()
 	err := i.e.Wait(ctx, step.Waiting{
-		Phase: i.phase, Limit: limit + i.reserve()/2, Wake: ended, Pause: step.ShortPoll,
-		Soon: func() bool { return m != nil && stage == stageStarting && i.newMember },
+		Phase: i.phase, Limit: limit + i.reservedTime()/2, Wake: ended, Pause: step.ShortPoll,
+		Soon: func() bool { return m != nil && stage == stageStarting && i.newNode },
 		Check: func(ctx context.Context) (bool, string, error) {
 			select {
 			case <-ended:
 				return true, "", runErr
 			default:
-				stage = i.stage(ctx, &m)
+				stage = i.advanceJoinStage(ctx, &m)
 				return false, stage, nil
 			}
 		},
@@ -190,9 +192,9 @@ func (i *installer) runReporting(ctx context.Context, limit time.Duration, scrip
 
 const stageStarting = "installing and starting k3s"
 
-// stage describes what k3s is doing while its install script runs. Once etcd answers as a learner,
+// advanceJoinStage describes what k3s is doing while its install script runs. Once etcd answers as a learner,
 // stage requests its promotion. It opens *m once, after k3s has written etcd's certificates.
-func (i *installer) stage(ctx context.Context, m **etcdMember) string {
+func (i *installer) advanceJoinStage(ctx context.Context, m **etcdMember) string {
 	if i.role != k3s.Server || i.sh.Conn() == nil {
 		return stageStarting
 	}

@@ -22,7 +22,7 @@ import (
 type joining struct {
 	*k3sUnit
 	installer *installer
-	health    *memberCheck
+	health    *nodeCheck
 	marker    joinMarker
 	hostReady func() error
 
@@ -79,17 +79,17 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 			err = j.updateAddresses(ctx, p)
 		}
 		if err == nil {
-			err = j.awaitReturn(ctx)
+			err = j.awaitStartingNode(ctx)
 		}
 	} else if !v.Booted {
 		// Require a completed boot. With a wrong hostname or network, k3s would permanently
 		// register the wrong Node.
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the guest has not finished booting: %s", v.Wrong+v.Waiting)
 	} else {
-		in, err = j.isMember(ctx, p)
+		in, err = j.isNode(ctx, p)
 	}
 	if in && err == nil && j.from != nil { // somebody may have started k3s after a reset that failed
-		in, err = j.restored(ctx)
+		in, err = j.isRestored(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 
 	if in {
 		guest.AddStartHooks(ctx, j.sh, "", j.e)
-	} else if err := j.becomeMember(ctx, p); err != nil {
+	} else if err := j.becomeNode(ctx, p); err != nil {
 		return nil, err
 	}
 
@@ -133,15 +133,15 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 	r.Learned.Addresses = guest.Addresses(j.want, p.Addresses.Value)
 	r.Learned.MachineId = p.MachineID.Value
 	r.Learned.EtcdMember = j.health.etcdName
-	if r.Learned.CaHash, err = j.caHash(ctx); err != nil {
+	if r.Learned.CaHash, err = j.readCAHash(ctx); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// becomeMember removes an older k3s, installs the wanted one, and waits until the guest is a healthy node.
-func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
-	if j.blind() && errdefs.IsUnknown(j.sh.SSHError()) {
+// becomeNode removes an older k3s, installs the wanted one, and waits until the guest is a healthy node.
+func (j *joining) becomeNode(ctx context.Context, p k3s.Probe) error {
+	if j.cannotReachEtcd() && errdefs.IsUnknown(j.sh.SSHError()) {
 		return fmt.Errorf("a server cannot join without SSH: %w", j.sh.SSHError())
 	}
 
@@ -153,11 +153,11 @@ func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if err != nil {
 		return err
 	}
-	j.installer.kept = len(kept) > 0
-	j.installer.installed = j.installer.kept && p.Version.Value == j.k3s.GetVersion()
+	j.installer.keptInstallation = len(kept) > 0
+	j.installer.installed = j.installer.keptInstallation && p.Version.Value == j.k3s.GetVersion()
 
 	if j.older != "" {
-		if err := j.clean(ctx, j.older); err != nil {
+		if err := j.removeLeftovers(ctx, j.older); err != nil {
 			return err
 		}
 	}
@@ -165,8 +165,8 @@ func (j *joining) becomeMember(ctx context.Context, p k3s.Probe) error {
 	if err := j.install(ctx, p); err != nil {
 		return err
 	}
-	if err := j.awaitMember(ctx, j.installer.timeForChecks()); err != nil {
-		return j.giveUp(ctx, err)
+	if err := j.awaitHealthyNode(ctx, j.installer.timeForChecks()); err != nil {
+		return j.abortJoin(ctx, err)
 	}
 	return nil
 }
@@ -177,8 +177,8 @@ func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*jo
 	}
 	u := s.newUnit(req, e, "joining")
 	return &joining{
-		k3sUnit: u, installer: s.newInstaller(u, req), health: &memberCheck{k3sUnit: u, k3s: req.GetK3S()}, marker: joinMarker{unit: u},
-		hostReady: s.ready, k3s: req.GetK3S(), token: tokenOf(req), init: init, returning: !init && namesNoCluster(req),
+		k3sUnit: u, installer: s.newInstaller(u, req), health: &nodeCheck{k3sUnit: u, k3s: req.GetK3S()}, marker: joinMarker{unit: u},
+		hostReady: s.checkHostReady, k3s: req.GetK3S(), token: tokenOf(req), init: init, returning: !init && namesNoCluster(req),
 		returningTaints: req.GetReturningTaints(),
 	}, nil
 }
@@ -230,9 +230,9 @@ func checkK3sRequest(req *agentv1.RunRequest, init bool) error {
 	return nil
 }
 
-// isMember reports whether the guest is already a node. It refuses a guest with a k3s
+// isNode reports whether the guest is already a node. It refuses a guest with a k3s
 // installation that is not ours.
-func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error) {
+func (j *joining) isNode(ctx context.Context, p k3s.Probe) (in bool, err error) {
 	for _, r := range []struct {
 		known  bool
 		reason string
@@ -257,7 +257,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		other = p.ServerUnit.Value
 	}
 	if present && unitExists(other) {
-		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
+		if err := j.findOlderK3s(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
 		return false, errdefs.Errorf(errdefs.ErrRefused, "k3s is already installed with a role other than %s; %v",
@@ -266,14 +266,14 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	if !present {
 		return false, nil
 	}
-	if p.ServerData.Value && j.blind() {
+	if p.ServerData.Value && j.cannotReachEtcd() {
 		return false, errdefs.Errorf(errdefs.ErrUnavailable, "k3s was not changed, because etcd cannot be checked without SSH: %w", j.sh.SSHError())
 	}
 
 	was := j.marker.joined
 	j.health.keepsVersion = j.marker.joined
 	if !j.marker.began && j.k3s.GetCaHash() != "" {
-		got, err := j.caHash(ctx)
+		got, err := j.readCAHash(ctx)
 		if errdefs.IsUnknown(err) {
 			return false, err
 		}
@@ -287,15 +287,15 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		}
 	}
 	if was && !j.init && p.Installation != nil {
-		return true, j.awaitForeign(ctx, p)
+		return true, j.awaitForeignK3s(ctx, p)
 	}
 	startsAgain := j.marker.joined && !j.init && isStarting(p, j.role)
 	if j.moved || startsAgain {
-		return true, j.awaitReturn(ctx)
+		return true, j.awaitStartingNode(ctx)
 	}
 
-	if active(p, j.role) {
-		missing, err := j.health.missing(ctx, false)
+	if isUnitActive(p, j.role) {
+		missing, err := j.health.whyNotReady(ctx, false)
 		switch {
 		case errors.Is(err, errdefs.ErrRefused) && j.role == k3s.Agent && j.marker.began && !j.marker.joined:
 			return false, nil // an old system disk with an older k3s was restored
@@ -305,7 +305,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 			return true, j.checkCluster(ctx, j.k3s.GetCaHash())
 		}
 
-		if why, known := j.explain(ctx); j.marker.began && known && why.Kind == k3s.FailureRemoved {
+		if why, known := j.readLoggedFailure(ctx); j.marker.began && known && why.Kind == k3s.FailureRemoved {
 			// The Node was deleted while k3s ran. k3s logs that only a restart brings it back. The
 			// install script restarts k3s, with a server to join through.
 			j.progress("restarting k3s to rejoin, because the node was removed from the cluster")
@@ -314,30 +314,30 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	}
 
 	if !j.marker.began {
-		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
+		if err := j.findOlderK3s(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
 		return false, errdefs.Errorf(errdefs.ErrRefused, "the guest still has k3s (%s) from an earlier installation; %v",
 			cmp.Or(p.Version.Value, "unknown version"), remediation.Remove.To("to remove it first (pod volumes are preserved)", j.guestName()))
 	}
-	if active(p, j.role) {
+	if isUnitActive(p, j.role) {
 		return j.awaitRecovery(ctx)
 	}
 	return false, nil
 }
 
-// findOlder sets j.older if the guest has an older k3s that can be removed without loss. That
+// findOlderK3s sets j.older if the guest has an older k3s that can be removed without loss. That
 // requires an uninstall script, no server data, no running or starting unit and no pod volumes. The
 // installation must also not come from this guest's own join. Anything else may be the only copy of
 // a cluster, or somebody's work.
-func (j *joining) findOlder(ctx context.Context, p k3s.Probe, word string) error {
-	runs := active(p, k3s.Server) || active(p, k3s.Agent)
+func (j *joining) findOlderK3s(ctx context.Context, p k3s.Probe, word string) error {
+	runs := isUnitActive(p, k3s.Server) || isUnitActive(p, k3s.Agent)
 	fromOwnJoin := strings.HasPrefix(word, j.want.GetIdentity().GetMark())
 	if p.ServerData.Value || runs || fromOwnJoin {
 		return nil
 	}
 
-	l, err := leftovers(p)
+	l, err := leftoversFromProbe(p)
 	if err != nil || len(l.roles) != 1 {
 		return err
 	}
@@ -357,57 +357,57 @@ func (j *joining) findOlder(ctx context.Context, p k3s.Probe, word string) error
 	return nil
 }
 
-// awaitMember waits until the guest is a healthy node. A former node's k3s may keep crashing meanwhile, because it
+// awaitHealthyNode waits until the guest is a healthy node. A former node's k3s may keep crashing meanwhile, because it
 // may only be missing the other servers.
-func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
-	return j.health.await(ctx, limit, j.marker.joined || j.returning)
+func (j *joining) awaitHealthyNode(ctx context.Context, limit time.Duration) error {
+	return j.health.awaitHealthy(ctx, limit, j.marker.joined || j.returning)
 }
 
-// awaitReturn waits for a node whose k3s is starting with its existing data. A server may need a
+// awaitStartingNode waits for a node whose k3s is starting with its existing data. A server may need a
 // quorum, and so wait for other servers to start.
-func (j *joining) awaitReturn(ctx context.Context) error {
+func (j *joining) awaitStartingNode(ctx context.Context) error {
 	j.e.OnlyWaits()
-	err := j.awaitMember(ctx, time.Until(j.installer.until))
+	err := j.awaitHealthyNode(ctx, time.Until(j.installer.until))
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	_ = j.connect(ctx)
-	if why, known := j.explain(ctx); known {
+	if why, known := j.readLoggedFailure(ctx); known {
 		return fmt.Errorf("%w\n%w", err, why)
 	}
 	return err
 }
 
-// awaitForeign waits for a node whose k3s another tool has installed, and starts that k3s if needed. An installation
+// awaitForeignK3s waits for a node whose k3s another tool has installed, and starts that k3s if needed. An installation
 // would lose the settings that the Spec lacks, also after a takeover.
-func (j *joining) awaitForeign(ctx context.Context, p k3s.Probe) error {
+func (j *joining) awaitForeignK3s(ctx context.Context, p k3s.Probe) error {
 	j.health.keepsVersion = true
-	why, _ := j.explain(ctx)
-	stopped := !active(p, j.role) && !isStarting(p, j.role)
+	why, _ := j.readLoggedFailure(ctx)
+	stopped := !isUnitActive(p, j.role) && !isStarting(p, j.role)
 
 	if !j.moved && (stopped || why.Kind == k3s.FailureRemoved) {
 		if err := j.run(ctx, "restart", k3s.RestartScript); err != nil {
 			return err
 		}
 	}
-	return j.awaitReturn(ctx)
+	return j.awaitStartingNode(ctx)
 }
 
 // awaitRecovery gives a running node time to become healthy, for example after a boot, before k3s
 // is reinstalled and restarted. It does not restart an etcd voter unless k3s keeps crashing,
 // because the cluster would lose that vote for a while.
 func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
-	voter, _ := j.votes(ctx)
+	voter, _ := j.isVoter(ctx)
 	if !voter {
-		if j.awaitMember(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
+		if j.awaitHealthyNode(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
 			return true, ctx.Err()
 		}
-		voter, _ = j.votes(ctx) // its etcd may only have been silent
+		voter, _ = j.isVoter(ctx) // its etcd may only have been silent
 	}
 	if !voter {
 		return false, ctx.Err()
 	}
-	if err := j.awaitMember(ctx, time.Until(j.installer.until)); !errors.Is(err, errKeepsEnding) {
+	if err := j.awaitHealthyNode(ctx, time.Until(j.installer.until)); !errors.Is(err, errKeepsEnding) {
 		return true, err
 	}
 	return false, nil // the join never finished, and the Spec may have been corrected since
@@ -417,7 +417,7 @@ func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 // unknown.
 func unitExists(state string) bool { return state != "inactive" && state != "unknown" }
 
-func active(p k3s.Probe, r k3s.Role) bool {
+func isUnitActive(p k3s.Probe, r k3s.Role) bool {
 	if r == k3s.Agent {
 		return p.AgentUnit.Value == "active"
 	}

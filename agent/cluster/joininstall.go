@@ -27,7 +27,7 @@ const worthTrying = 30 * time.Second
 // more. It never cleans a guest that has finished a join or that starts the cluster, because its data
 // may be the cluster's only copy.
 func (j *joining) install(ctx context.Context, p k3s.Probe) error {
-	j.installer.newMember = !j.marker.joined
+	j.installer.newNode = !j.marker.joined
 	for attempt := 1; ; attempt++ {
 		if err := j.writeFiles(ctx, p); err != nil {
 			return err
@@ -45,9 +45,9 @@ func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 		failedAsLearner := j.marker.learner && failure.Kind != ""
 		spent := failure.Kind == k3s.FailureRemoved || failedAsLearner
 		if !spent || j.marker.joined || j.init {
-			return j.giveUp(ctx, err)
+			return j.abortJoin(ctx, err)
 		}
-		if cerr := j.clean(ctx, j.role); cerr != nil {
+		if cerr := j.removeLeftovers(ctx, j.role); cerr != nil {
 			return errors.Join(err, cerr)
 		}
 		if attempt > 1 || time.Until(j.installer.until) < worthTrying {
@@ -59,11 +59,11 @@ func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 // writeFiles writes all files before the install script runs, so that the script's command line
 // needs only the role.
 func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
-	config, err := j.config(ctx, p)
+	config, err := j.renderConfig(ctx, p)
 	if err != nil {
 		return err
 	}
-	script, err := j.installer.sources.script(ctx)
+	script, err := j.installer.sources.fetchInstallScript(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 		return err
 	}
 	if len(j.returningTaints) > 0 {
-		if err := j.write(ctx, "config", k3s.ReturningConfigPath, 0o600, strings.NewReader(k3s.ReturningConfig(j.returningTaints))); err != nil {
+		if err := j.writeFile(ctx, "config", k3s.ReturningConfigPath, 0o600, strings.NewReader(k3s.ReturningConfig(j.returningTaints))); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	if err != nil {
 		return err
 	}
-	if err := j.installer.extraFiles(ctx, append(losses.Files, registries...)); err != nil {
+	if err := j.installer.writeExtraFiles(ctx, append(losses.Files, registries...)); err != nil {
 		return err
 	}
 	guest.AddStartHooks(ctx, j.sh, j.role, j.e)
@@ -118,7 +118,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 			return err
 		}
 	}
-	return j.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script))
+	return j.writeFile(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script))
 }
 
 // tokenText returns the content for the token file; an empty value leaves the file unchanged. The
@@ -139,17 +139,17 @@ func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
 	return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("look for "+k3s.TokenPath))
 }
 
-// giveUp stops the k3s unit after a failed join, and returns the failure. It leaves an etcd voter
+// abortJoin stops the k3s unit after a failed join, and returns the failure. It leaves an etcd voter
 // running, because the cluster would lose that vote.
-func (j *joining) giveUp(ctx context.Context, cause error) error {
+func (j *joining) abortJoin(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 
-	voter, known := j.votes(ctx)
-	if j.blind() {
+	voter, known := j.isVoter(ctx)
+	if j.cannotReachEtcd() {
 		return fmt.Errorf("%w; k3s is left running, because this server may count towards the etcd quorum", cause)
 	}
 	if voter {
@@ -157,7 +157,7 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	}
 
 	var stopped k3s.Stopped
-	err := j.persist(ctx, func(ctx context.Context) (err error) {
+	err := j.retryWhileUnknown(ctx, func(ctx context.Context) (err error) {
 		stopped, err = stopUnit(ctx, j.sh, j.role, j.e)
 		return err
 	})
@@ -177,9 +177,9 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; k3s was stopped", cause)
 }
 
-// clean removes the remains of a node that the cluster has removed, or of an older k3s without
+// removeLeftovers removes the remains of a node that the cluster has removed, or of an older k3s without
 // valuable data.
-func (j *joining) clean(ctx context.Context, role k3s.Role) error {
+func (j *joining) removeLeftovers(ctx context.Context, role k3s.Role) error {
 	j.progress("cleaning up after an earlier attempt")
 	if _, err := j.sh.Run(ctx, k3s.StopUnitsScript, nil); err != nil {
 		return err
@@ -189,7 +189,7 @@ func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 	}
 
 	script := k3s.CleanScript
-	if j.installer.kept {
+	if j.installer.keptInstallation {
 		script = k3s.RemoveStateScript
 	}
 	j.marker.began = false

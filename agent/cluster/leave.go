@@ -30,9 +30,9 @@ func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, sc
 	})
 }
 
-// nodeOf returns the Node that the plan names, or nil if it does not exist. It returns ErrRefused
+// readK3sNode returns the Node that the plan names, or nil if it does not exist. It returns ErrRefused
 // if a different Node has since registered under that name.
-func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3s.Node, error) {
+func readK3sNode(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3s.Node, error) {
 	res, err := sh.Run(ctx, k3s.NodesScript, nil)
 	if err != nil {
 		return nil, err
@@ -58,8 +58,8 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 	return nil, nil
 }
 
-// peersAt reports whether any of a member's peer URLs uses one of the addresses.
-func peersAt(peerURLs []string, addresses ...string) bool {
+// hasPeerAddress reports whether any of a member's peer URLs uses one of the addresses.
+func hasPeerAddress(peerURLs []string, addresses ...string) bool {
 	return slices.ContainsFunc(peerURLs, func(raw string) bool {
 		u, err := url.Parse(raw)
 		return err == nil && slices.Contains(addresses, u.Hostname())
@@ -82,7 +82,7 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 
 	for _, m := range v.GetMembers() {
 		name := k3s.EtcdMemberOf(m.GetName(), ref.GetNode())
-		at := peersAt(m.GetPeerUrls(), ref.GetAddresses()...)
+		at := hasPeerAddress(m.GetPeerUrls(), ref.GetAddresses()...)
 		switch {
 		case ref.GetEtcdId() != "" && m.GetId() == strings.ToLower(ref.GetEtcdId()):
 			b.leaving = m
@@ -90,11 +90,11 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 			notAsPlanned := ref.GetEtcdName() != "" && m.GetName() != ref.GetEtcdName()
 			if !at || ofOtherNode || notAsPlanned {
 				return b, errdefs.Errorf(errdefs.ErrRefused, "etcd member %s (%s at %s) does not belong to node %s at %s, so it is not removed; %v",
-					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "), remediation.K3sMembers.See())
+					m.GetId(), etcdMemberName(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "), remediation.K3sMembers.See())
 			}
 		case name, at && m.GetName() == "":
 			return b, errdefs.Errorf(errdefs.ErrRefused, "node %s has an etcd member that is not in the plan: %s, %s; %v",
-				ref.GetNode(), m.GetId(), orUnnamed(m), remediation.K3sMembers.See().Then(remediation.Plan))
+				ref.GetNode(), m.GetId(), etcdMemberName(m), remediation.K3sMembers.See().Then(remediation.Plan))
 		}
 
 		if !m.GetLearner() {
@@ -107,9 +107,9 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 	return b, nil
 }
 
-// doubtIfSilent returns a refusal for a lack of votes, or unknown while a member that stays has not answered in time. The
+// unknownIfUnreachable returns a refusal for a lack of votes, or unknown while a member that stays has not answered in time. The
 // member that leaves is not waited for, because its vote does not count either way.
-func doubtIfSilent(v *homelabv1.EtcdView, leaving *homelabv1.EtcdMember, refusal error) error {
+func unknownIfUnreachable(v *homelabv1.EtcdView, leaving *homelabv1.EtcdMember, refusal error) error {
 	for _, m := range v.GetMembers() {
 		if m != leaving && m.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_NO_ANSWER {
 			return errdefs.Unknownf("%s: %s; %v", m.GetName(), m.GetHealthy().GetReason(), remediation.K3sMembers.See())
@@ -134,7 +134,7 @@ func checkStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact 
 	if ok {
 		return fact.Yes(why)
 	}
-	if doubt := doubtIfSilent(v, b.leaving, nil); doubt != nil {
+	if doubt := unknownIfUnreachable(v, b.leaving, nil); doubt != nil {
 		return fact.Unknown(remediation.TextOf(doubt).Fact())
 	}
 	return fact.No(why)
@@ -155,7 +155,7 @@ func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, membe
 	}
 	defer m.close()
 
-	v := m.viewFor(ctx, func(v *homelabv1.EtcdView) bool { return fact.IsUnknown(checkStop(v, member)) })
+	v := m.readViewForDecision(ctx, func(v *homelabv1.EtcdView) bool { return fact.IsUnknown(checkStop(v, member)) })
 	return checkStop(v, member), nil
 }
 
@@ -171,7 +171,7 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	voters := b.voters
 	healthy := b.healthy
 	lacksVotes := func(why string) error {
-		return doubtIfSilent(v, goes, errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, remediation.K3sMembers.See()))
+		return unknownIfUnreachable(v, goes, errdefs.Errorf(errdefs.ErrRefused, "%s; %v", why, remediation.K3sMembers.See()))
 	}
 
 	switch {
@@ -179,7 +179,7 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())
 	case goes != nil && fact.IsYes(goes.GetHealthy()):
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s (%s) is still running and would rejoin, so stop k3s on that server first; %v",
-			goes.GetId(), orUnnamed(goes), remediation.K3sMembers.See())
+			goes.GetId(), etcdMemberName(goes), remediation.K3sMembers.See())
 	case goes != nil && !goes.GetLearner():
 		ok, why := k3s.CanLose(voters, healthy, false)
 		if !ok {
@@ -196,7 +196,7 @@ func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv
 	return goes, reason, nil
 }
 
-func orUnnamed(m *homelabv1.EtcdMember) string {
+func etcdMemberName(m *homelabv1.EtcdMember) string {
 	return cmp.Or(m.GetName(), "a member that never started")
 }
 
@@ -220,11 +220,11 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 
 	// Read everything before changing anything: a partial removal is worse than none.
-	node, err := nodeOf(ctx, sh, ref)
+	node, err := readK3sNode(ctx, sh, ref)
 	if err != nil {
 		return nil, err
 	}
-	secret, err := secretOf(ctx, sh, ref.GetNode())
+	secret, err := readPasswordSecret(ctx, sh, ref.GetNode())
 	if err != nil {
 		return nil, err
 	}
@@ -244,13 +244,13 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		// If the server held the lease kube-system/k3s, its Node is deleted only after another server takes the lease. That was
 		// seen to take up to 46 s. The finalizer may finish after kubectl's timeout, so check the Node instead of the exit code.
 		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, wait.Patience))
-		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
+		if now, lookErr := readK3sNode(ctx, sh, ref); lookErr != nil || now != nil {
 			return nil, errdefs.Unknownf("cannot confirm that Node object %s was deleted (%v); %v",
 				node.Name, cmp.Or(err, lookErr, errStillThere), remediation.K3sStatus.See())
 		}
 		removed = append(removed, "Node object "+node.Name)
 		// Deleting the Node usually deletes its password too.
-		if secret, err = secretOf(ctx, sh, ref.GetNode()); err != nil {
+		if secret, err = readPasswordSecret(ctx, sh, ref.GetNode()); err != nil {
 			return nil, err
 		}
 	}
@@ -263,7 +263,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		removed = append(removed, "the node password")
 	}
 
-	if err := m.checkLeft(ctx, sh, req); err != nil {
+	if err := m.checkRemoved(ctx, sh, req); err != nil {
 		return nil, err
 	}
 	if len(removed) == 0 {
@@ -285,8 +285,8 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 		_, _, err := judgeLeave(v, ref)
 		return errdefs.IsUnknown(err)
 	}
-	err = whenSettled(ctx, e, func() error {
-		goes, reason, err := judgeLeave(m.viewFor(ctx, isOpen), ref)
+	err = retryWhileUnhealthy(ctx, e, func() error {
+		goes, reason, err := judgeLeave(m.readViewForDecision(ctx, isOpen), ref)
 		if err != nil || goes == nil {
 			return err
 		}
@@ -299,9 +299,9 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 	return what, err
 }
 
-// whenSettled repeats a removal that etcd refuses as unhealthy. It does so for 5 s after a server has connected,
+// retryWhileUnhealthy repeats a removal that etcd refuses as unhealthy. It does so for 5 s after a server has connected,
 // although all servers answer.
-func whenSettled(ctx context.Context, e step.Emit, remove func() error) error {
+func retryWhileUnhealthy(ctx context.Context, e step.Emit, remove func() error) error {
 	var err error
 	return e.Wait(ctx, step.Waiting{
 		Phase: "leaving", Limit: wait.Patience,
@@ -315,9 +315,9 @@ func whenSettled(ctx context.Context, e step.Emit, remove func() error) error {
 	})
 }
 
-// judgeLeaveFirst checks that the server may remove its own member, which requires exactly two
+// judgeLeaveBeforeStop checks that the server may remove its own member, which requires exactly two
 // healthy voters. self is nil if the server is no longer a member. It does no I/O.
-func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, err error) {
+func judgeLeaveBeforeStop(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, err error) {
 	if !fact.IsYes(v.GetKnown()) {
 		return nil, nil, errdefs.Unknownf("cannot list the etcd members, so none was removed: %s", v.GetKnown().GetReason())
 	}
@@ -328,7 +328,7 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 			self = m
 		case other != nil || m.GetLearner() || !fact.IsYes(m.GetHealthy()):
 			advice := remediation.K3sMembers.See().FollowedBy(remediation.Manual("then run the same command again"))
-			return nil, nil, doubtIfSilent(v, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", advice))
+			return nil, nil, unknownIfUnreachable(v, nil, errdefs.Errorf(errdefs.ErrRefused, "the cluster no longer has two healthy servers; %v", advice))
 		default:
 			other = m
 		}
@@ -340,10 +340,10 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 	return self, other, nil
 }
 
-// leaveFirst removes one of two servers from etcd while both still run, because the other server
+// leaveEtcdBeforeStop removes one of two servers from etcd while both still run, because the other server
 // alone would have no quorum to do it. The caller must stop k3s right afterwards; otherwise k3s
 // hangs until it is restarted.
-func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
+func leaveEtcdBeforeStop(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	// After an earlier attempt, this server's etcd no longer answers.
 	if res, err := sh.Run(ctx, k3s.WasRemovedScript, nil); err != nil || res.Exit == 0 {
 		return err
@@ -356,7 +356,7 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	defer m.close()
 
 	m.extraTime = slowMemberTime // both votes are needed
-	self, other, err := judgeLeaveFirst(m.view(ctx))
+	self, other, err := judgeLeaveBeforeStop(m.readView(ctx))
 	if err != nil || self == nil {
 		return err
 	}
@@ -364,7 +364,7 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	// Hand over the leadership to avoid an election. etcd refuses this if the member is not the
 	// leader.
 	if id, err := strconv.ParseUint(other.GetId(), 16, 64); err == nil {
-		ctx, cancel := context.WithTimeout(ctx, 2*etcdLimit)
+		ctx, cancel := context.WithTimeout(ctx, 2*etcdTimeout)
 		_, _ = m.client.MoveLeader(ctx, id)
 		cancel()
 	}
@@ -373,10 +373,10 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	// answers.
 	for _, peer := range other.GetPeerUrls() {
 		if u, err := url.Parse(peer); err == nil {
-			m.client.SetEndpoints("https://" + etcdAt(u.Hostname()))
+			m.client.SetEndpoints("https://" + etcdClientAddress(u.Hostname()))
 		}
 	}
-	return whenSettled(ctx, e, func() error {
+	return retryWhileUnhealthy(ctx, e, func() error {
 		_, err := m.remove(ctx, self, " (2 etcd members -> 1)", e)
 		return err
 	})
@@ -389,29 +389,29 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "etcd member %q: %w", goes.GetId(), err)
 	}
 
-	e.Progress("leaving", fmt.Sprintf("removing etcd member %s%s", orUnnamed(goes), reason))
-	err = e.Call(step.CallEtcd, []string{"remove-member", orUnnamed(goes), goes.GetId()}, func() (int, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*etcdLimit)
+	e.Progress("leaving", fmt.Sprintf("removing etcd member %s%s", etcdMemberName(goes), reason))
+	err = e.Call(step.CallEtcd, []string{"remove-member", etcdMemberName(goes), goes.GetId()}, func() (int, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*etcdTimeout)
 		defer cancel()
 		_, err := m.client.MemberRemove(ctx, id)
 		return 0, err
 	})
 	if err != nil {
 		// The response may have been lost, so check whether the member is gone anyway.
-		v := m.view(ctx)
+		v := m.readView(ctx)
 		there := slices.ContainsFunc(v.GetMembers(), func(one *homelabv1.EtcdMember) bool { return one.GetId() == goes.GetId() })
 		if !fact.IsYes(v.GetKnown()) || there {
-			return "", errdefs.Unknownf("etcd did not remove member %s: %w; %v", orUnnamed(goes), err, remediation.K3sMembers.See())
+			return "", errdefs.Unknownf("etcd did not remove member %s: %w; %v", etcdMemberName(goes), err, remediation.K3sMembers.See())
 		}
 	}
-	return fmt.Sprintf("etcd member %s%s", orUnnamed(goes), reason), nil
+	return fmt.Sprintf("etcd member %s%s", etcdMemberName(goes), reason), nil
 }
 
-// checkLeft returns an error if the guest's etcd member, Node or Node password still exists.
-func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv1.RunRequest) error {
+// checkRemoved returns an error if the guest's etcd member, Node or Node password still exists.
+func (m *etcdMember) checkRemoved(ctx context.Context, sh *guest.Shell, req *agentv1.RunRequest) error {
 	ref := req.GetMember()
 	if m != nil {
-		list, err := m.members(ctx)
+		list, err := m.listMembers(ctx)
 		if err != nil {
 			return err
 		}
@@ -422,7 +422,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 		}
 	}
 
-	node, err := nodeOf(ctx, sh, ref)
+	node, err := readK3sNode(ctx, sh, ref)
 	if err != nil {
 		return err
 	}
@@ -430,7 +430,7 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv
 		return errdefs.Errorf(errdefs.ErrUnavailable, "Node %s still exists; %v", node.Name, remediation.K3sStatus.See())
 	}
 
-	secret, err := secretOf(ctx, sh, ref.GetNode())
+	secret, err := readPasswordSecret(ctx, sh, ref.GetNode())
 	if err != nil {
 		return err
 	}

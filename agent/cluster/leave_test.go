@@ -195,7 +195,7 @@ func TestOneOfTwoServersLeavesFirst(t *testing.T) {
 		"three by now":         {[]*homelabv1.EtcdMember{a, b, c}, "", errdefs.ErrRefused},
 		"it is the only one":   {[]*homelabv1.EtcdMember{a}, "", errdefs.ErrRefused},
 	} {
-		self, _, err := judgeLeaveFirst(&homelabv1.EtcdView{Known: fact.Yes(""), SelfId: "a", Members: tc.members})
+		self, _, err := judgeLeaveBeforeStop(&homelabv1.EtcdView{Known: fact.Yes(""), SelfId: "a", Members: tc.members})
 		if err == nil && self.GetId() != tc.goes {
 			t.Errorf("%s: member %q leaves, want %q", name, self.GetId(), tc.goes)
 		}
@@ -204,13 +204,13 @@ func TestOneOfTwoServersLeavesFirst(t *testing.T) {
 		}
 	}
 
-	if _, _, err := judgeLeaveFirst(&homelabv1.EtcdView{Known: fact.Unknown("no leader")}); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, _, err := judgeLeaveBeforeStop(&homelabv1.EtcdView{Known: fact.Unknown("no leader")}); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("etcd silent: %v", err)
 	}
 }
 
 // For 5 s after a server has started, etcd refuses a removal that needs that server's vote.
-func TestARemovalWaitsUntilEtcdHasSettled(t *testing.T) {
+func TestRemovalWaitsUntilEtcdHasSettled(t *testing.T) {
 	unhealthy := errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member k3s-3: %w", rpctypes.ErrUnhealthy)
 	other := errors.New("etcdserver: no leader")
 	for name, c := range map[string]struct {
@@ -225,7 +225,7 @@ func TestARemovalWaitsUntilEtcdHasSettled(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			got := ""
-			err := whenSettled(t.Context(), func(*homelabv1.Event) {}, func() error {
+			err := retryWhileUnhealthy(t.Context(), func(*homelabv1.Event) {}, func() error {
 				if time.Since(began) < c.lasts {
 					return c.refusal
 				}

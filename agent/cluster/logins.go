@@ -17,7 +17,7 @@ const (
 	loginAge = 10 * time.Minute
 	// loginGrace is how long a replaced connection stays open for the observations that still use
 	// it.
-	loginGrace = 2 * slowCheckLimit
+	loginGrace = 2 * slowCheckTimeout
 )
 
 // logins caches the SSH connections for observations. The zero value is ready to use.

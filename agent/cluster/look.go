@@ -32,7 +32,7 @@ type Inspector struct {
 	Packages func(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages
 	Now      func() time.Time
 
-	memory    memory
+	memory    guestCache
 	logins    logins
 	etcdDisks etcdDisks
 }
@@ -41,35 +41,35 @@ type Inspector struct {
 // waits that long. The controller gets the value too, so that it does not reset a guest that may
 // still be booting.
 func (i *Inspector) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
-	return longerBoot(want, cpu, i.memory.get(want.GetIdentity()).boot)
+	return extraBootTime(want, cpu, i.memory.get(want.GetIdentity()).boot)
 }
 
-// lookMargin is how long before the caller's deadline an inspection ends, so that one unresponsive
+// probeMargin is how long before the caller's deadline an inspection ends, so that one unresponsive
 // guest does not fail the whole observation.
-const lookMargin = 500 * time.Millisecond
+const probeMargin = 500 * time.Millisecond
 
-// lookTime returns the timeout for inspecting a guest, given the timeout of one check.
-func lookTime(ctx context.Context, check time.Duration) time.Duration {
+// probeTimeout returns the timeout for inspecting a guest, given the timeout of one check.
+func probeTimeout(ctx context.Context, check time.Duration) time.Duration {
 	limit := 2 * check // one to connect, one for the checks
 	if end, ok := ctx.Deadline(); ok {
-		limit = min(limit, max(time.Until(end)-lookMargin, time.Second))
+		limit = min(limit, max(time.Until(end)-probeMargin, time.Second))
 	}
 	return limit
 }
 
 // Unseen returns a GuestLook in which everything is unknown, for the given reason.
 func (i *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
-	look := i.begin(req, vm)
+	look := i.newGuestProbe(req, vm)
 	look.Ssh = fact.Unknown(reason)
-	return unseen(look, req, reason)
+	return markFactsUnknown(look, req, reason)
 }
 
-func (i *Inspector) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+func (i *Inspector) newGuestProbe(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	return &homelabv1.GuestLook{Identity: req.GetWant().GetIdentity(), At: timestamppb.New(i.Now()), GuestAgent: vm.GetGuestAgent()}
 }
 
-// unseen marks all facts from inside the guest as unknown.
-func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *homelabv1.GuestLook {
+// markFactsUnknown marks all facts from inside the guest as unknown.
+func markFactsUnknown(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *homelabv1.GuestLook {
 	l.CloudInit = fact.Unknown(reason)
 	l.Booted = fact.Unknown(reason)
 	l.K3S = &homelabv1.K3SLook{
@@ -87,14 +87,14 @@ func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *ho
 // agent starts a process on the host, so Inspect asks it only to distinguish an outdated record from another machine.
 func (i *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
-	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, i.memory.get(want.GetIdentity()).limit()))
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout(ctx, i.memory.get(want.GetIdentity()).checkTimeout()))
 	defer cancel()
 	t, err := i.Guests.Target(want, vm)
 	if err != nil {
 		return i.Unseen(req, vm, err.Error())
 	}
 
-	seen := i.overSSH(ctx, req, vm, t)
+	seen := i.probeOverSSH(ctx, req, vm, t)
 	if req.GetCluster() {
 		seen.K3S.EtcdDisk = i.etcdDisks.get(diskKey(vm), i.Now())
 	}
@@ -108,23 +108,23 @@ func (i *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *h
 	return seen
 }
 
-func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
+func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
 	want := req.GetWant()
-	seen := i.begin(req, vm)
+	seen := i.newGuestProbe(req, vm)
 	known := i.memory.get(want.GetIdentity())
 
-	t.HandshakeTimeout = known.limit()
-	connect, connected := context.WithTimeout(ctx, known.limit())
+	t.HandshakeTimeout = known.checkTimeout()
+	connect, connected := context.WithTimeout(ctx, known.checkTimeout())
 	sh, err := i.logins.open(connect, want.GetIdentity(), t)
 	connected()
 	seen.Ssh = sshFact(err)
 	if err != nil {
-		seen.SshWhy = sshWhy(err)
+		seen.SshWhy = sshFailureReason(err)
 		if seen.GetSshWhy() == string(guest.Auth) && want.GetIdentity().GetGeneration() == 0 {
 			seen.Ssh.Reason += "; " + remediation.Adopt.To("to allow the host agent to log in", want.GetIdentity().GetGuest()).String()
 		}
 		seen.Addresses = vm.GetAddresses()
-		return unseen(seen, req, err.Error())
+		return markFactsUnknown(seen, req, err.Error())
 	}
 
 	// The checks run in parallel, so that a slow check does not hide the others' results.
@@ -149,43 +149,43 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	}
 
 	began := time.Now()
-	limit := known.limit()
+	limit := known.checkTimeout()
 	asked.Go(func() {
-		script := probeFor(want, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()))
-		inK3s = check(ctx, sh, script, limit)
+		script := probeScriptFor(want, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()))
+		inK3s = runCheckScript(ctx, sh, script, limit)
 		k3sTook = time.Since(began)
 	})
 	if req.GetCluster() {
-		asked.Go(func() { nodes = check(ctx, sh, k3s.NodesCheckScript, limit) })
+		asked.Go(func() { nodes = runCheckScript(ctx, sh, k3s.NodesCheckScript, limit) })
 		asked.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
-			etcd = etcdView(ctx, sh)
+			etcd = readEtcdView(ctx, sh)
 		})
 		asked.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
-			manifests, placed = manifestsView(ctx, sh, placed)
+			manifests, placed = readManifestsView(ctx, sh, placed)
 		})
-		asked.Go(func() { names = servingNames(ctx, sh) })
+		asked.Go(func() { names = readAPICertificateNames(ctx, sh) })
 		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.need) })
 	}
 	if req.GetFindKubeVips() {
 		asked.Go(func() { daemonSets, _ = listDaemonSets(ctx, sh, limit) }) // after an error, the planner judges by atVIP
 	}
-	outside = check(ctx, sh, probeFor(want, system), limit)
+	outside = runCheckScript(ctx, sh, probeScriptFor(want, system), limit)
 	systemTook = time.Since(began)
 	asked.Wait()
 
 	p, err := k3s.ParseProbe(slices.Concat(inK3s, nodes, outside))
 	if err != nil {
-		return unseen(seen, req, err.Error())
+		return markFactsUnknown(seen, req, err.Error())
 	}
 	if id := want.GetMachineId(); id != "" && p.MachineID.Known && p.MachineID.Value != id {
 		// A clone has the guest's host key and perhaps its address, but its state says nothing
 		// about the guest.
 		why := "another machine answers: its machine-id is " + p.MachineID.Value + " and should be " + id
-		unseen(seen, req, why)
+		markFactsUnknown(seen, req, why)
 		seen.MachineId = p.MachineID.Value
 		seen.Ssh = fact.No(why)
 		seen.Booted = fact.No(why)
@@ -196,15 +196,15 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	if known.cloudInit != nil {
 		p.CloudInit = k3s.Reading[k3s.CloudInit]{Known: true, Value: *known.cloudInit}
 	}
-	i.memory.change(want.GetIdentity(), func(m *remembered) {
-		m.took(max(k3sTook, systemTook)) // excludes the Node check: a hung API is not a slow guest
+	i.memory.change(want.GetIdentity(), func(m *cachedGuest) {
+		m.recordDuration(max(k3sTook, systemTook)) // excludes the Node check: a hung API is not a slow guest
 		m.manifests = placed
 		if p.CloudInit.Known && p.CloudInit.Value.Done() {
 			m.cloudInit = &p.CloudInit.Value
 		}
 	})
 
-	fillLook(seen, want, p)
+	fillGuestFacts(seen, want, p)
 	if fact.IsYes(seen.GetBooted()) && i.Packages != nil {
 		seen.Packages = i.Packages(want, p.BootID, sh)
 	}
@@ -217,7 +217,7 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	for _, m := range p.Mounts.Value {
 		seen.Mounts = append(seen.Mounts, &homelabv1.Mount{Slot: m.Slot, Path: m.Path, Mounted: m.Mounted})
 	}
-	lookAtFolders(ctx, sh, req, seen, limit)
+	probeFolders(ctx, sh, req, seen, limit)
 	if f := p.VolumeFolders; f != nil {
 		seen.VolumeFolders = foldersMessage(f)
 	}
@@ -243,9 +243,9 @@ func (i *Inspector) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *h
 	return seen
 }
 
-// lookAtFolders adds which of the folders that get a disk have files, and which moves of files are unfinished. If that
+// probeFolders adds which of the folders that get a disk have files, and which moves of files are unfinished. If that
 // fails, the step that mounts refuses such a folder.
-func lookAtFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, seen *homelabv1.GuestLook, limit time.Duration) {
+func probeFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, seen *homelabv1.GuestLook, limit time.Duration) {
 	if len(req.GetFolders())+len(req.GetWant().GetHardware().GetDataDisks()) == 0 || !seen.GetMountsKnown() {
 		return
 	}
@@ -260,8 +260,8 @@ func lookAtFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookReques
 	}
 }
 
-// check runs one script and returns its output, with the reason added for each missing section.
-func check(ctx context.Context, sh *guest.Shell, script string, limit time.Duration) []byte {
+// runCheckScript runs one script and returns its output, with the reason added for each missing section.
+func runCheckScript(ctx context.Context, sh *guest.Shell, script string, limit time.Duration) []byte {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
@@ -280,8 +280,8 @@ func check(ctx context.Context, sh *guest.Shell, script string, limit time.Durat
 // key, such as a clone.
 const anotherMachine = "machine"
 
-// sshWhy returns the SshWhy value for an SSH error.
-func sshWhy(err error) string {
+// sshFailureReason returns the SshWhy value for an SSH error.
+func sshFailureReason(err error) string {
 	var se *guest.SSHError
 	if errors.As(err, &se) {
 		return string(se.Why)
@@ -289,13 +289,13 @@ func sshWhy(err error) string {
 	return string(guest.Broken)
 }
 
-// servingLimit is the timeout for reading the API server's certificate.
-const servingLimit = time.Second
+// certificateReadTimeout is the timeout for reading the API server's certificate.
+const certificateReadTimeout = time.Second
 
-// servingNames returns the names in the API server's certificate, or nil if it presents none. No
+// readAPICertificateNames returns the names in the API server's certificate, or nil if it presents none. No
 // request is sent, so the certificate need not be trusted.
-func servingNames(ctx context.Context, sh *guest.Shell) []string {
-	ctx, cancel := context.WithTimeout(ctx, servingLimit)
+func readAPICertificateNames(ctx context.Context, sh *guest.Shell) []string {
+	ctx, cancel := context.WithTimeout(ctx, certificateReadTimeout)
 	defer cancel()
 	raw, err := sh.Conn().DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(k3s.APIPort)))
 	if err != nil {
@@ -325,8 +325,8 @@ func servingNames(ctx context.Context, sh *guest.Shell) []string {
 	return slices.Compact(names)
 }
 
-// fillLook converts the probe's readings to facts.
-func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
+// fillGuestFacts converts the probe's readings to facts.
+func fillGuestFacts(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 	l.Hostname = p.Hostname.Value
 	l.MachineId = p.MachineID.Value
 	for _, a := range p.Addresses.Value {
@@ -367,11 +367,11 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		l.Booted = fact.Unknown(v.Waiting)
 	}
 	l.Booted.Cause = max(v.Cause, homelabv1.Cause_CAUSE_OTHER)
-	l.K3S = k3sLook(p, want, l.GetAt().AsTime())
+	l.K3S = k3sFacts(p, want, l.GetAt().AsTime())
 }
 
-// k3sLook converts the probe's readings of k3s to facts. want may be nil.
-func k3sLook(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K3SLook {
+// k3sFacts converts the probe's readings of k3s to facts. want may be nil.
+func k3sFacts(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.K3SLook {
 	k := &homelabv1.K3SLook{
 		Looked:       fact.Yes(""),
 		Version:      p.Version.Value,

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// placedManifests reads the manifests that we placed on a server.
-func placedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
+// readPlacedManifests reads the manifests that we placed on a server.
+func readPlacedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
 	res, err := sh.RunLong(ctx, k3s.ManifestsScript, 2*k3s.MaxManifests)
 	if err != nil {
 		return nil, err
@@ -38,9 +38,9 @@ type seenManifests struct {
 	files k3s.Manifests
 }
 
-// manifestsView returns a server's manifests and the updated cache. Manifests can be megabytes in
+// readManifestsView returns a server's manifests and the updated cache. Manifests can be megabytes in
 // size, so it reads them only when their checksums have changed.
-func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*homelabv1.ManifestsView, seenManifests) {
+func readManifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*homelabv1.ManifestsView, seenManifests) {
 	res, err := sh.Run(ctx, k3s.ManifestSumsScript, nil)
 	if err == nil {
 		err = res.Check("read the manifests")
@@ -48,7 +48,7 @@ func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*h
 	sums := string(res.Stdout)
 	if err == nil && sums != seen.sums {
 		var placed k3s.Placed
-		if placed, err = placedManifests(ctx, sh); err == nil {
+		if placed, err = readPlacedManifests(ctx, sh); err == nil {
 			seen = seenManifests{sums, placed.Manifests()}
 		}
 	}
@@ -72,7 +72,7 @@ func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k
 	if u.role != k3s.Server {
 		return nil, k3s.Losses{}, nil
 	}
-	placed, err := placedManifests(ctx, u.sh)
+	placed, err := readPlacedManifests(ctx, u.sh)
 	if len(placed) == 0 {
 		return nil, k3s.Losses{}, err
 	}

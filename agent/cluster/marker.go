@@ -33,7 +33,7 @@ func (m *joinMarker) read(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	content := m.underPresentName(strings.TrimSpace(string(res.Stdout)))
+	content := m.withCurrentName(strings.TrimSpace(string(res.Stdout)))
 	m.learner = content == m.text()+asLearner
 	m.joined = content == m.text()+asMember
 	m.began = m.learner || m.joined || content == m.text()
@@ -42,7 +42,7 @@ func (m *joinMarker) read(ctx context.Context) (string, error) {
 
 // write writes the marker file, with more appended.
 func (m *joinMarker) write(ctx context.Context, more string) error {
-	return m.unit.write(ctx, "config", markerPath, 0o600, strings.NewReader(m.text()+more+"\n"))
+	return m.unit.writeFile(ctx, "config", markerPath, 0o600, strings.NewReader(m.text()+more+"\n"))
 }
 
 // text returns the content of the marker file. It differs for each generation of the guest.
@@ -50,8 +50,8 @@ func (m *joinMarker) text() string {
 	return m.unit.want.GetIdentity().GetMark() + " " + string(m.unit.role)
 }
 
-// underPresentName returns the content of the marker file as it would be if the guest had not been renamed since.
-func (m *joinMarker) underPresentName(content string) string {
+// withCurrentName returns the content of the marker file as it would be if the guest had not been renamed since.
+func (m *joinMarker) withCurrentName(content string) string {
 	id := m.unit.want.GetIdentity()
 	text, rest, _ := strings.Cut(content, " ")
 	if was, err := mark.Parse(text); err == nil && was.Fleet == id.GetFleet() && was.Guest != id.GetGuest() && was.Generation == id.GetGeneration() {

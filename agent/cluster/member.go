@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// memberCheck asks whether a guest is a healthy node. Every step that starts k3s uses it to decide whether it succeeded.
-type memberCheck struct {
+// nodeCheck asks whether a guest is a healthy node. Every step that starts k3s uses it to decide whether it succeeded.
+type nodeCheck struct {
 	*k3sUnit
 	k3s *homelabv1.K3SWant
 	// updating is true while a node gets a new version, so that its Node may still report the old one.
@@ -36,20 +36,20 @@ type memberCheck struct {
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
 	// process whose etcd member votes counts as healthy.
 	restartedAt time.Time
-	// silent is true if the guest, its kubelet, the API or etcd did not answer at the last check, so that the member's health is unknown.
-	silent bool
+	// unreachable is true if the guest, its kubelet, the API or etcd did not answer at the last check, so that the member's health is unknown.
+	unreachable bool
 	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time
 	starts  int
 }
 
-// missing returns why the guest is not yet a healthy node, or "" if it is. ErrUnavailable means
+// whyNotReady returns why the guest is not yet a healthy node, or "" if it is. ErrUnavailable means
 // that the check itself failed. If wait is true, a Node that is not Ready gets a few seconds.
-func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, err error) {
+func (c *nodeCheck) whyNotReady(ctx context.Context, wait bool) (missing string, err error) {
 	if c.restartedAt.IsZero() {
-		missing, err = c.node(ctx, wait)
+		missing, err = c.whyNodeNotReady(ctx, wait)
 	} else {
-		missing, err = c.newProcess(ctx)
+		missing, err = c.whyNotRestarted(ctx)
 	}
 	if err != nil || missing != "" || c.role != k3s.Server {
 		return missing, err
@@ -71,10 +71,10 @@ func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, e
 	defer m.close()
 
 	c.etcdName = m.name
-	voter, err := m.self(ctx)
+	voter, err := m.isVoter(ctx)
 	switch {
 	case err != nil:
-		c.silent = true
+		c.unreachable = true
 		return err.Error(), nil
 	case !voter:
 		return "waiting for promotion from etcd learner", nil
@@ -82,8 +82,8 @@ func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, e
 	return "", nil
 }
 
-// node returns why the guest's Node is not yet healthy, or "" if it is.
-func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err error) {
+// whyNodeNotReady returns why the guest's Node is not yet healthy, or "" if it is.
+func (c *nodeCheck) whyNodeNotReady(ctx context.Context, wait bool) (missing string, err error) {
 	listed, err := c.sh.Run(ctx, k3s.OwnNodesScript(c.role, c.want.GetNodeName(), wait && !c.mayLackCNI()), nil)
 	if err != nil {
 		return "", err
@@ -99,11 +99,11 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 	c.countStart(life)
 
 	if listed.Exit != 0 {
-		return c.whySilent(ctx, guest.Tail(listed.Stderr, 1)), nil
+		return c.whyAPIUnreachable(ctx, guest.Tail(listed.Stderr, 1)), nil
 	}
 	nodes, err := k3s.ParseNodes(listed.Stdout)
 	if err != nil {
-		return c.whySilent(ctx, err.Error()), nil
+		return c.whyAPIUnreachable(ctx, err.Error()), nil
 	}
 	i := slices.IndexFunc(nodes, func(n k3s.Node) bool { return n.Name == c.want.GetNodeName() })
 	if i < 0 {
@@ -114,12 +114,12 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 	c.version = nodes[i].Version
 	switch n := nodes[i]; {
 	case !n.Works(c.mayLackCNI()):
-		c.silent = n.Silent
+		c.unreachable = n.Silent
 		return "the node is not Ready: " + n.ReadyReason, nil
 	case unknown != nil:
-		c.silent = true
+		c.unreachable = true
 		return "cannot determine when k3s started: " + unknown.Error(), nil //nolint:nilerr // the returned text reports the wait
-	case !c.reported(ctx, n, life):
+	case !c.isStatusCurrent(ctx, n, life):
 		return "the node status is stale: the kubelet has not reported since k3s started", nil
 	case c.keepsVersion, c.k3s.GetVersion() == "", n.Version == c.k3s.GetVersion():
 		return "", nil
@@ -131,26 +131,26 @@ func (c *memberCheck) node(ctx context.Context, wait bool) (missing string, err 
 }
 
 // mayLackCNI reports whether a Node that lacks only its CNI counts as healthy.
-func (c *memberCheck) mayLackCNI() bool { return c.want.GetOwnCni() && !c.hadCNI }
+func (c *nodeCheck) mayLackCNI() bool { return c.want.GetOwnCni() && !c.hadCNI }
 
 // nodeText describes the healthy Node in a step's result.
-func (c *memberCheck) nodeText() string {
+func (c *nodeCheck) nodeText() string {
 	if c.lacksCNI {
 		return "waiting for a CNI"
 	}
 	return "Ready"
 }
 
-func (c *memberCheck) countStart(life k3s.Process) {
+func (c *nodeCheck) countStart(life k3s.Process) {
 	if life.Started.After(c.started) {
 		c.started = life.Started
 		c.starts++
 	}
 }
 
-// newProcess returns "" once k3s has started after restartedAt.
-func (c *memberCheck) newProcess(ctx context.Context) (missing string, err error) {
-	life, err := c.process(ctx)
+// whyNotRestarted returns "" once k3s has started after restartedAt.
+func (c *nodeCheck) whyNotRestarted(ctx context.Context) (missing string, err error) {
+	life, err := c.readProcess(ctx)
 	c.countStart(life)
 	if life.Started.Before(c.restartedAt) {
 		missing = "k3s has not restarted yet"
@@ -158,31 +158,31 @@ func (c *memberCheck) newProcess(ctx context.Context) (missing string, err error
 	return missing, err
 }
 
-// reported reports whether the Node's status comes from the k3s process that runs now. It reads the
+// isStatusCurrent reports whether the Node's status comes from the k3s process that runs now. It reads the
 // Node's lease only if the status is inconclusive.
-func (c *memberCheck) reported(ctx context.Context, n k3s.Node, life k3s.Process) bool {
+func (c *nodeCheck) isStatusCurrent(ctx context.Context, n k3s.Node, life k3s.Process) bool {
 	if !life.Reported(n) && life.Active {
 		began := time.Now()
 		res, err := c.sh.Run(ctx, k3s.LeaseScript(c.role, n.Name), nil)
-		c.silent = err != nil || res.Exit != 0
+		c.unreachable = err != nil || res.Exit != 0
 		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // an unreadable lease proves nothing
 		life.Now = life.Now.Add(time.Since(began))
 	}
 	return life.Reported(n)
 }
 
-// whySilent explains why the API does not answer. The API needs an etcd quorum, and so other
-// servers. It also stays down until etcd knows this server's new address (see movePeer).
-func (c *memberCheck) whySilent(ctx context.Context, said string) string {
-	c.silent = true
+// whyAPIUnreachable explains why the API does not answer. The API needs an etcd quorum, and so other
+// servers. It also stays down until etcd knows this server's new address (see updatePeerAddress).
+func (c *nodeCheck) whyAPIUnreachable(ctx context.Context, said string) string {
+	c.unreachable = true
 	if c.role == k3s.Server && c.sh.Conn() != nil {
 		if m, err := openEtcd(ctx, c.sh); err == nil {
 			defer m.close()
-			if missing := m.movePeer(ctx, c.peer, c.k3s.GetServers(), c.e); missing != "" {
+			if missing := m.updatePeerAddress(ctx, c.peer, c.k3s.GetServers(), c.e); missing != "" {
 				return missing
 			}
 			known := m.localMembers(ctx)
-			if why, _ := quorumLost(known, m.askAll(ctx, known)); why != "" {
+			if why, _ := whyQuorumLost(known, m.readMemberStatuses(ctx, known)); why != "" {
 				return "k3s is waiting for other servers: " + why
 			}
 		}
@@ -196,15 +196,15 @@ func (c *memberCheck) whySilent(ctx context.Context, said string) string {
 
 var errKeepsEnding = errors.New("k3s keeps crashing")
 
-// await waits until the guest is a healthy node. Unless it is patient, it fails early if k3s keeps crashing.
-func (c *memberCheck) await(ctx context.Context, limit time.Duration, patient bool) error {
+// awaitHealthy waits until the guest is a healthy node. Unless it is patient, it fails early if k3s keeps crashing.
+func (c *nodeCheck) awaitHealthy(ctx context.Context, limit time.Duration, patient bool) error {
 	again := false
 	c.started = time.Time{}
 	c.starts = 0
 	return c.e.Wait(ctx, step.Waiting{
 		Phase: c.phase, Limit: limit,
 		Check: func(ctx context.Context) (bool, string, error) {
-			missing, err := c.missing(ctx, again)
+			missing, err := c.whyNotReady(ctx, again)
 			again = true
 			if errdefs.IsUnknown(err) {
 				missing = err.Error()
@@ -213,7 +213,7 @@ func (c *memberCheck) await(ctx context.Context, limit time.Duration, patient bo
 				}
 			}
 			if missing != "" && c.starts > crashes && !patient {
-				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errKeepsEnding, c.whyEnded(ctx))
+				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errKeepsEnding, c.exitError(ctx))
 			}
 			return err == nil && missing == "", missing, err
 		},

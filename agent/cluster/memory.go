@@ -10,20 +10,20 @@ import (
 
 // Timeouts of one check inside a guest.
 const (
-	// checkLimit is enough for a guest that is not starved of CPU.
-	checkLimit = 5 * time.Second
-	// slowCheckLimit is the maximum, for a guest that was slow before.
-	slowCheckLimit = 20 * time.Second
+	// checkTimeout is enough for a guest that is not starved of CPU.
+	checkTimeout = 5 * time.Second
+	// slowCheckTimeout is the maximum, for a guest that was slow before.
+	slowCheckTimeout = 20 * time.Second
 )
 
-// memory holds what an Inspector remembers about guests: their response times, and facts that no longer
+// guestCache holds what an Inspector remembers about guests: their response times, and facts that no longer
 // change. The zero value is ready to use, and is safe for concurrent use.
-type memory struct {
+type guestCache struct {
 	mu sync.Mutex
-	of map[string]remembered // by the VM's uuid, which is the same in all generations of a guest
+	of map[string]cachedGuest // by the VM's uuid, which is the same in all generations of a guest
 }
 
-type remembered struct {
+type cachedGuest struct {
 	generation int32
 	// need is the duration of the guest's slowest recent check.
 	need time.Duration
@@ -34,7 +34,7 @@ type remembered struct {
 	manifests seenManifests
 }
 
-func (m *memory) get(id *homelabv1.Identity) remembered {
+func (m *guestCache) get(id *homelabv1.Identity) cachedGuest {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.of[id.GetUuid()]
@@ -46,22 +46,22 @@ func (m *memory) get(id *homelabv1.Identity) remembered {
 	return l
 }
 
-func (m *memory) change(id *homelabv1.Identity, f func(*remembered)) {
+func (m *guestCache) change(id *homelabv1.Identity, f func(*cachedGuest)) {
 	l := m.get(id)
 	f(&l)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.of == nil {
-		m.of = map[string]remembered{}
+		m.of = map[string]cachedGuest{}
 	}
 	m.of[id.GetUuid()] = l
 }
 
-// limit returns the timeout for a check: three times the slowest recent check, within bounds.
-func (l remembered) limit() time.Duration {
-	return min(max(3*l.need, checkLimit), slowCheckLimit)
+// checkTimeout returns the timeout for a check: three times the slowest recent check, within bounds.
+func (l cachedGuest) checkTimeout() time.Duration {
+	return min(max(3*l.need, checkTimeout), slowCheckTimeout)
 }
 
-// took records the duration of a check, including a check that timed out. When a guest gets faster,
+// recordDuration records the duration of a check, including a check that timed out. When a guest gets faster,
 // its timeout shrinks gradually.
-func (l *remembered) took(d time.Duration) { l.need = max(d, l.need*3/4) }
+func (l *cachedGuest) recordDuration(d time.Duration) { l.need = max(d, l.need*3/4) }

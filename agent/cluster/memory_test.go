@@ -11,32 +11,32 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-func TestTheLimitOfACheckFollowsWhatTheGuestNeeded(t *testing.T) {
-	var l remembered
-	if l.limit() != checkLimit {
-		t.Errorf("at first %s", l.limit())
+func TestCheckTimeoutAdaptsToGuest(t *testing.T) {
+	var l cachedGuest
+	if l.checkTimeout() != checkTimeout {
+		t.Errorf("at first %s", l.checkTimeout())
 	}
-	l.took(checkLimit) // cut off
-	if l.limit() != 3*checkLimit {
-		t.Errorf("after a check that was cut off %s", l.limit())
+	l.recordDuration(checkTimeout) // cut off
+	if l.checkTimeout() != 3*checkTimeout {
+		t.Errorf("after a check that was cut off %s", l.checkTimeout())
 	}
-	l.took(3 * checkLimit)
-	if l.limit() != slowCheckLimit {
-		t.Errorf("at most %s", l.limit())
+	l.recordDuration(3 * checkTimeout)
+	if l.checkTimeout() != slowCheckTimeout {
+		t.Errorf("at most %s", l.checkTimeout())
 	}
-	l.took(time.Second)
-	if l.limit() != slowCheckLimit {
-		t.Errorf("after one quick check %s", l.limit())
+	l.recordDuration(time.Second)
+	if l.checkTimeout() != slowCheckTimeout {
+		t.Errorf("after one quick check %s", l.checkTimeout())
 	}
 	for range 20 {
-		l.took(100 * time.Millisecond)
+		l.recordDuration(100 * time.Millisecond)
 	}
-	if l.limit() != checkLimit {
-		t.Errorf("after many quick checks %s", l.limit())
+	if l.checkTimeout() != checkTimeout {
+		t.Errorf("after many quick checks %s", l.checkTimeout())
 	}
 }
 
-func TestABusyOrSlowGuestMayBootLonger(t *testing.T) {
+func TestBusyOrSlowGuestGetsExtraBootTime(t *testing.T) {
 	usual := &homelabv1.GuestWant{BootTimeout: durationpb.New(action.DefaultBoot)}
 	own := &homelabv1.GuestWant{BootTimeout: durationpb.New(30 * time.Second)}
 	for _, tc := range []struct {
@@ -51,7 +51,7 @@ func TestABusyOrSlowGuestMayBootLonger(t *testing.T) {
 		{name: "was slow before", want: usual, cpu: 0.3, before: 8 * time.Minute, longer: true},
 		{name: "the Spec's own limit", want: own, cpu: 1, before: 8 * time.Minute, longer: false},
 	} {
-		got := longerBoot(tc.want, tc.cpu, tc.before)
+		got := extraBootTime(tc.want, tc.cpu, tc.before)
 		if got > 0 != tc.longer {
 			t.Errorf("%s: extra time = %v, want some: %v", tc.name, got, tc.longer)
 		}
@@ -62,13 +62,13 @@ func TestABusyOrSlowGuestMayBootLonger(t *testing.T) {
 	}
 }
 
-func TestAGuestThatBootedSlowlyMayBootLonger(t *testing.T) {
+func TestSlowEarlierBootExtendsBootTimeout(t *testing.T) {
 	var l Inspector
 	want := &homelabv1.GuestWant{Identity: &homelabv1.Identity{Uuid: "1"}}
 	if got := l.ExtraBootTime(want, 0); got != 0 {
 		t.Errorf("ExtraBootTime = %v, want 0", got)
 	}
-	l.memory.change(want.GetIdentity(), func(r *remembered) { r.boot = 8 * time.Minute })
+	l.memory.change(want.GetIdentity(), func(r *cachedGuest) { r.boot = 8 * time.Minute })
 	if got := l.ExtraBootTime(want, 0); action.DefaultBoot+got < 8*time.Minute {
 		t.Errorf("after a boot of 8 minutes %s more than %s", got, action.DefaultBoot)
 	}

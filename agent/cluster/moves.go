@@ -20,7 +20,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 		return nil
 	}
 
-	last, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
+	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
 		if ev.First == nil && len(c.Evictable(ev.Outage.GetNodes())) > 0 {
 			if c.HasStaleTaints() && time.Since(ev.began) < workload.LongWait {
 				return finding{underWay: true, text: "waiting for the previous node to become schedulable"}
@@ -141,7 +141,7 @@ func (s *Steps) settle(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 
 // finishMoves leaves a released pod running, and in its Services, if its move cannot be finished in time.
 func (ev *eviction) finishMoves(ctx context.Context) error {
-	last, err := ev.repeat(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
+	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
 		ev.plan = c.PlanMoves()
 		found := ev.followPlan(ctx, c)
 		found.done = !ev.plan.Acts() && !found.underWay

@@ -98,28 +98,28 @@ func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	}
 	defer sh.Close()
 
-	p, err := k3s.ParseProbe(check(ctx, sh, k3s.K3sScript, time.Minute))
+	p, err := k3s.ParseProbe(runCheckScript(ctx, sh, k3s.K3sScript, time.Minute))
 	if err != nil {
 		return nil, err
 	}
 
 	done := "k3s is restarting"
 	if now := s.Now(); needsFact(p.Needs, now).GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG {
-		if err := change(ctx, sh, e, k3s.SetClockScript(now), "set clock", "set-clock"); err != nil {
+		if err := runChangeScript(ctx, sh, e, k3s.SetClockScript(now), "set clock", "set-clock"); err != nil {
 			return nil, err
 		}
 		done += ", and the guest's clock was corrected"
 	}
 
 	if k3s.Classify(p.Needs.Log, k3s.FailureContext{}).Kind == k3s.FailurePasswords {
-		if err := change(ctx, sh, e, k3s.DropPasswordsScript, "move cred/passwd away", "token"); err != nil {
+		if err := runChangeScript(ctx, sh, e, k3s.DropPasswordsScript, "move cred/passwd away", "token"); err != nil {
 			return nil, err
 		}
 		e.Warn("k3s rejected its file cred/passwd, which was moved away; if this server's agent-token differs from the cluster's, k3s fails again at its next start")
 	}
 
 	guest.AddStartHooks(ctx, sh, "", e)
-	if err := change(ctx, sh, e, k3s.RestartScript, "restart", "restart"); err != nil {
+	if err := runChangeScript(ctx, sh, e, k3s.RestartScript, "restart", "restart"); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "%s", done), nil

@@ -25,7 +25,7 @@ func (s *Steps) admit(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	defer shell.Close()
 
 	node := req.GetMember().GetNode()
-	secret, err := secretOf(ctx, shell, node)
+	secret, err := readPasswordSecret(ctx, shell, node)
 	if err != nil {
 		return nil, err
 	}
@@ -47,8 +47,8 @@ func (s *Steps) admit(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return step.Done(true, "deleted the password of an earlier VM of node %s", node), nil
 }
 
-// secretOf returns the Node's password Secret, or nil if the cluster has none.
-func secretOf(ctx context.Context, shell *guest.Shell, node string) ([]byte, error) {
+// readPasswordSecret returns the Node's password Secret, or nil if the cluster has none.
+func readPasswordSecret(ctx context.Context, shell *guest.Shell, node string) ([]byte, error) {
 	res, err := shell.Run(ctx, k3s.SecretScript(node), nil)
 	switch {
 	case err != nil:
@@ -82,7 +82,7 @@ func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunReq
 			return false, "the old node password cannot be deleted while the admission webhook " + webhook + " is down", nil
 		},
 		Overdue: func(string) error {
-			pass := remediation.Exec.To("to admit requests while the webhook is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.Typed(pastWebhook(ctx, shell, webhook)))
+			pass := remediation.Exec.To("to admit requests while the webhook is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.Typed(bypassWebhookCommand(ctx, shell, webhook)))
 			return errdefs.Errorf(errdefs.ErrRefused, "the old password of node %s cannot be deleted, because the admission webhook %s does not respond\n"+
 				"%v\nwhen the webhook is running again, set its failurePolicy back to Fail in the same way",
 				node, webhook, pass.Then(remediation.Apply))
@@ -90,9 +90,9 @@ func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunReq
 	})
 }
 
-// pastWebhook returns the command that lets requests pass an unreachable webhook. If its configuration cannot be read, a person
+// bypassWebhookCommand returns the command that lets requests pass an unreachable webhook. If its configuration cannot be read, a person
 // must fill in the name.
-func pastWebhook(ctx context.Context, shell *guest.Shell, webhook string) []string {
+func bypassWebhookCommand(ctx context.Context, shell *guest.Shell, webhook string) []string {
 	for _, kind := range k3s.WebhookKinds {
 		res, _ := shell.Run(ctx, k3s.PageScript(kind.Collection(), ""), nil)
 		configurations, _, _ := k3s.ParsePage[k3s.WebhookConfiguration](res.Stdout)

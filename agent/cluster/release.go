@@ -42,11 +42,11 @@ func (s *Steps) newReleaseCopier(in *session, req *agentv1.RunRequest) *releaseC
 	return &releaseCopier{session: in, releases: s.Releases, arch: s.Arch, k3s: req.GetK3S()}
 }
 
-func (r *releaseCopier) binary() releaseFile {
+func (r *releaseCopier) binaryFile() releaseFile {
 	return releaseFile{"binary", r.k3s.GetRelease().GetBinarySha256(), k3s.BinaryPath, 0o755}
 }
 
-func (r *releaseCopier) images() releaseFile {
+func (r *releaseCopier) imagesFile() releaseFile {
 	return releaseFile{"images", r.k3s.GetRelease().GetImagesSha256(), path.Join(k3s.ImagesDir, r.arch.Images()), 0o644}
 }
 
@@ -62,31 +62,31 @@ func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	defer r.close()
 
-	for _, f := range []releaseFile{r.binary(), r.images()} {
+	for _, f := range []releaseFile{r.binaryFile(), r.imagesFile()} {
 		if err := r.stageFile(ctx, f); err != nil {
 			return nil, err
 		}
 	}
-	if err := r.offerImages(ctx, r.stageFile); err != nil {
+	if err := r.forOptionalImages(ctx, r.stageFile); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "copied k3s %s into the guest", r.k3s.GetVersion()), nil
 }
 
-// supply does one thing to each file of the host's release. If that fails for the binary, the install script will
+// forEachFile does one thing to each file of the host's release. If that fails for the binary, the install script will
 // download it. Images that the Spec asks for must arrive, because a guest without internet cannot run k3s without them.
-func (r *releaseCopier) supply(ctx context.Context, do func(context.Context, releaseFile) error) error {
-	if err := do(ctx, r.images()); err != nil {
+func (r *releaseCopier) forEachFile(ctx context.Context, do func(context.Context, releaseFile) error) error {
+	if err := do(ctx, r.imagesFile()); err != nil {
 		return fmt.Errorf("the images of k3s (k3s.source.images): %w", err)
 	}
-	if err := r.offerImages(ctx, do); err != nil && ctx.Err() == nil {
+	if err := r.forOptionalImages(ctx, do); err != nil && ctx.Err() == nil {
 		if errdefs.IsUnknown(err) {
 			return err
 		}
 		r.e.Warnf("%s pulls the k3s container images directly: %v", r.guestName(), err)
 	}
 
-	binary := r.binary()
+	binary := r.binaryFile()
 	err := do(ctx, binary)
 	if errdefs.IsUnknown(err) {
 		return err
@@ -102,15 +102,15 @@ func (r *releaseCopier) supply(ctx context.Context, do func(context.Context, rel
 // all of the archive, also the images of components that are disabled.
 const imagesSpace = 3 << 30
 
-// offerImages does one thing to the images that the Spec does not ask for. It skips a guest with little space, and one
+// forOptionalImages does one thing to the images that the Spec does not ask for. It skips a guest with little space, and one
 // without SSH, because the guest agent would take longer than the internet.
-func (r *releaseCopier) offerImages(ctx context.Context, do func(context.Context, releaseFile) error) error {
-	f := r.images()
+func (r *releaseCopier) forOptionalImages(ctx context.Context, do func(context.Context, releaseFile) error) error {
+	f := r.imagesFile()
 	f.sha256 = r.k3s.GetRelease().GetOptionalImagesSha256()
 	if f.sha256 == "" || r.sh.Conn() == nil {
 		return nil
 	}
-	room, err := r.room(ctx, "")
+	room, err := r.readDiskSpace(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (r *releaseCopier) placeFile(ctx context.Context, f releaseFile) error {
 	if err := r.stageFile(ctx, f); err != nil || f.sha256 == "" {
 		return err
 	}
-	return change(ctx, r.sh, r.e, k3s.PlaceStagedScript(f.path), "write "+f.path, f.verb, f.path)
+	return runChangeScript(ctx, r.sh, r.e, k3s.PlaceStagedScript(f.path), "write "+f.path, f.verb, f.path)
 }
 
 // stageFile copies a file into the guest, unless it is there already. A copy that fails leaves nothing behind.
@@ -149,7 +149,7 @@ func (r *releaseCopier) stageFile(ctx context.Context, f releaseFile) error {
 	defer content.Close()
 
 	r.progress(fmt.Sprintf("copying %s (%s) into the guest", path.Base(f.path), human.Size(size)))
-	if err = r.write(ctx, f.verb, k3s.StagedPath(f.path), f.mode, content); err == nil && !r.isStaged(ctx, f) {
+	if err = r.writeFile(ctx, f.verb, k3s.StagedPath(f.path), f.mode, content); err == nil && !r.isStaged(ctx, f) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "the copy of %s in the guest has the wrong checksum", path.Base(f.path))
 	}
 	if err != nil {
@@ -167,7 +167,7 @@ func (r *releaseCopier) isStaged(ctx context.Context, f releaseFile) bool {
 
 // missingBytes returns the size of the files that the host has yet to copy into the guest.
 func (r *releaseCopier) missingBytes(ctx context.Context) (bytes int64) {
-	for _, f := range []releaseFile{r.binary(), r.images()} {
+	for _, f := range []releaseFile{r.binaryFile(), r.imagesFile()} {
 		if f.sha256 == "" || r.isStaged(ctx, f) {
 			continue
 		}
@@ -179,8 +179,8 @@ func (r *releaseCopier) missingBytes(ctx context.Context) (bytes int64) {
 	return bytes
 }
 
-// skip returns what the install script need not download.
-func (r *releaseCopier) skip() k3s.Skip {
+// downloadsToSkip returns what the install script need not download.
+func (r *releaseCopier) downloadsToSkip() k3s.Skip {
 	switch {
 	case r.k3s.GetBinary() != "":
 		return k3s.SkipAll
@@ -202,11 +202,11 @@ func (r *releaseCopier) versionText() string {
 // from is unknown.
 func (r *releaseCopier) checkDownload(ctx context.Context) (fault, err error) {
 	originKnown := r.k3s.GetReleases() != "" || r.k3s.GetScript() == k3s.OfficialScript
-	if r.skip() != k3s.SkipNothing || !originKnown {
+	if r.downloadsToSkip() != k3s.SkipNothing || !originKnown {
 		return nil, nil
 	}
 	url := k3s.ReleaseURL(cmp.Or(r.k3s.GetReleases(), k3s.OfficialReleases), r.k3s.GetVersion(), r.arch.Checksums())
-	if room, err := r.room(ctx, url); err != nil || !room.Missing {
+	if room, err := r.readDiskSpace(ctx, url); err != nil || !room.Missing {
 		return nil, err
 	}
 	return remediation.Errorf("%s cannot download k3s %s: %s does not respond, or does not have this release\n%v",

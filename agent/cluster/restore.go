@@ -32,12 +32,12 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	if err != nil {
 		return nil, err
 	}
-	snap, tokens, err := s.Snapshots.forRestore(ctx, req)
+	snap, tokens, err := s.Snapshots.getForRestore(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 
-	server, _ := k3s.ParseToken(tokens.Server) // forRestore has checked it
+	server, _ := k3s.ParseToken(tokens.Server) // getForRestore has checked it
 	j.token = server.Password
 	j.agentToken = cmp.Or(tokens.Agent, j.agentToken)
 	j.from = &restoration{id: req.GetRestoration(), snap: snap, keepsPasswords: req.GetKeepsPasswords()}
@@ -48,20 +48,20 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	return j.enter(ctx)
 }
 
-// forRestore returns this host's copy of the snapshot to restore, and its tokens.
+// getForRestore returns this host's copy of the snapshot to restore, and its tokens.
 // It copies the snapshot from another host if necessary.
-func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Tokens, error) {
+func (k *Snapshots) getForRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Tokens, error) {
 	// Prune nothing: the next attempt may need a different snapshot.
 	snap, err := k.get(ctx, req.GetSnapshot(), req.GetImagePeers(), math.MaxInt32)
 	if err != nil {
 		return nil, k3s.Tokens{}, err
 	}
-	tokens, err := k.usable(snap)
+	tokens, err := k.verify(snap)
 	return snap, tokens, err
 }
 
-// restored reports whether k3s has completed the reset of this restore.
-func (j *joining) restored(ctx context.Context) (bool, error) {
+// isRestored reports whether k3s has completed the reset of this restore.
+func (j *joining) isRestored(ctx context.Context) (bool, error) {
 	res, err := j.sh.Run(ctx, k3s.RestoreCheckScript(j.from.id), nil)
 	return err == nil && res.Exit == 0, err
 }
@@ -69,7 +69,7 @@ func (j *joining) restored(ctx context.Context) (bool, error) {
 // restoreData loads the snapshot into k3s before its first start. It does nothing if this restore
 // is already done.
 func (j *joining) restoreData(ctx context.Context) error {
-	if done, err := j.restored(ctx); done || err != nil {
+	if done, err := j.isRestored(ctx); done || err != nil {
 		return err
 	}
 
@@ -79,7 +79,7 @@ func (j *joining) restoreData(ctx context.Context) error {
 	}
 	defer f.Close()
 	j.progress("copying the snapshot into the guest (" + human.Size(j.from.snap.GetBytes()) + ")")
-	if err := j.write(ctx, "snapshot", k3s.SnapshotPath, 0o600, f); err != nil {
+	if err := j.writeFile(ctx, "snapshot", k3s.SnapshotPath, 0o600, f); err != nil {
 		return err
 	}
 

@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
 
-// serverCallLimit bounds one call of a serverAPI, in case its connection hangs.
-const serverCallLimit = time.Minute
+// serverCallTimeout bounds one call of a serverAPI, in case its connection hangs.
+const serverCallTimeout = time.Minute
 
 // serverAPI reaches Kubernetes through a server. A drain can outlast a connection, so it connects again after a failure.
 type serverAPI struct {
@@ -33,7 +33,7 @@ func (a *serverAPI) call(ctx context.Context, do func(context.Context, *guest.Sh
 		}
 		a.sh = sh
 	}
-	ctx, cancel := context.WithTimeout(ctx, serverCallLimit)
+	ctx, cancel := context.WithTimeout(ctx, serverCallTimeout)
 	defer cancel()
 	err := do(ctx, a.sh)
 	if err != nil {
@@ -52,7 +52,7 @@ func (a *serverAPI) close() {
 
 func (a *serverAPI) node(ctx context.Context, ref *homelabv1.MemberRef) (node *k3s.Node, err error) {
 	err = a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
-		node, err = nodeOf(ctx, sh, ref)
+		node, err = readK3sNode(ctx, sh, ref)
 		return err
 	})
 	return node, err

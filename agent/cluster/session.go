@@ -41,9 +41,9 @@ func (s *session) connect(ctx context.Context) error {
 	return nil
 }
 
-// persist connects and calls do, and repeats both while the result is unknown. It is for a rollback, which the controller does
+// retryWhileUnknown connects and calls do, and repeats both while the result is unknown. It is for a rollback, which the controller does
 // not repeat.
-func (s *session) persist(ctx context.Context, do func(context.Context) error) error {
+func (s *session) retryWhileUnknown(ctx context.Context, do func(context.Context) error) error {
 	return s.e.Wait(ctx, step.Waiting{
 		Phase: s.phase, Limit: wait.Patience, Overdue: errors.New,
 		Check: func(context.Context) (bool, string, error) { // the limit must not cut a rollback off
@@ -75,8 +75,8 @@ func (s *session) guestName() string { return s.want.GetIdentity().GetGuest() }
 
 func (s *session) progress(text string) { s.e.Progress(s.phase, text) }
 
-// probeFor adapts a script that checks k3s to a guest.
-func probeFor(want *homelabv1.GuestWant, script string) string {
+// probeScriptFor adapts a script that checks k3s to a guest.
+func probeScriptFor(want *homelabv1.GuestWant, script string) string {
 	if guest.IsAdopted(want.GetIdentity()) {
 		return k3s.InAdopted + script
 	}
@@ -84,7 +84,7 @@ func probeFor(want *homelabv1.GuestWant, script string) string {
 }
 
 func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
-	return runProbe(ctx, s.sh, probeFor(s.want, k3s.ProbeScript))
+	return runProbe(ctx, s.sh, probeScriptFor(s.want, k3s.ProbeScript))
 }
 
 // readInstallation reads the unit and the settings of k3s, whoever has installed it. It returns nil if k3s has no unit.
@@ -108,8 +108,8 @@ func runProbe(ctx context.Context, sh *guest.Shell, script string) (k3s.Probe, e
 	return p, nil
 }
 
-// room returns the guest's free space, and whether it can download url.
-func (s *session) room(ctx context.Context, url string) (k3s.DiskSpace, error) {
+// readDiskSpace returns the guest's free space, and whether it can download url.
+func (s *session) readDiskSpace(ctx context.Context, url string) (k3s.DiskSpace, error) {
 	res, err := s.sh.Run(ctx, k3s.Proxy(s.want.GetProxy()).Export()+k3s.DiskSpaceScript(url), nil)
 	if err != nil {
 		return k3s.DiskSpace{}, err
@@ -138,11 +138,11 @@ func readOutput(ctx context.Context, sh *guest.Shell, script, what string) ([]by
 	return res.Stdout, nil
 }
 
-// write puts content into a file of the guest, through standard input.
-func (s *session) write(ctx context.Context, verb, file string, mode uint32, content io.Reader) error {
+// writeFile puts content into a file of the guest, through standard input.
+func (s *session) writeFile(ctx context.Context, verb, file string, mode uint32, content io.Reader) error {
 	return s.e.Call(step.CallGuest, []string{verb, file}, func() (int, error) {
 		if s.sh.Conn() == nil {
-			return s.writePieces(ctx, file, mode, content)
+			return s.writeInChunks(ctx, file, mode, content)
 		}
 
 		// To the guest, a lost connection looks like the end of the input. So only a second command replaces the file.
@@ -155,7 +155,7 @@ func (s *session) write(ctx context.Context, verb, file string, mode uint32, con
 
 // writeSecret writes a file that only root can read.
 func (s *session) writeSecret(ctx context.Context, verb, file string, content k3s.Secret) error {
-	return s.write(ctx, verb, file, 0o600, strings.NewReader(content.Reveal()))
+	return s.writeFile(ctx, verb, file, 0o600, strings.NewReader(content.Reveal()))
 }
 
 // runChecked runs a script that must succeed. what describes its work in an error. stdin may be nil.
@@ -173,8 +173,8 @@ func runChecked(ctx context.Context, sh *guest.Shell, what, script string, stdin
 // agentPiece is the size of one chunk sent through the guest agent, in bytes.
 const agentPiece = 768 << 10
 
-// writePieces writes a file in chunks, because the guest agent accepts only a megabyte per call.
-func (s *session) writePieces(ctx context.Context, file string, mode uint32, content io.Reader) (exit int, err error) {
+// writeInChunks writes a file in chunks, because the guest agent accepts only a megabyte per call.
+func (s *session) writeInChunks(ctx context.Context, file string, mode uint32, content io.Reader) (exit int, err error) {
 	piece := make([]byte, agentPiece)
 	for first := true; ; first = false {
 		n, err := io.ReadFull(content, piece)
@@ -197,9 +197,9 @@ func (s *session) writePieces(ctx context.Context, file string, mode uint32, con
 	}
 }
 
-// change runs a script that changes something in the guest. what describes the change in an error,
+// runChangeScript runs a script that changes something in the guest. what describes the change in an error,
 // and call names it in the step's events.
-func change(ctx context.Context, sh *guest.Shell, e step.Emit, script, what string, call ...string) error {
+func runChangeScript(ctx context.Context, sh *guest.Shell, e step.Emit, script, what string, call ...string) error {
 	return e.Call(step.CallGuest, call, func() (int, error) {
 		res, err := sh.Run(ctx, script, nil)
 		if err == nil && res.Exit != 0 {
@@ -210,5 +210,5 @@ func change(ctx context.Context, sh *guest.Shell, e step.Emit, script, what stri
 }
 
 func (s *session) writeConfigFile(ctx context.Context, file string, text []byte) error {
-	return s.write(ctx, "config", file, k3s.ConfigMode(text), bytes.NewReader(text))
+	return s.writeFile(ctx, "config", file, k3s.ConfigMode(text), bytes.NewReader(text))
 }

@@ -12,9 +12,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestAFileOfAnySizeGoesThroughTheGuestAgent with the scripts run by this machine's
+// TestFileOfAnySizeGoesThroughGuestAgent with the scripts run by this machine's
 // own shell.
-func TestAFileOfAnySizeGoesThroughTheGuestAgent(t *testing.T) {
+func TestFileOfAnySizeGoesThroughGuestAgent(t *testing.T) {
 	most := 0
 	run := func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		most = max(most, len(req.GetStdin()))
@@ -29,7 +29,7 @@ func TestAFileOfAnySizeGoesThroughTheGuestAgent(t *testing.T) {
 
 	for _, size := range []int{0, 10, agentPiece, agentPiece + 1, 2 * agentPiece, 3*agentPiece - 7} {
 		want := bytes.Repeat([]byte("0123456\x00"), size/8+1)[:size]
-		if err := s.write(t.Context(), "binary", file, 0o755, bytes.NewReader(want)); err != nil {
+		if err := s.writeFile(t.Context(), "binary", file, 0o755, bytes.NewReader(want)); err != nil {
 			t.Fatalf("write %v bytes: %v", size, err)
 		}
 		got, err := os.ReadFile(file)

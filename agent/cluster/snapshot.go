@@ -34,12 +34,12 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, remediation.Snapshots.See())
 	}
 
-	sh, m, closeBoth, err := s.openMember(ctx, through)
+	sh, m, closeBoth, err := s.openEtcdMember(ctx, through)
 	if err != nil {
 		return nil, err
 	}
 	defer closeBoth()
-	if _, err := m.self(ctx); err != nil {
+	if _, err := m.isVoter(ctx); err != nil {
 		return nil, err
 	}
 
@@ -61,7 +61,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		Host: s.Snapshots.Host, Guest: through.GetIdentity().GetGuest(), At: timestamppb.New(s.Now()),
 		Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
 	}
-	if v, err := versionOf(ctx, sh, k3s.VersionScript); err == nil {
+	if v, err := readVersion(ctx, sh, k3s.VersionScript); err == nil {
 		snap.K3SVersion = v.String()
 	}
 	snap.Name = name
@@ -95,7 +95,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 
 // volumeNames lists the PersistentVolumes in this member's data. That needs neither a quorum nor the API.
 func (m *etcdMember) volumeNames(ctx context.Context) (names []string, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	got, err := m.client.Get(ctx, k3s.VolumeKeys, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSerializable())
 	if err != nil {
@@ -129,8 +129,8 @@ func (s *Steps) copySnapshot(ctx context.Context, req *agentv1.RunRequest, e ste
 
 var errNoVersion = errors.New("k3s does not report its version")
 
-// versionOf runs a script that prints a k3s version, and parses the output.
-func versionOf(ctx context.Context, sh *guest.Shell, script string) (k3s.Version, error) {
+// readVersion runs a script that prints a k3s version, and parses the output.
+func readVersion(ctx context.Context, sh *guest.Shell, script string) (k3s.Version, error) {
 	res, err := sh.Run(ctx, script, nil)
 	if err == nil && res.Exit == 124 {
 		err = errdefs.Unknownf("k3s --version: %w", context.DeadlineExceeded)

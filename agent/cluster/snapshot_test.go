@@ -22,15 +22,17 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// whole is a snapshot of some content, its sum at its end.
-func whole(content string) string { return summed(content + strings.Repeat("x", page-len(content))) }
+// validSnapshot is a snapshot of some content, its sum at its end.
+func validSnapshot(content string) string {
+	return withChecksum(content + strings.Repeat("x", page-len(content)))
+}
 
-func summed(body string) string {
+func withChecksum(body string) string {
 	sum := sha256.Sum256([]byte(body))
 	return body + string(sum[:])
 }
 
-func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
+func TestSnapshotsKeepOnlyCompleteAndNewest(t *testing.T) {
 	k := &Snapshots{Dir: filepath.Join(t.TempDir(), "snapshots"), Host: "pve1"}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name, content string) error {
@@ -39,8 +41,8 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	}
 
 	for name, content := range map[string]string{
-		"empty": "", "only a sum": whole("a")[page:], "cut off": whole("a")[:page], "cut off later": whole("a")[:page+31], "too long": whole("a") + "y",
-		"another": "b" + whole("a")[1:],
+		"empty": "", "only a sum": validSnapshot("a")[page:], "cut off": validSnapshot("a")[:page], "cut off later": validSnapshot("a")[:page+31], "too long": validSnapshot("a") + "y",
+		"another": "b" + validSnapshot("a")[1:],
 	} {
 		if err := keep("a", content); !errors.Is(err, errdefs.ErrUnavailable) {
 			t.Errorf("%s: got %v, want ErrUnavailable", name, err)
@@ -50,8 +52,8 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 		t.Errorf("left = %v, want none", left)
 	}
 
-	for i := range keptSnapshots + 3 {
-		if err := keep("s"+string(rune('a'+i)), whole("a")); err != nil {
+	for i := range defaultSnapshotCount + 3 {
+		if err := keep("s"+string(rune('a'+i)), validSnapshot("a")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -59,17 +61,17 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	if err != nil {
 		t.Fatalf("List: %v", err)
 	}
-	if len(list) != keptSnapshots {
-		t.Fatalf("list = %v, want %d of them", list, keptSnapshots)
+	if len(list) != defaultSnapshotCount {
+		t.Fatalf("list = %v, want %d of them", list, defaultSnapshotCount)
 	}
 	if got := list[0].GetName(); got != "sm" {
 		t.Errorf("list[0] name = %q, want sm", got)
 	}
-	if got := list[keptSnapshots-1].GetName(); got != "sd" {
+	if got := list[defaultSnapshotCount-1].GetName(); got != "sd" {
 		t.Errorf("list[keptSnapshots-1] name = %q, want sd", got)
 	}
-	if files, _ := os.ReadDir(k.Dir); len(files) != 4*keptSnapshots {
-		t.Errorf("files = %v, want %d of them", files, 4*keptSnapshots)
+	if files, _ := os.ReadDir(k.Dir); len(files) != 4*defaultSnapshotCount {
+		t.Errorf("files = %v, want %d of them", files, 4*defaultSnapshotCount)
 	}
 
 	// What a kill left is no snapshot, and is cleared away with the next one.
@@ -82,14 +84,14 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 		t.Fatal(err)
 	}
 	list, _ = k.List()
-	if len(list) != keptSnapshots-1 {
-		t.Fatalf("with a truncated file: list = %v, want %d of them", list, keptSnapshots-1)
+	if len(list) != defaultSnapshotCount-1 {
+		t.Fatalf("with a truncated file: list = %v, want %d of them", list, defaultSnapshotCount-1)
 	}
 	if got := list[0].GetName(); got != "sl" {
 		t.Errorf("with a truncated file: list[0] name = %q, want sl", got)
 	}
 
-	if err := keep("z", whole("z")); err != nil {
+	if err := keep("z", validSnapshot("z")); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{".tmp-1", "half.db", "half.token", "half.agent-token"} {
@@ -99,13 +101,13 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	}
 }
 
-func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
+func TestSnapshotIsCopiedCompletelyWithToken(t *testing.T) {
 	ca := "K10" + strings.Repeat("ab", 32)
 	tokens := k3s.Tokens{Server: k3s.NewSecret(ca + "::server:hunter2"), Agent: k3s.NewSecret(ca + "::node:hunter3")}
 	from := &Snapshots{Dir: t.TempDir(), Host: "pve1"}
 	to := &Snapshots{Dir: t.TempDir(), Host: "pve2"}
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
-	data := rotatedTo(t, "hunter2")
+	data := snapshotWithRotatedToken(t, "hunter2")
 	if err := from.store(snap, strings.NewReader(data), tokens, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +162,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name string, named bool) {
 		at = at.Add(time.Minute)
-		if err := k.store(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(whole(name)), k3s.Tokens{Server: k3s.NewSecret("x")}, 1); err != nil {
+		if err := k.store(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(validSnapshot(name)), k3s.Tokens{Server: k3s.NewSecret("x")}, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -191,7 +193,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 	}
 
 	at = at.Add(-time.Hour)
-	err = k.store(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(whole("o")), k3s.Tokens{Server: k3s.NewSecret("x")}, 1)
+	err = k.store(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(validSnapshot("o")), k3s.Tokens{Server: k3s.NewSecret("x")}, 1)
 	if err == nil {
 		t.Error("store beside a damaged snapshot: got no error, want one")
 	}
@@ -208,7 +210,7 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 	keep := func(name, cluster, ca string, most int) {
 		at = at.Add(time.Minute)
 		snap := &homelabv1.Snapshot{Name: name, Cluster: cluster, At: timestamppb.New(at)}
-		if err := k.store(snap, strings.NewReader(whole(name)), k3s.Tokens{Server: k3s.NewSecret("K10" + ca + "::server:x")}, most); err != nil {
+		if err := k.store(snap, strings.NewReader(validSnapshot(name)), k3s.Tokens{Server: k3s.NewSecret("K10" + ca + "::server:x")}, most); err != nil {
 			t.Fatal(err)
 		}
 	}

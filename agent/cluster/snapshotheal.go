@@ -26,13 +26,13 @@ func (k *Snapshots) Heal(log *slog.Logger) error {
 		db := filepath.Join(k.Dir, name+".db")
 		if snap := k.find(name); snap != nil {
 			tokens, _ := k.readTokens(snap) // an unreadable token is empty
-			if caOf(tokens.Server) == "" {
+			if caHashOfToken(tokens.Server) == "" {
 				log.Warn("damaged file", "file", k.tokenPath(snap), "then", useless)
 			}
 			continue
 		}
 
-		snap, err := describe(name, db)
+		snap, err := describeSnapshot(name, db)
 		if err != nil {
 			log.Warn("damaged file", "file", db, "error", err, "then", useless)
 			continue
@@ -50,9 +50,9 @@ func (k *Snapshots) Heal(log *slog.Logger) error {
 	return nil
 }
 
-// describe returns what a snapshot's data file shows. It counts as named, because a person may have named it.
-func describe(name, db string) (*homelabv1.Snapshot, error) {
-	bytes, sum, err := readBack(db)
+// describeSnapshot returns what a snapshot's data file shows. It counts as named, because a person may have named it.
+func describeSnapshot(name, db string) (*homelabv1.Snapshot, error) {
+	bytes, sum, err := verifySnapshotFile(db)
 	if err != nil {
 		return nil, err
 	}

@@ -27,8 +27,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// keptSnapshots is how many snapshots of a cluster a host keeps if the request sets no number.
-const keptSnapshots = 10
+// defaultSnapshotCount is how many snapshots of a cluster a host keeps if the request sets no number.
+const defaultSnapshotCount = 10
 
 // Snapshots stores etcd snapshots in a folder. Each snapshot has the files NAME.db, NAME.token and NAME.agent-token
 // with the tokens that a restore needs, and NAME.json with its description. NAME.json is written last, and a snapshot
@@ -54,7 +54,7 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.T
 	if err := os.MkdirAll(k.Dir, 0o700); err != nil {
 		return err
 	}
-	k.tidy()
+	k.removeLeftovers()
 
 	tmp, err := os.CreateTemp(k.Dir, ".tmp-*") // mode 0600
 	if err != nil {
@@ -66,7 +66,7 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.T
 		return fmt.Errorf("etcd snapshot: %w", err)
 	}
 
-	bytes, sum, err := readBack(tmp.Name())
+	bytes, sum, err := verifySnapshotFile(tmp.Name())
 	if err == nil && snap.GetSha256() != "" && snap.GetSha256() != sum {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "the SHA-256 is %s and should be %s", sum, snap.GetSha256())
 	}
@@ -77,7 +77,7 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.T
 	snap.Path = filepath.Join(k.Dir, snap.GetName()+".db")
 	snap.Bytes = bytes
 	snap.Sha256 = sum
-	snap.Cluster = cmp.Or(snap.GetCluster(), caOf(tokens.Server))
+	snap.Cluster = cmp.Or(snap.GetCluster(), caHashOfToken(tokens.Server))
 	about, err := protojson.MarshalOptions{Indent: "  "}.Marshal(snap)
 	if err != nil {
 		return err
@@ -98,25 +98,25 @@ func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, tokens k3s.T
 	return k.prune(snap.GetCluster(), most)
 }
 
-// caOf returns the hash of the CA in a server token, or "". It identifies the cluster of a snapshot that names none.
-func caOf(token k3s.Secret) string {
+// caHashOfToken returns the hash of the CA in a server token, or "". It identifies the cluster of a snapshot that names none.
+func caHashOfToken(token k3s.Secret) string {
 	t, _ := k3s.ParseToken(token) // a damaged token names no CA
 	return t.CAHash
 }
 
-// readBack returns the size and SHA-256 of a snapshot file. It returns an error if the checksum
+// verifySnapshotFile returns the size and SHA-256 of a snapshot file. It returns an error if the checksum
 // that etcd appended does not match.
-func readBack(file string) (bytes int64, sha string, err error) {
+func verifySnapshotFile(file string) (bytes int64, sha string, err error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return 0, "", err
 	}
 	defer f.Close()
-	sum := newTrailed()
+	sum := newTrailerHasher()
 	if _, err = io.Copy(sum, f); err == nil {
 		err = sum.check()
 	}
-	return sum.n, hex.EncodeToString(sum.whole()), err
+	return sum.n, hex.EncodeToString(sum.sumWithTrailer()), err
 }
 
 // find returns the snapshot with the given name or SHA-256, or nil if this host does not have it.
@@ -136,7 +136,7 @@ func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*agentv1.ImagePeer, most int) (*homelabv1.Snapshot, error) {
 	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; %v", want.GetName(), k.Host, remediation.Snapshots.See())
 	if have := k.find(want.GetSha256()); have != nil {
-		if _, err = k.usable(have); err == nil {
+		if _, err = k.verify(have); err == nil {
 			return have, nil
 		}
 	}
@@ -181,7 +181,7 @@ func (k *Snapshots) copyFrom(ctx context.Context, peer *agentv1.ImagePeer, snap 
 		return err
 	}
 	defer from.Close()
-	if caOf(tokens.Server) == "" {
+	if caHashOfToken(tokens.Server) == "" {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the snapshot has no server token, so it cannot be restored")
 	}
 	return k.store(snap, from, tokens, most)
@@ -255,7 +255,7 @@ func (k *Snapshots) List() ([]*homelabv1.Snapshot, error) {
 		one.Path = filepath.Join(k.Dir, name+".db")
 		if one.GetCluster() == "" {
 			tokens, _ := k.readTokens(one) // an unreadable token is empty
-			one.Cluster = caOf(tokens.Server)
+			one.Cluster = caHashOfToken(tokens.Server)
 		}
 		out = append(out, one)
 	}
@@ -276,14 +276,14 @@ func (k *Snapshots) prune(cluster string, most int) error {
 	}
 
 	if most <= 0 {
-		most = keptSnapshots
+		most = defaultSnapshotCount
 	}
 	all = slices.DeleteFunc(all, func(s *homelabv1.Snapshot) bool { return s.GetNamed() || s.GetCluster() != cluster })
 	if len(all) <= most {
 		return nil
 	}
 
-	if _, sum, err := readBack(all[0].GetPath()); err != nil || sum != all[0].GetSha256() {
+	if _, sum, err := verifySnapshotFile(all[0].GetPath()); err != nil || sum != all[0].GetSha256() {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%s cannot be read back, so no older snapshot is removed", all[0].GetPath())
 	}
 	for _, old := range all[most:] {
@@ -315,9 +315,9 @@ func (k *Snapshots) remove(snap *homelabv1.Snapshot) error {
 	return nil
 }
 
-// tidy removes the remains of interrupted snapshots: temporary files, and files without a
+// removeLeftovers removes the remains of interrupted snapshots: temporary files, and files without a
 // description. It ignores errors.
-func (k *Snapshots) tidy() {
+func (k *Snapshots) removeLeftovers() {
 	entries, _ := os.ReadDir(k.Dir)
 	for _, e := range entries {
 		ext := filepath.Ext(e.Name())
@@ -340,7 +340,7 @@ type trailerHasher struct {
 	end  []byte    // the last bytes, which may be the checksum
 }
 
-func newTrailed() *trailerHasher { return &trailerHasher{body: sha256.New()} }
+func newTrailerHasher() *trailerHasher { return &trailerHasher{body: sha256.New()} }
 
 func (t *trailerHasher) Write(p []byte) (int, error) {
 	t.n += int64(len(p))
@@ -365,8 +365,8 @@ func (t *trailerHasher) check() error {
 	return nil
 }
 
-// whole returns the SHA-256 of the entire stream, including its checksum. It must be the last call.
-func (t *trailerHasher) whole() []byte {
+// sumWithTrailer returns the SHA-256 of the entire stream, including its checksum. It must be the last call.
+func (t *trailerHasher) sumWithTrailer() []byte {
 	_, _ = t.body.Write(t.end)
 	return t.body.Sum(nil)
 }

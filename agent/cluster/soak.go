@@ -14,14 +14,14 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// soakCheckLimit is the timeout of one health check during a soak.
-const soakCheckLimit = 10 * time.Second
+// soakCheckTimeout is the timeout of one health check during a soak.
+const soakCheckTimeout = 10 * time.Second
 
 // soak verifies that a guest stays healthy for the whole soak time. It fails early if the guest
 // becomes unhealthy, so that the run does not touch the next guest.
 func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	need := req.GetSoak().AsDuration()
-	c := &memberCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S(), keepsVersion: true}
+	c := &nodeCheck{k3sUnit: s.newUnit(req, e, "soaking"), k3s: req.GetK3S(), keepsVersion: true}
 	defer c.close()
 	if err := c.soak(ctx, need, s.SoakGrace); err != nil {
 		return nil, err
@@ -34,14 +34,14 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 
 // soak waits until the guest has been continuously healthy for need. grace is Steps.SoakGrace. Time in which the
 // guest or the cluster does not answer counts neither for the guest nor against it.
-func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error {
+func (c *nodeCheck) soak(ctx context.Context, need, grace time.Duration) error {
 	var healthySince, unhealthySince, checked time.Time
 	c.started = time.Time{}
 	c.starts = 0
 	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + wait.Patience, Check: func(ctx context.Context) (bool, string, error) {
-		why, err := c.unhealthy(ctx)
+		why, err := c.whyUnhealthy(ctx)
 		if errors.Is(err, errdefs.ErrUnavailable) {
-			c.silent = errdefs.IsUnknown(err)
+			c.unreachable = errdefs.IsUnknown(err)
 			why, err = err.Error(), nil
 		}
 		now := time.Now()
@@ -52,8 +52,8 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 		switch {
 		case err != nil:
 			return false, "", err
-		case c.starts > 1, overdue && c.ended(ctx):
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "the guest did not stay healthy, because k3s exited: %w", c.whyEnded(ctx))
+		case c.starts > 1, overdue && c.hasExited(ctx):
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "the guest did not stay healthy, because k3s exited: %w", c.exitError(ctx))
 		case why == "":
 			unhealthySince = time.Time{}
 			if healthySince.IsZero() {
@@ -61,7 +61,7 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 			}
 			healthyFor := now.Sub(healthySince)
 			return healthyFor >= need, fmt.Sprintf("healthy for %s of %s", healthyFor.Round(time.Second), need), nil
-		case c.silent && !c.ended(ctx):
+		case c.unreachable && !c.hasExited(ctx):
 			if !healthySince.IsZero() {
 				healthySince = healthySince.Add(sinceCheck)
 			}
@@ -74,19 +74,19 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 		}
 		return false, why, nil
 	}, Soon: func() bool {
-		return !c.silent && !healthySince.IsZero() && time.Since(healthySince) > need-step.LastPoll
+		return !c.unreachable && !healthySince.IsZero() && time.Since(healthySince) > need-step.LastPoll
 	}, Overdue: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest was not continuously healthy for %s: %s", need, text)
 	}})
 }
 
-// unhealthy returns why the guest is unhealthy, or "" if it is healthy. An error other than
+// whyUnhealthy returns why the guest is unhealthy, or "" if it is healthy. An error other than
 // ErrUnavailable means that waiting will not help.
-func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, soakCheckLimit)
+func (c *nodeCheck) whyUnhealthy(ctx context.Context) (why string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, soakCheckTimeout)
 	defer cancel()
 
-	c.silent = false
+	c.unreachable = false
 	vm, err := c.guests.VMNow(ctx, c.want.GetIdentity())
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
@@ -97,7 +97,7 @@ func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 		return "VM " + fmt.Sprint(vm.GetVmid()) + " is " + guest.PowerText(vm), nil
 	}
 
-	broken := c.sh == nil || c.blind() // SSH may only have been late
+	broken := c.sh == nil || c.cannotReachEtcd() // SSH may only have been late
 	if !broken {
 		_, err := c.sh.Run(ctx, ":", nil)
 		broken = err != nil
@@ -111,5 +111,5 @@ func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 	if c.role == "" {
 		return "", nil
 	}
-	return c.missing(ctx, false)
+	return c.whyNotReady(ctx, false)
 }

@@ -51,7 +51,7 @@ func (h hostSources) findAll(ctx context.Context, host string) (bytes int64, fau
 	}
 
 	if len(faults) == 0 {
-		if _, err := h.script(ctx); err != nil {
+		if _, err := h.fetchInstallScript(ctx); err != nil {
 			faults = append(faults, err.Error())
 		}
 	}
@@ -79,7 +79,7 @@ func (h hostSources) find(ctx context.Context, src source, host string) (size in
 		return size, ""
 	}
 	// The k3s binary contains its version as plain text, outside its compressed payload.
-	switch found, err := contains(f, version); {
+	switch found, err := streamContains(f, version); {
 	case err != nil:
 		return 0, fmt.Sprintf("host %s cannot read %s (%s): %v", host, path, src.key, err)
 	case !found:
@@ -101,9 +101,9 @@ func (h hostSources) open(ctx context.Context, src source) (io.ReadCloser, int64
 // maxScript is the maximum size of an install script in bytes. The official script has 40 kB.
 const maxScript = 1 << 20
 
-// script returns the install script. The agent fetches it instead of the guest, so it does not
+// fetchInstallScript returns the install script. The agent fetches it instead of the guest, so it does not
 // depend on the guest's internet access and can be checked before it runs.
-func (h hostSources) script(ctx context.Context) ([]byte, error) {
+func (h hostSources) fetchInstallScript(ctx context.Context) ([]byte, error) {
 	from := h.k3s.GetScript()
 	if from == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "k3s.source has no install script")
@@ -126,8 +126,8 @@ func (h hostSources) script(ctx context.Context) ([]byte, error) {
 	return text, nil
 }
 
-// contains reports whether the stream r contains text.
-func contains(r io.Reader, text string) (bool, error) {
+// streamContains reports whether the stream r contains text.
+func streamContains(r io.Reader, text string) (bool, error) {
 	seen := make([]byte, 0, 1<<20)
 	for {
 		n, err := r.Read(seen[len(seen):cap(seen)])

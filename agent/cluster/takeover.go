@@ -22,7 +22,7 @@ import (
 type takeover struct {
 	*k3sUnit
 	installer *installer
-	health    *memberCheck
+	health    *nodeCheck
 	script    []byte // k3s's install script
 }
 
@@ -54,8 +54,8 @@ func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if err != nil {
 		return nil, err
 	}
-	if err := t.replace(ctx, req, s.SoakGrace); err != nil {
-		return nil, t.revert(ctx, err)
+	if err := t.switchUnit(ctx, req, s.SoakGrace); err != nil {
+		return nil, t.rollBack(ctx, err)
 	}
 
 	// Without the marker, a k3s that is still starting after a reboot would count as a failed join, and be installed again.
@@ -78,7 +78,7 @@ func (u *k3sUnit) checkTakeover(ctx context.Context, p k3s.Probe, caHash string)
 	switch {
 	case !p.Version.Known:
 		return errdefs.Unknownf("k3s cannot be checked: %s", p.Version.Reason)
-	case u.blind():
+	case u.cannotReachEtcd():
 		return errdefs.Errorf(errdefs.ErrUnavailable, "a server cannot be checked without SSH: %w", u.sh.SSHError())
 	case found == nil:
 		return errdefs.Errorf(errdefs.ErrRefused, "no systemd unit runs k3s in this guest")
@@ -93,14 +93,14 @@ func (u *k3sUnit) checkTakeover(ctx context.Context, p k3s.Probe, caHash string)
 
 // beginTakeover stages the new files and saves the old ones, unless an earlier attempt has. k3s is not affected yet.
 func (s *Steps) beginTakeover(ctx context.Context, req *agentv1.RunRequest, unit *k3sUnit, in *k3s.Installation) (*takeover, error) {
-	t := &takeover{k3sUnit: unit, installer: s.newInstaller(unit, req), health: &memberCheck{k3sUnit: unit, k3s: req.GetK3S(), keepsVersion: true}}
+	t := &takeover{k3sUnit: unit, installer: s.newInstaller(unit, req), health: &nodeCheck{k3sUnit: unit, k3s: req.GetK3S(), keepsVersion: true}}
 	t.installer.installed = true
 
 	var err error
-	if t.script, err = t.installer.sources.script(ctx); err != nil {
+	if t.script, err = t.installer.sources.fetchInstallScript(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 	if in.Moving() {
@@ -123,7 +123,7 @@ func (t *takeover) runStage(ctx context.Context, stage k3s.TakeoverStage) error 
 
 // placeFiles gives the guest the new configuration and the new unit. It starts and stops nothing.
 func (t *takeover) placeFiles(ctx context.Context) error {
-	if err := t.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(t.script)); err != nil {
+	if err := t.writeFile(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(t.script)); err != nil {
 		return err
 	}
 	if err := t.runStage(ctx, k3s.PlaceFiles); err != nil {
@@ -133,8 +133,8 @@ func (t *takeover) placeFiles(ctx context.Context) error {
 	return err
 }
 
-// replace switches to the new unit, and watches the node.
-func (t *takeover) replace(ctx context.Context, req *agentv1.RunRequest, grace time.Duration) error {
+// switchUnit switches to the new unit, and watches the node.
+func (t *takeover) switchUnit(ctx context.Context, req *agentv1.RunRequest, grace time.Duration) error {
 	if err := t.placeFiles(ctx); err != nil {
 		return err
 	}
@@ -149,25 +149,25 @@ func (t *takeover) replace(ctx context.Context, req *agentv1.RunRequest, grace t
 	if err := t.runStage(ctx, k3s.SwitchUnits); err != nil {
 		return err
 	}
-	if err := t.health.await(ctx, t.installer.timeForChecks(), false); err != nil {
+	if err := t.health.awaitHealthy(ctx, t.installer.timeForChecks(), false); err != nil {
 		return err
 	}
 	return t.health.soak(ctx, req.GetSoak().AsDuration(), grace)
 }
 
-// revert puts the old installation back, and returns the failure.
-func (t *takeover) revert(ctx context.Context, cause error) error {
+// rollBack puts the old installation back, and returns the failure.
+func (t *takeover) rollBack(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 
 	t.progress("rolling back to the old unit")
-	if err := t.runPersistently(ctx, "revert", k3s.UndoTakeover.Script(t.role)); err != nil {
+	if err := t.runWithRetry(ctx, "revert", k3s.UndoTakeover.Script(t.role)); err != nil {
 		return fmt.Errorf("%w\nthe rollback failed too, and the old files are in %s: %w", cause, k3s.OriginalDir, err)
 	}
-	if err := t.health.await(ctx, wait.Patience, false); err != nil {
+	if err := t.health.awaitHealthy(ctx, wait.Patience, false); err != nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, but the node is not healthy with its old unit either: %w", cause, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, and the node is healthy with its old unit", cause)

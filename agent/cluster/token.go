@@ -18,7 +18,7 @@ import (
 
 // tokenID returns the id of the cluster's current token, or "" if it is unknown.
 func (m *etcdMember) tokenID(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
 	r, err := m.client.Get(ctx, k3s.BootstrapPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	if err != nil || len(r.Kvs) != 1 {
@@ -36,16 +36,16 @@ func currentToken(ctx context.Context, sh *guest.Shell, id string, given k3s.Sec
 	if t, err := k3s.ParseToken(given); err == nil && k3s.TokenID(given) == id {
 		return t.Full(), nil
 	}
-	own, err := serverToken(ctx, sh)
+	own, err := readServerToken(ctx, sh)
 	if id != "" && k3s.TokenID(own) != id && err == nil {
 		err = errdefs.Errorf(errdefs.ErrRefused, "%w", errTokenRotated)
 	}
 	return own, err
 }
 
-// serverToken reads the full server token. A restore needs it, because it encrypts the cluster's
+// readServerToken reads the full server token. A restore needs it, because it encrypts the cluster's
 // keys in etcd.
-func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
+func readServerToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
 	res, err := sh.Run(ctx, k3s.ReadFileScript(k3s.ServerToken), nil)
 	if err != nil {
 		return k3s.Secret{}, err
@@ -79,7 +79,7 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	}
 
 	u.progress("writing the cluster's new token")
-	if u.role == k3s.Server && !active(p, u.role) {
+	if u.role == k3s.Server && !isUnitActive(p, u.role) {
 		if err := u.run(ctx, "token", k3s.DropPasswordsScript); err != nil {
 			return false, err
 		}
@@ -92,7 +92,7 @@ func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
 		token = forAgents.Full()
 	}
-	return u.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
+	return u.writeFile(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
 }
 
 // acceptAgentToken gives a server the agent token of its cluster, if there is one. Otherwise the server would reject the
@@ -108,7 +108,7 @@ func (j *joining) acceptAgentToken(ctx context.Context) error {
 // startWithToken updates the token and restarts k3s on a node that cannot start with the token
 // from before a rotation.
 func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
-	if active(p, j.role) {
+	if isUnitActive(p, j.role) {
 		return nil // the next apply restarts the members one at a time
 	}
 	switch renewed, err := j.renewToken(ctx, p, j.k3s.GetTokenId(), j.token); {

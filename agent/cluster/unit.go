@@ -30,16 +30,16 @@ func roleOf(want *homelabv1.K3SWant) k3s.Role { return k3s.RoleOf(want.GetRole()
 
 // run runs a script that changes something in the guest.
 func (u *k3sUnit) run(ctx context.Context, verb, script string) error {
-	return change(ctx, u.sh, u.e, script, verb+" "+u.role.Unit(), verb, u.role.Unit())
+	return runChangeScript(ctx, u.sh, u.e, script, verb+" "+u.role.Unit(), verb, u.role.Unit())
 }
 
-// runPersistently is run for a script that is repeated until the guest answers.
-func (u *k3sUnit) runPersistently(ctx context.Context, verb, script string) error {
-	return u.persist(ctx, func(ctx context.Context) error { return u.run(ctx, verb, script) })
+// runWithRetry is run for a script that is repeated until the guest answers.
+func (u *k3sUnit) runWithRetry(ctx context.Context, verb, script string) error {
+	return u.retryWhileUnknown(ctx, func(ctx context.Context) error { return u.run(ctx, verb, script) })
 }
 
-// process reads the state of the guest's k3s process.
-func (u *k3sUnit) process(ctx context.Context) (k3s.Process, error) {
+// readProcess reads the state of the guest's k3s process.
+func (u *k3sUnit) readProcess(ctx context.Context) (k3s.Process, error) {
 	res, err := u.sh.Run(ctx, k3s.ProcessScript(u.role), nil)
 	if err != nil {
 		return k3s.Process{}, err
@@ -47,55 +47,55 @@ func (u *k3sUnit) process(ctx context.Context) (k3s.Process, error) {
 	return k3s.ParseProcess(res.Stdout)
 }
 
-// ended reports whether k3s is known not to run. systemd pauses for about as long as SoakGrace before it starts k3s again.
-func (u *k3sUnit) ended(ctx context.Context) bool {
+// hasExited reports whether k3s is known not to run. systemd pauses for about as long as SoakGrace before it starts k3s again.
+func (u *k3sUnit) hasExited(ctx context.Context) bool {
 	if u.role == "" || u.sh == nil {
 		return false
 	}
-	life, err := u.process(ctx)
+	life, err := u.readProcess(ctx)
 	return err == nil && !life.Active
 }
 
-// explain returns the failure that k3s has logged since its latest start.
-func (u *k3sUnit) explain(ctx context.Context) (why k3s.Failure, known bool) {
+// readLoggedFailure returns the failure that k3s has logged since its latest start.
+func (u *k3sUnit) readLoggedFailure(ctx context.Context) (why k3s.Failure, known bool) {
 	res, err := u.sh.Run(ctx, k3s.JournalScript(u.role), nil)
 	if err != nil || res.Exit != 0 {
 		return why, false
 	}
-	return k3s.ClassifyJournal(string(res.Stdout), u.where())
+	return k3s.ClassifyJournal(string(res.Stdout), u.failureContext())
 }
 
-// whyEnded returns the error that k3s logged when it last exited.
-func (u *k3sUnit) whyEnded(ctx context.Context) error {
+// exitError returns the error that k3s logged when it last exited.
+func (u *k3sUnit) exitError(ctx context.Context) error {
 	res, err := u.sh.Run(ctx, k3s.JournalScript(u.role), nil)
 	if err != nil {
 		return fmt.Errorf("the k3s log cannot be read: %w", err)
 	}
-	return k3s.Classify(string(res.Stdout), u.where())
+	return k3s.Classify(string(res.Stdout), u.failureContext())
 }
 
-func (u *k3sUnit) where() k3s.FailureContext {
+func (u *k3sUnit) failureContext() k3s.FailureContext {
 	return k3s.FailureContext{Guest: u.guestName(), Node: u.want.GetNodeName()}
 }
 
-// blind reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.
-func (u *k3sUnit) blind() bool { return u.role == k3s.Server && u.sh.Conn() == nil }
+// cannotReachEtcd reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.
+func (u *k3sUnit) cannotReachEtcd() bool { return u.role == k3s.Server && u.sh.Conn() == nil }
 
-// votes reports whether the server's etcd member is a voter. known is false if etcd is not running, has no leader, or stays silent.
-func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
+// isVoter reports whether the server's etcd member is a voter. known is false if etcd is not running, has no leader, or stays silent.
+func (u *k3sUnit) isVoter(ctx context.Context) (voter, known bool) {
 	if u.role != k3s.Server {
 		return false, false
 	}
 
-	err := u.persist(ctx, func(ctx context.Context) error {
+	err := u.retryWhileUnknown(ctx, func(ctx context.Context) error {
 		m, err := openEtcd(ctx, u.sh)
 		if err != nil {
 			return err
 		}
 		defer m.close()
 
-		wait.Until(ctx, step.FirstPoll, etcdLimit, func() bool { // etcd may be restarting, and a voter must not be stopped
-			voter, err = m.self(ctx)
+		wait.Until(ctx, step.FirstPoll, etcdTimeout, func() bool { // etcd may be restarting, and a voter must not be stopped
+			voter, err = m.isVoter(ctx)
 			return err == nil
 		})
 		return err
@@ -106,8 +106,8 @@ func (u *k3sUnit) votes(ctx context.Context) (voter, known bool) {
 	return voter, err == nil
 }
 
-// caHash returns the SHA-256 of this node's copy of the cluster's CA.
-func (u *k3sUnit) caHash(ctx context.Context) (string, error) {
+// readCAHash returns the SHA-256 of this node's copy of the cluster's CA.
+func (u *k3sUnit) readCAHash(ctx context.Context) (string, error) {
 	file := k3s.CACerts
 	if u.role == k3s.Agent {
 		file = k3s.AgentCA
@@ -119,12 +119,12 @@ func (u *k3sUnit) caHash(ctx context.Context) (string, error) {
 	return k3s.CAHash(text), nil
 }
 
-// checkCluster returns ErrRefused if the guest belongs to another cluster than that with caHash.
+// checkCluster returns ErrRefused if the guest belongs to another cluster than that with readCAHash.
 func (u *k3sUnit) checkCluster(ctx context.Context, caHash string) error {
 	if caHash == "" {
 		return nil
 	}
-	got, err := u.caHash(ctx)
+	got, err := u.readCAHash(ctx)
 	if err != nil {
 		return err
 	}

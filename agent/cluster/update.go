@@ -32,7 +32,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 
 	unit := s.newUnit(req, e, "updating")
 	u := &k3sUpdate{
-		k3sUnit: unit, installer: s.newInstaller(unit, req), health: &memberCheck{k3sUnit: unit, k3s: req.GetK3S(), updating: true},
+		k3sUnit: unit, installer: s.newInstaller(unit, req), health: &nodeCheck{k3sUnit: unit, k3s: req.GetK3S(), updating: true},
 		k3s: req.GetK3S(), soakGrace: s.SoakGrace,
 	}
 	if err := u.connect(ctx); err != nil {
@@ -44,7 +44,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err != nil {
 		return nil, err
 	}
-	if _, err := leftovers(p); err != nil { // a check has timed out
+	if _, err := leftoversFromProbe(p); err != nil { // a check has timed out
 		return nil, err
 	}
 	if !p.ServerData.Value && !p.AgentData.Value {
@@ -64,7 +64,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if action.LiveOnly(req.GetStep().GetChanges()) {
-		if err := u.installer.extraFiles(ctx, nil); err != nil {
+		if err := u.installer.writeExtraFiles(ctx, nil); err != nil {
 			return nil, err
 		}
 		return step.Done(true, "updated the k3s files"), nil
@@ -75,25 +75,25 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if !u.begun && !u.differs {
-		switch missing, err := u.health.missing(ctx, false); {
+		switch missing, err := u.health.whyNotReady(ctx, false); {
 		case errdefs.IsUnknown(err):
 			return nil, err
-		case u.health.silent && !u.ended(ctx):
+		case u.health.unreachable && !u.hasExited(ctx):
 			return nil, errdefs.Unknownf("%s", missing)
 		case err == nil && missing == "":
 			return step.Done(false, "runs k3s %s with these settings", u.k3s.GetVersion()), nil
 		}
 	}
 
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
-	return u.replace(ctx, req, p)
+	return u.installOrRollBack(ctx, req, p)
 }
 
-// replace restarts k3s with its new version and settings, and goes back if the member fails.
-func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.Probe) (*agentv1.StepResult, error) {
-	script, err := u.installer.sources.script(ctx)
+// installOrRollBack restarts k3s with its new version and settings, and goes back if the member fails.
+func (u *k3sUpdate) installOrRollBack(ctx context.Context, req *agentv1.RunRequest, p k3s.Probe) (*agentv1.StepResult, error) {
+	script, err := u.installer.sources.fetchInstallScript(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,16 +111,16 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 	}
 
 	if req.GetStep().GetEtcdFull() {
-		err = u.restartFull(ctx)
-	} else if err = u.install(ctx, script, startAfter(req.GetStep().GetChanges())); err == nil {
+		err = u.restartWithFullEtcd(ctx)
+	} else if err = u.install(ctx, script, startModeAfter(req.GetStep().GetChanges())); err == nil {
 		err = u.health.soak(ctx, req.GetSoak().AsDuration(), u.soakGrace)
 	}
 	if err != nil {
-		return nil, u.revert(ctx, err)
+		return nil, u.rollBack(ctx, err)
 	}
 
 	// A repeated step would restart k3s again.
-	if err := u.runPersistently(ctx, "forget", k3s.DropRollbackScript); err != nil {
+	if err := u.runWithRetry(ctx, "forget", k3s.DropRollbackScript); err != nil {
 		return nil, err
 	}
 	if req.GetStep().GetEtcdFull() {
@@ -144,9 +144,9 @@ func (u *k3sUpdate) runsOwnCNI(ctx context.Context) (bool, error) {
 	var missing string
 	var err error
 	wait.Until(ctx, time.Second, wait.Patience, func() bool {
-		u.health.silent = false
-		missing, err = u.health.node(ctx, false)
-		return err != nil || !u.health.silent || u.ended(ctx)
+		u.health.unreachable = false
+		missing, err = u.health.whyNodeNotReady(ctx, false)
+		return err != nil || !u.health.unreachable || u.hasExited(ctx)
 	})
 	return missing == "" && !u.health.lacksCNI, err
 }
@@ -176,7 +176,7 @@ func (u *k3sUpdate) relabel(ctx context.Context, changes []*homelabv1.Change) er
 type k3sUpdate struct {
 	*k3sUnit
 	installer *installer
-	health    *memberCheck
+	health    *nodeCheck
 	k3s       *homelabv1.K3SWant
 	soakGrace time.Duration
 
@@ -230,9 +230,9 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	return err
 }
 
-// startAfter returns how k3s restarts after these changes. The pods keep running and need their iptables rules, unless
+// startModeAfter returns how k3s restarts after these changes. The pods keep running and need their iptables rules, unless
 // the part of k3s that wrote them may be gone afterwards.
-func startAfter(changes []*homelabv1.Change) k3s.Start {
+func startModeAfter(changes []*homelabv1.Change) k3s.Start {
 	for _, c := range changes {
 		if change := setting.Parse(c); change.Is(setting.K3sConfig) && k3s.LeavesRules(change.Option) {
 			return k3s.StartByScript
@@ -253,23 +253,23 @@ func (u *k3sUpdate) install(ctx context.Context, script []byte, start k3s.Start)
 	if err := u.writeConfigFile(ctx, k3s.ConfigPath, u.config); err != nil {
 		return err
 	}
-	if err := u.installer.extraFiles(ctx, nil); err != nil {
+	if err := u.installer.writeExtraFiles(ctx, nil); err != nil {
 		return err
 	}
-	if err := u.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script)); err != nil {
+	if err := u.writeFile(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script)); err != nil {
 		return err
 	}
 
 	if _, err := u.installer.runScript(ctx, start); err != nil {
 		return err
 	}
-	return u.health.await(ctx, u.installer.timeForChecks(), false)
+	return u.health.awaitHealthy(ctx, u.installer.timeForChecks(), false)
 }
 
-// restartFull restarts a server with its new config.yaml while etcd is full. It does not wait until k3s is ready: the
+// restartWithFullEtcd restarts a server with its new config.yaml while etcd is full. It does not wait until k3s is ready: the
 // other servers raise the alarm again until the last of them has the new quota.
-func (u *k3sUpdate) restartFull(ctx context.Context) error {
-	life, err := u.process(ctx)
+func (u *k3sUpdate) restartWithFullEtcd(ctx context.Context) error {
+	life, err := u.readProcess(ctx)
 	if err != nil {
 		return err
 	}
@@ -280,26 +280,26 @@ func (u *k3sUpdate) restartFull(ctx context.Context) error {
 	if err := u.run(ctx, "restart", k3s.RestartScript); err != nil {
 		return err
 	}
-	return u.health.await(ctx, u.installer.timeForChecks(), false)
+	return u.health.awaitHealthy(ctx, u.installer.timeForChecks(), false)
 }
 
-// revertLimit is the timeout for rolling back a step: to connect, to run the script, and for the node to recover.
-const revertLimit = 3 * wait.Patience
+// rollbackTimeout is the timeout for rolling back a step: to connect, to run the script, and for the node to recover.
+const rollbackTimeout = 3 * wait.Patience
 
-// revert rolls k3s back after a failed update, and returns the failure. It keeps the new binary if
+// rollBack rolls k3s back after a failed update, and returns the failure. It keeps the new binary if
 // that release has a different data format, because it may already have converted the data.
-func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
+func (u *k3sUpdate) rollBack(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 
 	u.progress("rolling back k3s")
-	err := u.persist(ctx, u.chooseRollbackVersion)
+	err := u.retryWhileUnknown(ctx, u.chooseRollbackVersion)
 	release := u.k3s.GetVersion() != ""
 	if err == nil {
-		err = u.runPersistently(ctx, "revert", k3s.RevertScript(u.role, release))
+		err = u.runWithRetry(ctx, "revert", k3s.RevertScript(u.role, release))
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nthe rollback of k3s failed too: %w", cause, err)
@@ -309,7 +309,7 @@ func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 	if !release {
 		back = "the settings were rolled back (not the version, because the new k3s may have converted its data)"
 	}
-	if err := u.health.await(ctx, wait.Patience, false); err != nil {
+	if err := u.health.awaitHealthy(ctx, wait.Patience, false); err != nil {
 		return fmt.Errorf("%w\n%s, but the node is still unhealthy: %w", cause, back, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\n%s, and the node is healthy", cause, back)
@@ -317,8 +317,8 @@ func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 
 // chooseRollbackVersion sets the wanted version to the previous one, or to "" if the binary must stay.
 func (u *k3sUpdate) chooseRollbackVersion(ctx context.Context) error {
-	had, hadErr := versionOf(ctx, u.sh, k3s.KeptVersionScript)
-	has, hasErr := versionOf(ctx, u.sh, k3s.VersionScript)
+	had, hadErr := readVersion(ctx, u.sh, k3s.KeptVersionScript)
+	has, hasErr := readVersion(ctx, u.sh, k3s.VersionScript)
 	if err := errors.Join(hadErr, hasErr); errdefs.IsUnknown(err) {
 		return err
 	}

@@ -22,7 +22,7 @@ import (
 // is usable, or if this host has none. name can also be its SHA-256.
 func (k *Snapshots) Verify(name string) error {
 	if snap := k.find(name); snap != nil && name != "" {
-		_, err := k.usable(snap)
+		_, err := k.verify(snap)
 		return err
 	}
 	return nil
@@ -59,9 +59,9 @@ func (k *Snapshots) VerifyCached(name string) error {
 	return k.verified[snap.GetCluster()].err
 }
 
-// usable verifies a snapshot's file, and returns its tokens.
-func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Tokens, error) {
-	_, sum, err := readBack(snap.GetPath())
+// verify verifies a snapshot's file, and returns its tokens.
+func (k *Snapshots) verify(snap *homelabv1.Snapshot) (k3s.Tokens, error) {
+	_, sum, err := verifySnapshotFile(snap.GetPath())
 	if err == nil && sum != snap.GetSha256() {
 		err = fmt.Errorf("the SHA-256 is %s and should be %s", sum, snap.GetSha256())
 	}
@@ -77,7 +77,7 @@ func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Tokens, error) {
 		return tokens, errdefs.Errorf(errdefs.ErrRefused, "the snapshot's token cannot be read: %v", err)
 	}
 
-	if !tokens.Agent.IsZero() && caOf(tokens.Agent) == "" {
+	if !tokens.Agent.IsZero() && caHashOfToken(tokens.Agent) == "" {
 		return tokens, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged; if you delete that file, a restore uses the servers' present agent token", k.agentTokenPath(snap))
 	}
 

@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// rotatedTo is a snapshot of a cluster whose token was "old" before it got this password.
-func rotatedTo(t *testing.T, password string) string {
+// snapshotWithRotatedToken is a snapshot of a cluster whose token was "old" before it got this password.
+func snapshotWithRotatedToken(t *testing.T, password string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "db")
 	db, err := bbolt.Open(file, 0o600, &bbolt.Options{NoSync: true})
@@ -49,12 +49,12 @@ func rotatedTo(t *testing.T, password string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return summed(string(data))
+	return withChecksum(string(data))
 }
 
-func TestASnapshotIsVerifiedWithItsChecksumAndItsToken(t *testing.T) {
+func TestSnapshotIsVerifiedByChecksumAndToken(t *testing.T) {
 	k := &Snapshots{Dir: t.TempDir()}
-	data := rotatedTo(t, "new")
+	data := snapshotWithRotatedToken(t, "new")
 	for name, tc := range map[string]struct{ password, data, want string }{
 		"good":    {"new", data, ""},
 		"rotated": {"old", data, "cannot decrypt the snapshot"},
@@ -76,7 +76,7 @@ func TestASnapshotIsVerifiedWithItsChecksumAndItsToken(t *testing.T) {
 
 func TestVerifyCachedReadsASnapshotOnlyAfterAChange(t *testing.T) {
 	k := &Snapshots{Dir: t.TempDir()}
-	data := rotatedTo(t, "new")
+	data := snapshotWithRotatedToken(t, "new")
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
 	if err := k.store(snap, strings.NewReader(data), k3s.Tokens{Server: k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:new")}, 0); err != nil {
 		t.Fatal(err)

@@ -24,21 +24,21 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec"
 )
 
-// vipLimit is the timeout for probing the virtual IP.
-const vipLimit = 2 * time.Second
+// vipTimeout is the timeout for probing the virtual IP.
+const vipTimeout = 2 * time.Second
 
-// vipConnectLimit is the least time that an inspection waits for a connection to the virtual IP. Nothing refuses a
+// vipConnectTimeout is the least time that an inspection waits for a connection to the virtual IP. Nothing refuses a
 // connection to an address that no machine has, so each observation then takes this long.
-const vipConnectLimit = 500 * time.Millisecond
+const vipConnectTimeout = 500 * time.Millisecond
 
-// reachAPI returns an error unless the guest reaches its cluster's API at vip. It identifies the cluster by its CA.
-func reachAPI(ctx context.Context, sh *guest.Shell, vip netip.Addr, caHash string, connectLimit time.Duration) error {
+// checkAPIReachable returns an error unless the guest reaches its cluster's API at vip. It identifies the cluster by its CA.
+func checkAPIReachable(ctx context.Context, sh *guest.Shell, vip netip.Addr, caHash string, connectLimit time.Duration) error {
 	conn := sh.Conn()
 	if conn == nil {
 		return fmt.Errorf("the virtual IP can only be checked over SSH: %w", sh.SSHError())
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, max(vipLimit, connectLimit))
+	ctx, cancel := context.WithTimeout(ctx, max(vipTimeout, connectLimit))
 	defer cancel()
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -80,7 +80,7 @@ func vipFact(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, slo
 	}
 
 	var rejected *ssh.OpenChannelError
-	switch err := reachAPI(ctx, sh, vip, req.GetCaHash(), max(vipConnectLimit, slowest)); {
+	switch err := checkAPIReachable(ctx, sh, vip, req.GetCaHash(), max(vipConnectTimeout, slowest)); {
 	case err == nil:
 		return fact.Yes("")
 	case ctx.Err() != nil:
@@ -132,17 +132,17 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	if err != nil || len(vips) == 0 {
 		return err
 	}
-	if err := change(ctx, sh, e, k3s.EndVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
+	if err := runChangeScript(ctx, sh, e, k3s.EndVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
 		return err
 	}
 
-	p, err := k3s.ParseProbe(check(ctx, sh, k3s.IdentityScript, time.Minute))
+	p, err := k3s.ParseProbe(runCheckScript(ctx, sh, k3s.IdentityScript, time.Minute))
 	if err != nil {
 		return err
 	}
 	for _, a := range p.Addresses.Value {
 		if vip := a.Prefix.Addr(); slices.Contains(vips, vip) && a.Prefix.IsSingleIP() { // an address with a subnet is the guest's own
-			err = errors.Join(err, change(ctx, sh, e, k3s.DropAddressScript(a), "release "+vip.String(), "change", "address"))
+			err = errors.Join(err, runChangeScript(ctx, sh, e, k3s.DropAddressScript(a), "release "+vip.String(), "change", "address"))
 		}
 	}
 	return err
@@ -176,7 +176,7 @@ func keepSharedVIPObjects(ctx context.Context, u *k3sUnit, placed k3s.Placed, l 
 		return l, nil
 	}
 
-	theirs, err := findKubeVIPs(ctx, u.sh, serverCallLimit)
+	theirs, err := findKubeVIPs(ctx, u.sh, serverCallTimeout)
 	if len(theirs) > 0 {
 		u.e.Inform("keeping the ServiceAccount and the role of kube-vip, because your own kube-vip may use them")
 		l.Gone = gone

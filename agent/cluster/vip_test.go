@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 )
 
-func TestOnlyThisClusterAnswersAtTheSharedAddress(t *testing.T) {
+func TestVirtualIPMustBeAnsweredByThisCluster(t *testing.T) {
 	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "our CA") }))
 	defer api.Close()
 	s, want, srv := newGuest(t, func(sshtest.Command) int { return 127 })
@@ -30,7 +30,7 @@ func TestOnlyThisClusterAnswersAtTheSharedAddress(t *testing.T) {
 	}
 	defer sh.Close()
 	ask := func(vip, ca string) *homelabv1.Fact {
-		return vipFact(t.Context(), sh, &agentv1.LookRequest{Vip: vip, CaHash: k3s.CAHash([]byte(ca))}, slowCheckLimit)
+		return vipFact(t.Context(), sh, &agentv1.LookRequest{Vip: vip, CaHash: k3s.CAHash([]byte(ca))}, slowCheckTimeout)
 	}
 
 	if f := ask("127.0.0.1", "our CA"); !fact.IsYes(f) {

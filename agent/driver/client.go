@@ -50,43 +50,43 @@ func (c *client) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 }
 
 func (c *client) Create(ctx context.Context, req *driverv1.CreateRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Create, report)
+	return followCall(ctx, req, c.service.Create, report)
 }
 
 func (c *client) Update(ctx context.Context, req *driverv1.UpdateRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Update, report)
+	return followCall(ctx, req, c.service.Update, report)
 }
 
 func (c *client) Start(ctx context.Context, req *driverv1.StartRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Start, report)
+	return followCall(ctx, req, c.service.Start, report)
 }
 
 func (c *client) Stop(ctx context.Context, req *driverv1.StopRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Stop, report)
+	return followCall(ctx, req, c.service.Stop, report)
 }
 
 func (c *client) Destroy(ctx context.Context, req *driverv1.DestroyRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Destroy, report)
+	return followCall(ctx, req, c.service.Destroy, report)
 }
 
 func (c *client) Reset(ctx context.Context, req *driverv1.ResetRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Reset, report)
+	return followCall(ctx, req, c.service.Reset, report)
 }
 
 func (c *client) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Adopt, report)
+	return followCall(ctx, req, c.service.Adopt, report)
 }
 
 func (c *client) Migrate(ctx context.Context, req *driverv1.MigrateRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.Migrate, report)
+	return followCall(ctx, req, c.service.Migrate, report)
 }
 
 func (c *client) CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.CreateHolder, report)
+	return followCall(ctx, req, c.service.CreateHolder, report)
 }
 
 func (c *client) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.MoveDisk, report)
+	return followCall(ctx, req, c.service.MoveDisk, report)
 }
 
 func (c *client) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error) {
@@ -100,7 +100,7 @@ func (c *client) Config(ctx context.Context, identity *homelabv1.Identity) ([]by
 }
 
 func (c *client) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplateRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.CreateTemplate, report)
+	return followCall(ctx, req, c.service.CreateTemplate, report)
 }
 
 func (c *client) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
@@ -120,8 +120,8 @@ type part[M any] interface {
 	GetVm() *homelabv1.VirtualMachine
 }
 
-// follow begins a mutating call and reports its events until the VM comes.
-func follow[Req, M any, P part[M]](
+// followCall begins a mutating call and reports its events until the VM comes.
+func followCall[Req, M any, P part[M]](
 	ctx context.Context, req *Req,
 	begin func(context.Context, *Req, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error),
 	report Report,

@@ -29,7 +29,7 @@ func (Unimplemented) CopyTemplate(context.Context, *driverv1.CopyTemplateRequest
 }
 
 func (c *client) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.CopyTemplate, report)
+	return followCall(ctx, req, c.service.CopyTemplate, report)
 }
 
 func (s *server) CopyTemplate(req *driverv1.CopyTemplateRequest, stream driverv1.DriverService_CopyTemplateServer) error {

@@ -49,7 +49,7 @@ func buildExample(t *testing.T) (program string) {
 }
 
 // The example is started as the agent starts a driver. It creates, starts, stops and destroys a VM.
-func TestTheExampleDriverWorks(t *testing.T) {
+func TestExampleDriverWorks(t *testing.T) {
 	program := buildExample(t)
 	p := driver.New(driver.Config{Command: []string{program}})
 	ctx, cancel := context.WithCancel(t.Context())

@@ -11,15 +11,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// hushed is a go-plugin log that says nothing: in a plugin its lines would only
+// discardLogger is a go-plugin log that says nothing: in a plugin its lines would only
 // tell of go-plugin's own doings.
-func hushed() hclog.Logger {
+func discardLogger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 }
 
-// bridged is a go-plugin log whose lines go to log. Its own output goes nowhere,
+// slogBridge is a go-plugin log whose lines go to log. Its own output goes nowhere,
 // but its level must not be Off: go-plugin then drops the plugin's lines unread.
-func bridged(log *slog.Logger) hclog.Logger {
+func slogBridge(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Debug})
 	l.RegisterSink(sink{log})
 	return l
@@ -52,12 +52,12 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	if quiet[msg] {
 		l = slog.LevelDebug
 	}
-	s.log.Log(context.Background(), l, msg, pairs(args)...)
+	s.log.Log(context.Background(), l, msg, sortLogPairs(args)...)
 }
 
-// pairs brings what comes out of a JSON object into one order, and leaves out the
+// sortLogPairs brings what comes out of a JSON object into one order, and leaves out the
 // plugin's time, which is the line's own but for a millisecond.
-func pairs(args []any) []any {
+func sortLogPairs(args []any) []any {
 	type pair struct {
 		key   string
 		value any

@@ -51,8 +51,8 @@ type Full interface {
 	Optional
 }
 
-// optional returns the optional methods of a driver. Those that it lacks answer Unsupported.
-func optional(d Driver) Optional {
+// optionalMethods returns the optional methods of a driver. Those that it lacks answer Unsupported.
+func optionalMethods(d Driver) Optional {
 	if p, ok := d.(Optional); ok {
 		return p
 	}

@@ -27,8 +27,8 @@ const (
 	lastPause  = 5 * time.Second
 	// stableRun is how long a driver must have run to be launched again at once.
 	stableRun = 10 * time.Second
-	// launchLimit bounds a launch, until the plugin has said where it listens.
-	launchLimit = 20 * time.Second
+	// launchTimeout bounds a launch, until the plugin has said where it listens.
+	launchTimeout = 20 * time.Second
 )
 
 // Config says how a driver is started.
@@ -74,10 +74,10 @@ func New(c Config) *Process {
 // it ends the driver and returns nil. Programs that the driver started live on.
 func (p *Process) Run(ctx context.Context) error {
 	wait := firstPause
-	for ctx.Err() == nil && !p.ended() {
-		wait = p.round(ctx, wait)
+	for ctx.Err() == nil && !p.isEnding() {
+		wait = p.runAndBackOff(ctx, wait)
 	}
-	p.set(nil, 0, "the host agent is shutting down")
+	p.setState(nil, 0, "the host agent is shutting down")
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (p *Process) Run(ctx context.Context) error {
 // restarted.
 func (p *Process) End() { p.end.Do(func() { close(p.ending) }) }
 
-func (p *Process) ended() bool {
+func (p *Process) isEnding() bool {
 	select {
 	case <-p.ending:
 		return true
@@ -95,10 +95,10 @@ func (p *Process) ended() bool {
 	}
 }
 
-// round runs the driver until it exits, waits for the backoff, and returns the next backoff.
-func (p *Process) round(ctx context.Context, wait time.Duration) (next time.Duration) {
+// runAndBackOff runs the driver until it exits, waits for the backoff, and returns the next backoff.
+func (p *Process) runAndBackOff(ctx context.Context, wait time.Duration) (next time.Duration) {
 	began := time.Now()
-	err := p.once(ctx)
+	err := p.runOnce(ctx)
 	if ctx.Err() != nil {
 		return wait
 	}
@@ -106,8 +106,8 @@ func (p *Process) round(ctx context.Context, wait time.Duration) (next time.Dura
 	if time.Since(began) >= stableRun {
 		wait = firstPause
 	}
-	p.set(nil, 0, err.Error())
-	if p.ended() {
+	p.setState(nil, 0, err.Error())
+	if p.isEnding() {
 		return wait
 	}
 
@@ -116,8 +116,8 @@ func (p *Process) round(ctx context.Context, wait time.Duration) (next time.Dura
 	return min(2*wait, lastPause)
 }
 
-// once starts the driver and waits until it exits. It always returns an error.
-func (p *Process) once(ctx context.Context) error {
+// runOnce starts the driver and waits until it exits. It always returns an error.
+func (p *Process) runOnce(ctx context.Context) error {
 	if len(p.config.Command) == 0 {
 		return errdefs.Errorf(errdefs.ErrInvalid, "no command for the driver")
 	}
@@ -130,7 +130,7 @@ func (p *Process) once(ctx context.Context) error {
 	defer theirs.Close()
 
 	// A driver that is killed leaves its socket behind.
-	sockets, err := p.socketFolder()
+	sockets, err := p.makeSocketDir()
 	if err != nil {
 		return fmt.Errorf("folder for the driver's socket: %w", err)
 	}
@@ -152,8 +152,8 @@ func (p *Process) once(ctx context.Context) error {
 		AllowedProtocols: []plugin.Protocol{plugin.ProtocolGRPC},
 		AutoMTLS:         true,
 		SkipHostEnv:      true,
-		StartTimeout:     launchLimit,
-		Logger:           bridged(p.config.Log),
+		StartTimeout:     launchTimeout,
+		Logger:           slogBridge(p.config.Log),
 	})
 	defer launched.Kill()
 	protocol, err := launched.Client()
@@ -166,7 +166,7 @@ func (p *Process) once(ctx context.Context) error {
 	}
 
 	c := raw.(*connection)
-	p.set(c, cmd.Process.Pid, "")
+	p.setState(c, cmd.Process.Pid, "")
 	p.config.Log.Info("driver is up", "pid", cmd.Process.Pid)
 	for ending := p.ending; ; {
 		select {
@@ -183,7 +183,7 @@ func (p *Process) once(ctx context.Context) error {
 	}
 }
 
-func (p *Process) set(c *connection, pid int, why string) {
+func (p *Process) setState(c *connection, pid int, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.current = c
@@ -213,14 +213,14 @@ func (p *Process) WaitUp(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			_, err := p.up()
+			_, err := p.currentConnection()
 			return err
 		}
 	}
 }
 
-// up returns the connection to the running driver.
-func (p *Process) up() (*connection, error) {
+// currentConnection returns the connection to the running driver.
+func (p *Process) currentConnection() (*connection, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current == nil || p.current.gone.Err() != nil {
@@ -232,7 +232,7 @@ func (p *Process) up() (*connection, error) {
 
 // Invoke implements grpc.ClientConnInterface over the driver that runs now.
 func (p *Process) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	c, err := p.up()
+	c, err := p.currentConnection()
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (p *Process) Invoke(ctx context.Context, method string, args, reply any, op
 
 // NewStream implements grpc.ClientConnInterface over the driver that runs now.
 func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c, err := p.up()
+	c, err := p.currentConnection()
 	if err != nil {
 		return nil, err
 	}
@@ -252,9 +252,9 @@ func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 // 107 characters that it may have.
 const longestFolder = 70
 
-// socketFolder creates the folder for the plugin's socket. It empties the agent's folder, which may hold the socket
+// makeSocketDir creates the folder for the plugin's socket. It empties the agent's folder, which may hold the socket
 // of a dead plugin.
-func (p *Process) socketFolder() (string, error) {
+func (p *Process) makeSocketDir() (string, error) {
 	if dir := p.config.Sockets; dir != "" && len(dir) <= longestFolder {
 		if err := os.RemoveAll(dir); err != nil {
 			return "", err

@@ -82,7 +82,7 @@ func (s *scripted) Start(ctx context.Context, _ *driverv1.StartRequest, report d
 	return nil, ctx.Err()
 }
 
-func supervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
+func startSupervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -99,11 +99,11 @@ func supervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
 			t.Error(err)
 		}
 	})
-	up(t, p)
+	waitUntilUp(t, p)
 	return p, dir
 }
 
-func up(t *testing.T, p *driver.Process) {
+func waitUntilUp(t *testing.T, p *driver.Process) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -122,7 +122,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 }
 
 func TestKindsAndTextsSurviveThePlugin(t *testing.T) {
-	p, _ := supervised(t, nil)
+	p, _ := startSupervised(t, nil)
 	for vmid, kind := range kinds {
 		_, err := p.Inspect(t.Context(), vmid)
 		if errdefs.KindOf(err) != errdefs.Kind(kind) {
@@ -135,7 +135,7 @@ func TestKindsAndTextsSurviveThePlugin(t *testing.T) {
 }
 
 func TestEventsComeInOrderAndTheVMLast(t *testing.T) {
-	p, _ := supervised(t, nil)
+	p, _ := startSupervised(t, nil)
 	var got []string
 	vm, err := p.Create(t.Context(), &driverv1.CreateRequest{}, func(e *homelabv1.Event) { got = append(got, e.GetText()) })
 	if err != nil {
@@ -155,8 +155,8 @@ func TestEventsComeInOrderAndTheVMLast(t *testing.T) {
 	}
 }
 
-func TestAKilledDriverIsRelaunchedAndTheCallInFlightIsUnavailable(t *testing.T) {
-	p, _ := supervised(t, nil)
+func TestKilledDriverIsRelaunchedAndCallIsUnavailable(t *testing.T) {
+	p, _ := startSupervised(t, nil)
 	first := p.PID()
 	sockets := environmentOf(t, first, "PLUGIN_UNIX_SOCKET_DIR")
 	_, err := p.Start(t.Context(), &driverv1.StartRequest{}, func(*homelabv1.Event) {
@@ -182,8 +182,8 @@ func TestAKilledDriverIsRelaunchedAndTheCallInFlightIsUnavailable(t *testing.T) 
 	}
 }
 
-func TestTheCallersEndReachesTheDriver(t *testing.T) {
-	p, dir := supervised(t, nil)
+func TestCancellationReachesDriver(t *testing.T) {
+	p, dir := startSupervised(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, err := p.Start(ctx, &driverv1.StartRequest{}, func(*homelabv1.Event) { cancel() })
 	if !errors.Is(err, context.Canceled) {
@@ -195,7 +195,7 @@ func TestTheCallersEndReachesTheDriver(t *testing.T) {
 	})
 }
 
-func TestADriverThatCannotBeLaunchedIsUnavailableAndSaysWhy(t *testing.T) {
+func TestLaunchFailureIsUnavailableWithCause(t *testing.T) {
 	p := driver.New(driver.Config{Command: []string{"/nowhere/driver"}})
 	if _, err := p.Observe(t.Context(), false); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("before Run: %v", err)
@@ -213,7 +213,7 @@ func TestADriverThatCannotBeLaunchedIsUnavailableAndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestTheDriverEndsWithAKilledAgent(t *testing.T) {
+func TestDriverExitsWhenAgentIsKilled(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -289,18 +289,18 @@ func (k *kept) String() string {
 	return k.b.String()
 }
 
-func TestTheDriversLogComesThroughWithLevelAndPairs(t *testing.T) {
+func TestDriverLogKeepsLevelAndPairs(t *testing.T) {
 	var log kept
-	p, _ := supervised(t, slog.New(slog.NewTextHandler(&log, nil)))
+	p, _ := startSupervised(t, slog.New(slog.NewTextHandler(&log, nil)))
 	if _, err := p.Observe(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the line is logged", func() bool { return strings.Contains(log.String(), "level=WARN msg=observed vms=3") })
 }
 
-func TestADriverThatIsToEndFinishesItsCallsAndIsNotLaunchedAgain(t *testing.T) {
+func TestStoppingDriverFinishesCallsAndIsNotRelaunched(t *testing.T) {
 	for _, dies := range []bool{false, true} {
-		p, _ := supervised(t, nil)
+		p, _ := startSupervised(t, nil)
 		pid := p.PID()
 		vm, err := p.Stop(t.Context(), &driverv1.StopRequest{Force: dies}, func(*homelabv1.Event) { p.End() })
 		if dies {

@@ -41,7 +41,7 @@ func Serve(d Driver) {
 		GRPCServer: func(opts []grpc.ServerOption) *grpc.Server {
 			return plugin.DefaultGRPCServer(append(opts, rpc.SanitizeReplies()...))
 		},
-		Logger: hushed(),
+		Logger: discardLogger(),
 	})
 }
 

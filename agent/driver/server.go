@@ -55,46 +55,46 @@ func (s *server) Destroy(req *driverv1.DestroyRequest, stream driverv1.DriverSer
 }
 
 func (s *server) Reset(req *driverv1.ResetRequest, stream driverv1.DriverService_ResetServer) error {
-	return streamCall(req, stream, optional(s.driver).Reset)
+	return streamCall(req, stream, optionalMethods(s.driver).Reset)
 }
 
 func (s *server) Adopt(req *driverv1.AdoptRequest, stream driverv1.DriverService_AdoptServer) error {
-	return streamCall(req, stream, optional(s.driver).Adopt)
+	return streamCall(req, stream, optionalMethods(s.driver).Adopt)
 }
 
 func (s *server) Migrate(req *driverv1.MigrateRequest, stream driverv1.DriverService_MigrateServer) error {
-	return streamCall(req, stream, optional(s.driver).Migrate)
+	return streamCall(req, stream, optionalMethods(s.driver).Migrate)
 }
 
 func (s *server) CreateHolder(req *driverv1.CreateHolderRequest, stream driverv1.DriverService_CreateHolderServer) error {
-	return streamCall(req, stream, optional(s.driver).CreateHolder)
+	return streamCall(req, stream, optionalMethods(s.driver).CreateHolder)
 }
 
 func (s *server) MoveDisk(req *driverv1.MoveDiskRequest, stream driverv1.DriverService_MoveDiskServer) error {
-	return streamCall(req, stream, optional(s.driver).MoveDisk)
+	return streamCall(req, stream, optionalMethods(s.driver).MoveDisk)
 }
 
 func (s *server) Orphans(ctx context.Context, _ *driverv1.OrphansRequest) (*driverv1.OrphansResponse, error) {
-	seen, err := optional(s.driver).Orphans(ctx)
+	seen, err := optionalMethods(s.driver).Orphans(ctx)
 	return seen, rpc.ToStatus(err)
 }
 
 func (s *server) Config(ctx context.Context, req *driverv1.ConfigRequest) (*driverv1.ConfigResponse, error) {
-	text, err := optional(s.driver).Config(ctx, req.GetIdentity())
+	text, err := optionalMethods(s.driver).Config(ctx, req.GetIdentity())
 	return &driverv1.ConfigResponse{Text: text}, rpc.ToStatus(err)
 }
 
 func (s *server) CreateTemplate(req *driverv1.CreateTemplateRequest, stream driverv1.DriverService_CreateTemplateServer) error {
-	return streamCall(req, stream, optional(s.driver).CreateTemplate)
+	return streamCall(req, stream, optionalMethods(s.driver).CreateTemplate)
 }
 
 func (s *server) Storages(ctx context.Context, _ *driverv1.StoragesRequest) (*driverv1.StoragesResponse, error) {
-	storages, err := optional(s.driver).Storages(ctx)
+	storages, err := optionalMethods(s.driver).Storages(ctx)
 	return &driverv1.StoragesResponse{Storages: storages}, rpc.ToStatus(err)
 }
 
 func (s *server) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) (*driverv1.CheckDestroyResponse, error) {
-	if err := optional(s.driver).CheckDestroy(ctx, req); err != nil {
+	if err := optionalMethods(s.driver).CheckDestroy(ctx, req); err != nil {
 		return nil, rpc.ToStatus(err)
 	}
 	return &driverv1.CheckDestroyResponse{}, nil

@@ -36,7 +36,7 @@ func (Unimplemented) TryStorages(context.Context, *driverv1.TryStoragesRequest, 
 }
 
 func (c *client) TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.TryStorages, report)
+	return followCall(ctx, req, c.service.TryStorages, report)
 }
 
 func (s *server) TryStorages(req *driverv1.TryStoragesRequest, stream driverv1.DriverService_TryStoragesServer) error {
@@ -49,7 +49,7 @@ func (Unimplemented) SetCloudInit(context.Context, *driverv1.SetCloudInitRequest
 }
 
 func (c *client) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report Report) (*homelabv1.VirtualMachine, error) {
-	return follow(ctx, req, c.service.SetCloudInit, report)
+	return followCall(ctx, req, c.service.SetCloudInit, report)
 }
 
 func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream driverv1.DriverService_SetCloudInitServer) error {

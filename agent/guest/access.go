@@ -43,13 +43,13 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	if len(s.HostKeys) == 0 {
 		return "", remediation.Errorf("the guest has no SSH host keys, so it cannot be checked; install and start an SSH server in the guest; %v", again)
 	}
-	if f.logsIn(ctx, vm, Corrected(want, l)) == nil {
+	if f.checkLogin(ctx, vm, Corrected(want, l)) == nil {
 		return "the host agent can log in over SSH", nil
 	}
 
 	user := cmp.Or(l.GetUser(), want.GetUser())
 	_ = e.Call(step.CallGuest, []string{"authorize", user}, func() (int, error) { // the login below decides
-		ctx, cancel := context.WithTimeout(ctx, askLimit)
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		res, err := OpenAgent(agent, id).Run(ctx, f.Keys.AuthorizeScript(user), nil)
 		chosen := strings.TrimSpace(string(res.Stdout))
@@ -82,16 +82,16 @@ func Corrected(want *homelabv1.GuestWant, l *agentv1.Learned) *homelabv1.GuestWa
 	return c
 }
 
-// penaltyLimit is how long sshd may drop the connections of a host whose logins have failed. OpenSSH does that since
+// penaltyTimeout is how long sshd may drop the connections of a host whose logins have failed. OpenSSH does that since
 // version 9.8 (PerSourcePenalties), for 15 s or more.
-const penaltyLimit = time.Minute
+const penaltyTimeout = time.Minute
 
-// awaitLogin is logsIn, but waits while the guest drops the connection.
+// awaitLogin is checkLogin, but waits while the guest drops the connection.
 func (f *Finder) awaitLogin(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
 	return e.Wait(ctx, step.Waiting{
-		Phase: "adopting", Limit: penaltyLimit, Overdue: errors.New,
+		Phase: "adopting", Limit: penaltyTimeout, Overdue: errors.New,
 		Check: func(ctx context.Context) (bool, string, error) {
-			err := f.logsIn(ctx, vm, want)
+			err := f.checkLogin(ctx, vm, want)
 			if failure, ok := errors.AsType[*SSHError](err); ok && failure.Why == Broken {
 				return false, "sshd is dropping connections after failed logins", nil
 			}
@@ -100,9 +100,9 @@ func (f *Finder) awaitLogin(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	})
 }
 
-// logsIn returns nil if this agent can log in to the guest and become root, and the reason otherwise.
-func (f *Finder) logsIn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+// checkLogin returns nil if this agent can log in to the guest and become root, and the reason otherwise.
+func (f *Finder) checkLogin(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	t, err := f.Target(want, vm)
 	if err != nil {
@@ -130,7 +130,7 @@ var authorizeOne string
 // AuthorizeScript returns a script that authorizes the agent's key in a guest, and prints the
 // chosen user. It picks the first of users who exists and has passwordless sudo, otherwise root.
 func (k *Keys) AuthorizeScript(users ...string) string {
-	add := "sh -c " + sh.Quote(authorizeOne) + " sh " + sh.Quote(line(k.agent.PublicKey()))
+	add := "sh -c " + sh.Quote(authorizeOne) + " sh " + sh.Quote(authorizedKeyLine(k.agent.PublicKey()))
 	var b strings.Builder
 	for _, user := range users {
 		if user == "" || user == "root" {

@@ -10,9 +10,9 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 )
 
-// TestAKeyIsAddedOnceToWhatIsThere runs the script with this machine's own shell, in a
+// TestKeyIsAddedOnceToExistingKeys runs the script with this machine's own shell, in a
 // home of its own, with a sudo that runs the command for one user only.
-func TestAKeyIsAddedOnceToWhatIsThere(t *testing.T) {
+func TestKeyIsAddedOnceToExistingKeys(t *testing.T) {
 	keys, err := guest.OpenKeys(t.TempDir(), "pve1")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ func reading[T any](v T) k3s.Reading[T] { return k3s.Reading[T]{Known: true, Val
 
 const mac = "BC:24:11:00:00:01"
 
-func booted() k3s.Probe {
+func bootedProbe() k3s.Probe {
 	return k3s.Probe{
 		Hostname:  reading("k3s-1"),
 		CloudInit: reading(k3s.CloudInit{Status: "done"}),
@@ -22,7 +22,7 @@ func booted() k3s.Probe {
 	}
 }
 
-func wanting(n *homelabv1.Nic) *homelabv1.GuestWant {
+func wantWithNIC(n *homelabv1.Nic) *homelabv1.GuestWant {
 	n.Mac = mac
 	n.Network = "lan"
 	return &homelabv1.GuestWant{NodeName: "k3s-1", Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{n}}}
@@ -116,24 +116,24 @@ func TestJudge(t *testing.T) {
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			p := booted()
+			p := bootedProbe()
 			tc.turn(&p)
-			if got := guest.CheckBoot(wanting(tc.nic), p); got != tc.want {
+			if got := guest.CheckBoot(wantWithNIC(tc.nic), p); got != tc.want {
 				t.Errorf("got %+v, want %+v", got, tc.want)
 			}
 		})
 	}
 }
 
-func TestAnAdoptedVMKeepsItsHostname(t *testing.T) {
-	p := booted()
+func TestAdoptedVMKeepsItsHostname(t *testing.T) {
+	p := bootedProbe()
 	p.Hostname = reading("Media")
 	for _, c := range []struct {
 		generation int32
 		disk       string // the uuid of the adopted VM whose disk an undo brought back
 		booted     bool
 	}{{0, "", true}, {1, "", false}, {1, "u-0", true}} {
-		want := wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
+		want := wantWithNIC(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
 		want.Identity = &homelabv1.Identity{Generation: c.generation}
 		want.DiskUuid = c.disk
 		if v := guest.CheckBoot(want, p); v.Booted != c.booted {
@@ -142,15 +142,15 @@ func TestAnAdoptedVMKeepsItsHostname(t *testing.T) {
 	}
 }
 
-func TestWhereToLook(t *testing.T) {
+func TestCandidateAddresses(t *testing.T) {
 	told := []string{"10.42.0.1", "fe80::1", "192.168.4.9"}
-	want := wanting(&homelabv1.Nic{Address: "192.168.4.212/24", Subnet: "192.168.4.0/24"})
+	want := wantWithNIC(&homelabv1.Nic{Address: "192.168.4.212/24", Subnet: "192.168.4.0/24"})
 	want.KnownAddresses = []string{"192.168.4.3"}
 	got := guest.CandidateAddresses(want, told)
 	if want := []string{"192.168.4.212"}; !slices.Equal(got, want) {
 		t.Errorf("static: CandidateAddresses = %q, want %q", got, want)
 	}
-	want = wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
+	want = wantWithNIC(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
 	want.KnownAddresses = []string{"192.168.4.3"}
 	got = guest.CandidateAddresses(want, told)
 	if want := []string{"192.168.4.3", "192.168.4.9"}; !slices.Equal(got, want) {

@@ -75,8 +75,8 @@ const agentChunk = 512 << 10
 const (
 	// longCommand applies if the context has no deadline.
 	longCommand = time.Hour
-	// cleanLimit is the timeout for removing the output files in the guest.
-	cleanLimit = 15 * time.Second
+	// cleanupTimeout is the timeout for removing the output files in the guest.
+	cleanupTimeout = 15 * time.Second
 )
 
 // commandByAgent runs argv with its output redirected to root-only files in the guest, and then
@@ -96,7 +96,7 @@ func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Read
 	}
 	defer func() {
 		// Clean up even if the caller has canceled, because the output may be secret.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanLimit)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		_, _ = s.runByAgent(ctx, []string{"/bin/rm", "-rf", dir}, nil)
 	}()
@@ -114,16 +114,16 @@ func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Read
 	}
 
 	exit := res.Exit
-	if err := s.fetch(ctx, dir+"/out", stdout); err != nil {
+	if err := s.fetchFile(ctx, dir+"/out", stdout); err != nil {
 		return 0, err
 	}
 	// This is the shell's own output, such as "command not found".
 	_, _ = stderr.Write(res.Stderr)
-	return exit, s.fetch(ctx, dir+"/err", stderr)
+	return exit, s.fetchFile(ctx, dir+"/err", stderr)
 }
 
-// fetch copies a file out of the guest.
-func (s *Shell) fetch(ctx context.Context, file string, to io.Writer) error {
+// fetchFile copies a file out of the guest.
+func (s *Shell) fetchFile(ctx context.Context, file string, to io.Writer) error {
 	for offset := 0; ; {
 		script := fmt.Sprintf("tail -c +%d %s | head -c %d | base64", offset+1, sh.Quote(file), agentChunk)
 		res, err := s.runByAgent(ctx, []string{"/bin/sh", "-c", script}, nil)

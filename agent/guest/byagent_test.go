@@ -14,9 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// inShell is a guest agent that runs its commands on this machine, with a folder
+// newLocalAgent is a guest agent that runs its commands on this machine, with a folder
 // of the test's own for /run, and passes on 64 kB of each output, 1 MiB with base64.
-func inShell(t *testing.T) (*agent, string) {
+func newLocalAgent(t *testing.T) (*agent, string) {
 	t.Helper()
 	run := t.TempDir()
 	return &agent{exec: func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
@@ -42,7 +42,7 @@ func inShell(t *testing.T) (*agent, string) {
 }
 
 func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
-	a, run := inShell(t)
+	a, run := newLocalAgent(t)
 	sh := guest.OpenAgent(a, nil)
 	want := bytes.Repeat([]byte("0123456789abcde\x00"), 100_000) // 1.6 MB, not text
 	file := filepath.Join(t.TempDir(), "data")
@@ -80,7 +80,7 @@ func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
 }
 
 func TestArgumentsAndExitCodesGoThroughTheGuestAgentAsTheyAre(t *testing.T) {
-	a, _ := inShell(t)
+	a, _ := newLocalAgent(t)
 	sh := guest.OpenAgent(a, nil)
 	var out, errs bytes.Buffer
 	exit, err := sh.Command(t.Context(), []string{"printf", "%s|", "two words", "it's", "$HOME;rm *", ""}, nil, &out, &errs)

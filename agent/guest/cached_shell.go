@@ -19,27 +19,27 @@ import (
 )
 
 const (
-	// keptLoop runs one script for each line that it reads. After each script's output, it prints a
+	// cachedShellLoop runs one script for each line that it reads. After each script's output, it prints a
 	// line with its first argument and the exit code.
-	keptLoop = `nl='
+	cachedShellLoop = `nl='
 '; while IFS= read -r line; do (eval "eval $line") </dev/null 2>&1; printf '\n%s %s\n' "$1" $?; done`
-	// keptPatience is how long a script waits for a busy shell before it opens a new one, so that a
+	// cachedShellWait is how long a script waits for a busy shell before it opens a new one, so that a
 	// hung script does not block the others.
-	keptPatience = 500 * time.Millisecond
-	// keptMost is the maximum number of idle shells. sshd allows ten channels.
-	keptMost = 4
+	cachedShellWait = 500 * time.Millisecond
+	// maxIdleShells is the maximum number of idle shells. sshd allows ten channels.
+	maxIdleShells = 4
 )
 
-// keptShells is a pool of open root shells on one connection. A new channel with sudo starts three
+// cachedShells is a pool of open root shells on one connection. A new channel with sudo starts three
 // programs in the guest and writes to its journal; a script in an open shell does neither.
-type keptShells struct {
+type cachedShells struct {
 	conn *Conn
 	open atomic.Int32
-	idle chan *keptShell
+	idle chan *cachedShell
 }
 
-// keptShell is one channel on which keptLoop runs.
-type keptShell struct {
+// cachedShell is one channel on which cachedShellLoop runs.
+type cachedShell struct {
 	scripts io.Writer
 	output  *bufio.Reader
 	end     string // prefix of the line that follows a script's output
@@ -55,12 +55,12 @@ type keptShell struct {
 // which must be read-only; their stderr is merged into Stdout. Call it before the first Run. It has
 // no effect on a shell through the guest agent.
 func (s *Shell) Keep() {
-	if s.conn != nil && s.kept == nil {
-		s.kept = &keptShells{conn: s.conn, idle: make(chan *keptShell, keptMost)}
+	if s.conn != nil && s.cached == nil {
+		s.cached = &cachedShells{conn: s.conn, idle: make(chan *cachedShell, maxIdleShells)}
 	}
 }
 
-func (k *keptShells) run(ctx context.Context, script string) (Result, error) {
+func (k *cachedShells) run(ctx context.Context, script string) (Result, error) {
 	for {
 		shell, fresh := k.take(ctx)
 		stop := context.AfterFunc(ctx, shell.close)
@@ -81,13 +81,13 @@ func (k *keptShells) run(ctx context.Context, script string) (Result, error) {
 }
 
 // take returns an idle shell, or opens a new one.
-func (k *keptShells) take(ctx context.Context) (shell *keptShell, fresh bool) {
+func (k *cachedShells) take(ctx context.Context) (shell *cachedShell, fresh bool) {
 	if !k.open.CompareAndSwap(0, 1) {
 		select {
 		case shell := <-k.idle:
 			return shell, false
 		case <-ctx.Done():
-		case <-time.After(keptPatience):
+		case <-time.After(cachedShellWait):
 		}
 		k.open.Add(1)
 	}
@@ -95,21 +95,21 @@ func (k *keptShells) take(ctx context.Context) (shell *keptShell, fresh bool) {
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stdin, scripts := io.Pipe()
 	output, stdout := io.Pipe()
-	shell = &keptShell{scripts: scripts, output: bufio.NewReader(output), end: rand.Text(), close: func() {
+	shell = &cachedShell{scripts: scripts, output: bufio.NewReader(output), end: rand.Text(), close: func() {
 		_ = scripts.Close()
 		_ = output.Close()
 		cancel()
 	}}
 
 	go func() {
-		shell.exit, shell.err = k.conn.Exec(life, k.conn.sudo()+"sh -c "+sh.Quote(keptLoop)+" hl-agent "+shell.end, stdin, stdout, &shell.stderr)
+		shell.exit, shell.err = k.conn.Exec(life, k.conn.sudoPrefix()+"sh -c "+sh.Quote(cachedShellLoop)+" hl-agent "+shell.end, stdin, stdout, &shell.stderr)
 		_ = stdin.Close()
 		_ = stdout.Close()
 	}()
 	return shell, true
 }
 
-func (k *keptShells) release(shell *keptShell, usable bool) {
+func (k *cachedShells) release(shell *cachedShell, usable bool) {
 	if usable {
 		select {
 		case k.idle <- shell:
@@ -122,7 +122,7 @@ func (k *keptShells) release(shell *keptShell, usable bool) {
 }
 
 // close ends the idle shells.
-func (k *keptShells) close() {
+func (k *cachedShells) close() {
 	for {
 		select {
 		case shell := <-k.idle:
@@ -134,7 +134,7 @@ func (k *keptShells) close() {
 }
 
 // run runs a script, and returns its output and whether it completed.
-func (s *keptShell) run(script string) (res Result, ended bool) {
+func (s *cachedShell) run(script string) (res Result, ended bool) {
 	// Ignore a write error: if the shell has exited, the read below fails too.
 	_, _ = fmt.Fprintln(s.scripts, strings.ReplaceAll(sh.Quote(script), "\n", `'"$nl"'`))
 

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 )
 
-// keptOver returns a shell that stays open, on a server that answers with run.
-func keptOver(t *testing.T, run func(sshtest.Command) int) *Shell {
+// newCachedShell returns a shell that stays open, on a server that answers with run.
+func newCachedShell(t *testing.T, run func(sshtest.Command) int) *Shell {
 	t.Helper()
 	srv := sshtest.Start(t)
 	key := sshtest.NewKey(t)
@@ -37,7 +37,7 @@ func keptOver(t *testing.T, run func(sshtest.Command) int) *Shell {
 
 func TestScriptsShareOneRealShellAndLeaveNothingInIt(t *testing.T) {
 	var channels atomic.Int32
-	s := keptOver(t, func(c sshtest.Command) int {
+	s := newCachedShell(t, func(c sshtest.Command) int {
 		channels.Add(1)
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", c.Line)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
@@ -72,8 +72,8 @@ func TestScriptsShareOneRealShellAndLeaveNothingInIt(t *testing.T) {
 	}
 }
 
-func TestAKeptShellThatSudoRefusesSaysWhy(t *testing.T) {
-	s := keptOver(t, func(c sshtest.Command) int {
+func TestCachedShellReportsSudoRefusal(t *testing.T) {
+	s := newCachedShell(t, func(c sshtest.Command) int {
 		_, _ = io.WriteString(c.Stderr, "sudo: a password is required\n")
 		return 1
 	})
@@ -89,10 +89,10 @@ func TestAKeptShellThatSudoRefusesSaysWhy(t *testing.T) {
 	}
 }
 
-func TestTheLateOutputOfAScriptIsNotTheNextOnes(t *testing.T) {
+func TestLateOutputDoesNotReachNextScript(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	late := make(chan struct{})
-	s := keptOver(t, guesttest.Keeping(func(c sshtest.Command) int {
+	s := newCachedShell(t, guesttest.Keeping(func(c sshtest.Command) int {
 		script, _ := guesttest.Script(c)
 		if script == "slow" {
 			cancel()
@@ -116,9 +116,9 @@ func TestTheLateOutputOfAScriptIsNotTheNextOnes(t *testing.T) {
 }
 
 // sudo writes its arguments into the guest's journal.
-func TestNoScriptIsAnArgumentOfSudo(t *testing.T) {
+func TestScriptsAreNeverSudoArguments(t *testing.T) {
 	answer := guesttest.Keeping(func(sshtest.Command) int { return 0 })
-	s := keptOver(t, func(c sshtest.Command) int {
+	s := newCachedShell(t, func(c sshtest.Command) int {
 		_, args, sudo := strings.Cut(c.Line, "sudo -n ")
 		if !sudo {
 			t.Errorf("command = %q, want it to use sudo", c.Line)

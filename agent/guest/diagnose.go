@@ -40,7 +40,7 @@ func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error
 	agent := vm.GetGuestAgent().GetTruth() == homelabv1.Truth_TRUTH_YES
 	console := ConsoleHint(vm.GetVmid())
 	if agent {
-		if text := wrongNetwork(want, vm.GetAddresses(), waited); text != "" {
+		if text := describeNetworkMismatch(want, vm.GetAddresses(), waited); text != "" {
 			return text
 		}
 	}
@@ -67,9 +67,9 @@ func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error
 // ConsoleHint is the end of a message about a guest that cannot be reached.
 func ConsoleHint(vmid int32) string { return fmt.Sprintf("; to see its console: qm terminal %d", vmid) }
 
-// wrongNetwork describes a mismatch between the addresses from the guest agent and the wanted
+// describeNetworkMismatch describes a mismatch between the addresses from the guest agent and the wanted
 // networks, or returns "".
-func wrongNetwork(want *homelabv1.GuestWant, told []string, waited time.Duration) string {
+func describeNetworkMismatch(want *homelabv1.GuestWant, told []string, waited time.Duration) string {
 	var has []netip.Addr
 	for _, a := range told {
 		if addr, err := netip.ParseAddr(a); err == nil && !addr.IsLinkLocalUnicast() && !addr.IsLoopback() {

@@ -72,7 +72,7 @@ func TestDiagnoseNamesTheLikelyFault(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			vm := &homelabv1.VirtualMachine{Vmid: 201, GuestAgent: &homelabv1.Fact{Truth: tc.agent}, Addresses: tc.told}
-			if got := guest.Diagnose(wanting(tc.nic), vm, &guest.SSHError{Why: tc.why}, tc.waited, tc.cpu); got != tc.want {
+			if got := guest.Diagnose(wantWithNIC(tc.nic), vm, &guest.SSHError{Why: tc.why}, tc.waited, tc.cpu); got != tc.want {
 				t.Errorf("got  %s\nwant %s", got, tc.want)
 			}
 		})

@@ -59,15 +59,15 @@ func (f *Finder) Target(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine)
 // VM returns the guest's VM from the driver. It returns ErrUnavailable if the VMs cannot be listed,
 // ErrNotFound if no VM has the VMID, and ErrRefused if another VM has it.
 func (f *Finder) VM(ctx context.Context, id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
-	return f.own(ctx, id, false)
+	return f.findOwnVM(ctx, id, false)
 }
 
 // VMNow is like VM but queries QEMU afresh, for changes that depend on the VM's power state.
 func (f *Finder) VMNow(ctx context.Context, id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
-	return f.own(ctx, id, true)
+	return f.findOwnVM(ctx, id, true)
 }
 
-func (f *Finder) own(ctx context.Context, id *homelabv1.Identity, fresh bool) (*homelabv1.VirtualMachine, error) {
+func (f *Finder) findOwnVM(ctx context.Context, id *homelabv1.Identity, fresh bool) (*homelabv1.VirtualMachine, error) {
 	vm, _, err := f.find(ctx, id.GetVmid(), fresh)
 	switch {
 	case err != nil:
@@ -108,7 +108,7 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 		return nil, err
 	}
 	if IsOff(vm) {
-		return nil, offError(want.GetIdentity(), vm)
+		return nil, notRunningError(want.GetIdentity(), vm)
 	}
 
 	t, err := f.Target(want, vm)
@@ -117,7 +117,7 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	}
 	if step.IsIn(ctx) {
 		t.HandshakeTimeout = SlowHandshakeTimeout
-		t.OnSilence = func(silence time.Duration) error { return f.checkSilence(ctx, want.GetIdentity(), silence) }
+		t.OnSilence = func(silence time.Duration) error { return f.checkStillReachable(ctx, want.GetIdentity(), silence) }
 	}
 
 	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Identity{Hostname: Hostname(want), MachineID: want.GetMachineId()})
@@ -127,14 +127,14 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	return sh, nil
 }
 
-// checkSilence returns an error if a step must stop waiting for its command in a guest. A command that is given up may go on
+// checkStillReachable returns an error if a step must stop waiting for its command in a guest. A command that is given up may go on
 // in the guest, beside the next attempt.
-func (f *Finder) checkSilence(ctx context.Context, id *homelabv1.Identity, silence time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askLimit) // a shell outlasts the context of Open
+func (f *Finder) checkStillReachable(ctx context.Context, id *homelabv1.Identity, silence time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout) // a shell outlasts the context of Open
 	defer cancel()
 
 	if vm, err := f.VM(ctx, id); err == nil && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
-		return offError(id, vm)
+		return notRunningError(id, vm)
 	}
 	if silence >= wait.Patience {
 		return step.Overduef("guest %s has not responded for %s", id.GetGuest(), human.Span(wait.Patience))
@@ -143,7 +143,7 @@ func (f *Finder) checkSilence(ctx context.Context, id *homelabv1.Identity, silen
 	return nil
 }
 
-func offError(id *homelabv1.Identity, vm *homelabv1.VirtualMachine) error {
+func notRunningError(id *homelabv1.Identity, vm *homelabv1.VirtualMachine) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s is %s; %v", id.GetGuest(), PowerText(vm), remediation.Start.To("to start it", id.GetGuest()))
 }
 

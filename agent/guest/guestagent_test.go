@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/cloudinit"
 )
 
-func TestOnlyABootThatNeedsTheGuestAgentWaitsForIt(t *testing.T) {
+func TestBootWaitsForGuestAgentOnlyIfNeeded(t *testing.T) {
 	const fixed = "192.0.2.20/24"
 	for _, c := range []struct {
 		address, verify, cloudInit string
@@ -39,7 +39,7 @@ func TestOnlyABootThatNeedsTheGuestAgentWaitsForIt(t *testing.T) {
 	}
 }
 
-func TestTheGuestAgentIsInstalledOnceTheMirrorIsBack(t *testing.T) {
+func TestGuestAgentIsInstalledOnceMirrorIsBack(t *testing.T) {
 	const programs = `command() { [ "$2" = dnf ]; }; systemctl() { [ "$1" = start ]; }
 dnf() { echo no mirror; [ "$waited" = 10 ]; }
 sleep() { waited=$1; echo "$1 s after: $(cat "$pending")"; }

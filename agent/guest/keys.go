@@ -29,7 +29,7 @@ type Keys struct {
 // OpenKeys opens the keys in the state folder, and generates the agent's key at the first start.
 func OpenKeys(state, agentName string) (*Keys, error) {
 	k := &Keys{dir: state}
-	data, err := k.make(filepath.Join(state, "ssh_key"), "hl-agent@"+agentName)
+	data, err := k.loadOrGenerate(filepath.Join(state, "ssh_key"), "hl-agent@"+agentName)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func OpenKeys(state, agentName string) (*Keys, error) {
 func (k *Keys) Agent() ssh.Signer { return k.agent }
 
 // AgentLine returns the agent's public key as a line for authorized_keys.
-func (k *Keys) AgentLine() string { return line(k.agent.PublicKey()) + " hl-agent" }
+func (k *Keys) AgentLine() string { return authorizedKeyLine(k.agent.PublicKey()) + " hl-agent" }
 
 // HostKey is a guest's SSH host key.
 type HostKey struct {
@@ -60,7 +60,7 @@ func (k *Keys) MakeHostKey(fleet, guest string, generation int32) (HostKey, erro
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return HostKey{}, err
 	}
-	data, err := k.make(path, guest)
+	data, err := k.loadOrGenerate(path, guest)
 	if err != nil {
 		return HostKey{}, err
 	}
@@ -119,16 +119,16 @@ func parseHostKey(path string, data []byte) (HostKey, error) {
 	if err != nil {
 		return HostKey{}, fmt.Errorf("key %s: %w", path, err)
 	}
-	return HostKey{Private: string(data), Public: line(signer.PublicKey())}, nil
+	return HostKey{Private: string(data), Public: authorizedKeyLine(signer.PublicKey())}, nil
 }
 
-func line(key ssh.PublicKey) string {
+func authorizedKeyLine(key ssh.PublicKey) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
 }
 
-// make reads the private key in path, or generates and stores a new key. It writes atomically, so
+// loadOrGenerate reads the private key in path, or generates and stores a new key. It writes atomically, so
 // that no guest is created with a key that was not saved.
-func (k *Keys) make(path, comment string) ([]byte, error) {
+func (k *Keys) loadOrGenerate(path, comment string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return data, err

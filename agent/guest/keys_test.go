@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 )
 
-func TestKeysAreMadeOnceAndKept(t *testing.T) {
+func TestKeysAreGeneratedOnceAndStored(t *testing.T) {
 	state := t.TempDir()
 	open := func() *guest.Keys {
 		k, err := guest.OpenKeys(state, "pve1")

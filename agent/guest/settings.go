@@ -39,7 +39,7 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 		return err
 	}
 
-	text, err := k.authorized(string(old.Stdout), keys, removed)
+	text, err := k.renderAuthorizedKeys(string(old.Stdout), keys, removed)
 	if err != nil || text == string(old.Stdout) {
 		return err
 	}
@@ -56,10 +56,10 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 //go:embed scripts/write-keys.sh
 var writeKeys string
 
-// authorized returns the new content of authorized_keys, with keys in a managed block. It moves
+// renderAuthorizedKeys returns the new content of authorized_keys, with keys in a managed block. It moves
 // wanted keys that cloud-init wrote into that block. A wanted key on a line with options stays
 // where it is.
-func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
+func (k *Keys) renderAuthorizedKeys(old string, keys, removed []string) (string, error) {
 	wanted, err := parseKeys(keys)
 	if err != nil {
 		return "", err

@@ -10,7 +10,7 @@ const (
 	keyC = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGNjY2NjY2NjY2NjY2NjY2NjY2NjY2NjY2NjY2NjY2Nj c"
 )
 
-func TestTheKeysOfTheSpecHaveABlockOfTheirOwn(t *testing.T) {
+func TestSpecKeysHaveTheirOwnBlock(t *testing.T) {
 	keys, err := OpenKeys(t.TempDir(), "pve1")
 	if err != nil {
 		t.Fatal(err)
@@ -50,14 +50,14 @@ func TestTheKeysOfTheSpecHaveABlockOfTheirOwn(t *testing.T) {
 			keys: []string{keyB}, removed: []string{keyA}, want: agent + "\n" + keyC + "\n" + block(keyB),
 		},
 	} {
-		got, err := keys.authorized(c.old, c.keys, c.removed)
+		got, err := keys.renderAuthorizedKeys(c.old, c.keys, c.removed)
 		if err != nil {
 			t.Fatalf("%s: authorized: %v", c.name, err)
 		}
 		if got != c.want {
 			t.Errorf("%s: authorized = %v, want %v", c.name, got, c.want)
 		}
-		if again, _ := keys.authorized(got, c.keys, c.removed); again != got {
+		if again, _ := keys.renderAuthorizedKeys(got, c.keys, c.removed); again != got {
 			t.Errorf("%s: a second time it is\n%s", c.name, again)
 		}
 	}

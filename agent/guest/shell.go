@@ -30,9 +30,9 @@ type Result struct {
 // Shell runs scripts as root in one guest, over SSH or through the guest agent. It is safe for
 // concurrent use, and must be closed.
 type Shell struct {
-	conn   *Conn       // nil if the guest agent is used
-	sshErr error       // why SSH is not used
-	kept   *keptShells // nil without Keep
+	conn   *Conn         // nil if the guest agent is used
+	sshErr error         // why SSH is not used
+	cached *cachedShells // nil without Keep
 	agent  Execer
 	id     *homelabv1.Identity
 }
@@ -67,7 +67,7 @@ func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, w
 		}
 	}
 
-	if err := s.recognise(ctx, who); err != nil {
+	if err := s.checkIdentity(ctx, who); err != nil {
 		_ = s.Close()
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func OpenAgent(agent Execer, id *homelabv1.Identity) *Shell {
 	return &Shell{agent: agent, id: id, sshErr: errdefs.Errorf(errdefs.ErrUnavailable, "ssh: not tried")}
 }
 
-// recognise compares the guest's hostname and machine-id with who.
-func (s *Shell) recognise(ctx context.Context, who Identity) error {
+// checkIdentity compares the guest's hostname and machine-id with who.
+func (s *Shell) checkIdentity(ctx context.Context, who Identity) error {
 	if who == (Identity{}) {
 		return nil
 	}
@@ -116,8 +116,8 @@ func (s *Shell) Close() error {
 	if s.conn == nil {
 		return nil
 	}
-	if s.kept != nil {
-		s.kept.close()
+	if s.cached != nil {
+		s.cached.close()
 	}
 	return s.conn.Close()
 }
@@ -129,8 +129,8 @@ func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result
 	if s.conn == nil {
 		return s.runByAgent(ctx, []string{"/bin/sh", "-c", script}, stdin)
 	}
-	if s.kept != nil && stdin == nil {
-		return s.kept.run(ctx, script)
+	if s.cached != nil && stdin == nil {
+		return s.cached.run(ctx, script)
 	}
 	return s.runBySSH(ctx, script, stdin, &sshexec.Output{})
 }
@@ -153,8 +153,8 @@ func (s *Shell) RunLong(ctx context.Context, script string, limit int) (res Resu
 }
 
 func (s *Shell) runBySSH(ctx context.Context, script string, stdin io.Reader, out *sshexec.Output) (Result, error) {
-	line := s.conn.sudo() + "sh -c " + sh.Quote(script)
-	if sudo := s.conn.sudo(); sudo != "" && stdin == nil {
+	line := s.conn.sudoPrefix() + "sh -c " + sh.Quote(script)
+	if sudo := s.conn.sudoPrefix(); sudo != "" && stdin == nil {
 		// Pipe the script in, because sudo logs its arguments to the guest's journal. The braces
 		// make sh read the whole script first, so that no command can consume the rest as input.
 		line = "printf '{\\n%s\\n}\\n' " + sh.Quote(script) + " | " + sudo + "sh"
@@ -189,7 +189,7 @@ func (s *Shell) Command(ctx context.Context, argv []string, stdin io.Reader, std
 		return s.commandByAgent(ctx, argv, stdin, stdout, stderr)
 	}
 	// Run through sh, because sudo would take a leading A=b or -x as its own argument.
-	line := s.conn.sudo() + `sh -c '` + LocalPath + `exec "$@"' sh ` + sh.Line(argv)
+	line := s.conn.sudoPrefix() + `sh -c '` + LocalPath + `exec "$@"' sh ` + sh.Line(argv)
 	return s.conn.Exec(ctx, line, stdin, stdout, stderr)
 }
 

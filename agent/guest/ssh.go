@@ -176,7 +176,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	raw, err := dial(tcp, "tcp", address)
 	cancel()
 	if err != nil {
-		return nil, &SSHError{Why: whyNoConnection(err), Address: address, Err: plain(err)}
+		return nil, &SSHError{Why: dialFailureKind(err), Address: address, Err: trimDialError(err)}
 	}
 
 	algorithms := make([]string, 0, len(keys))
@@ -209,7 +209,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	}
 	if err != nil {
 		_ = raw.Close()
-		return nil, &SSHError{Why: whyNoHandshake(shake, err), Address: address, Err: shorter(err, patience)}
+		return nil, &SSHError{Why: handshakeFailureKind(shake, err), Address: address, Err: trimHandshakeError(err, patience)}
 	}
 	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, interceptor: t.interceptor, onSilence: t.OnSilence}, nil
 }
@@ -222,7 +222,7 @@ func keyAlgorithms(kind string) []string {
 	return []string{kind}
 }
 
-func whyNoConnection(err error) FailureKind {
+func dialFailureKind(err error) FailureKind {
 	var ne net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -235,7 +235,7 @@ func whyNoConnection(err error) FailureKind {
 	return Broken
 }
 
-func whyNoHandshake(ctx context.Context, err error) FailureKind {
+func handshakeFailureKind(ctx context.Context, err error) FailureKind {
 	switch {
 	case errors.Is(err, errWrongKey), strings.Contains(err.Error(), "no common algorithm for host key"):
 		return WrongHostKey
@@ -247,8 +247,8 @@ func whyNoHandshake(ctx context.Context, err error) FailureKind {
 	return Broken
 }
 
-// plain strips the operation and address from a dial error, because SSHError already has them.
-func plain(err error) error {
+// trimDialError strips the operation and address from a dial error, because SSHError already has them.
+func trimDialError(err error) error {
 	var oe *net.OpError
 	if errors.As(err, &oe) {
 		err = oe.Err
@@ -263,8 +263,8 @@ func plain(err error) error {
 	return err
 }
 
-// shorter strips the prefixes that x/crypto/ssh adds to a handshake error.
-func shorter(err error, patience time.Duration) error {
+// trimHandshakeError strips the prefixes that x/crypto/ssh adds to a handshake error.
+func trimHandshakeError(err error, patience time.Duration) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("no response within %s", patience)
 	}
@@ -272,9 +272,9 @@ func shorter(err error, patience time.Duration) error {
 	return errors.New(strings.TrimPrefix(text, "handshake failed: "))
 }
 
-// sudo returns the prefix for running a command as root. It is empty for a root login, because such
+// sudoPrefix returns the prefix for running a command as root. It is empty for a root login, because such
 // a machine may have no sudo.
-func (c *Conn) sudo() string {
+func (c *Conn) sudoPrefix() string {
 	if c.user == "root" {
 		return ""
 	}
@@ -284,8 +284,8 @@ func (c *Conn) sudo() string {
 // Close ends the connection and whatever runs over it.
 func (c *Conn) Close() error { return c.client.Close() }
 
-// aliveLimit is the timeout of Alive. A slower guest gets a new connection.
-const aliveLimit = 500 * time.Millisecond
+// aliveTimeout is the timeout of Alive. A slower guest gets a new connection.
+const aliveTimeout = 500 * time.Millisecond
 
 // Alive reports whether sshd still answers on this connection.
 func (c *Conn) Alive() bool {
@@ -297,7 +297,7 @@ func (c *Conn) Alive() bool {
 	select {
 	case err := <-answered:
 		return err == nil
-	case <-time.After(aliveLimit):
+	case <-time.After(aliveTimeout):
 		return false
 	}
 }

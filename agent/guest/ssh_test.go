@@ -22,8 +22,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// server is a guest into which the key of the target may log in.
-func server(t *testing.T) (*sshtest.Server, guest.Target) {
+// newTestServer is a guest into which the key of the target may log in.
+func newTestServer(t *testing.T) (*sshtest.Server, guest.Target) {
 	s := sshtest.Start(t)
 	key := sshtest.NewKey(t)
 	s.User, s.Authorized = "ubuntu", []ssh.PublicKey{key.PublicKey()}
@@ -85,7 +85,7 @@ func TestDialClassifiesFailures(t *testing.T) {
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			s, target := server(t)
+			s, target := newTestServer(t)
 			tc.turn(s, &target)
 
 			_, err := guest.Dial(t.Context(), target)
@@ -100,8 +100,8 @@ func TestDialClassifiesFailures(t *testing.T) {
 	}
 }
 
-func TestAServerThatTakesTheConnectionAndKeepsSilentIsATimeout(t *testing.T) {
-	s, target := server(t)
+func TestDialTimesOutIfServerAcceptsButNeverAnswers(t *testing.T) {
+	s, target := newTestServer(t)
 	s.Lock()
 	s.Mute = true
 	s.Unlock()
@@ -114,8 +114,8 @@ func TestAServerThatTakesTheConnectionAndKeepsSilentIsATimeout(t *testing.T) {
 	}
 }
 
-func TestTheSecondAddressIsTriedAndTheErrorIsOfTheOneThatCameFurthest(t *testing.T) {
-	s, target := server(t)
+func TestDialTriesSecondAddressAndReportsFurthestError(t *testing.T) {
+	s, target := newTestServer(t)
 	var tried []string
 	target.Addresses = []string{"192.0.2.1", "127.0.0.1"}
 	target.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -144,7 +144,7 @@ func TestTheSecondAddressIsTriedAndTheErrorIsOfTheOneThatCameFurthest(t *testing
 }
 
 func TestScriptsRunAsRootAndKeepInputOutputAndExitCode(t *testing.T) {
-	s, target := server(t)
+	s, target := newTestServer(t)
 	const script = `printf '%s' "it's"; exit 7`
 	s.Run = func(c sshtest.Command) int {
 		got, ok := guesttest.Script(c)
@@ -181,7 +181,7 @@ func TestScriptsRunAsRootAndKeepInputOutputAndExitCode(t *testing.T) {
 }
 
 func TestArgumentsReachACommandAsTheyAre(t *testing.T) {
-	s, target := server(t)
+	s, target := newTestServer(t)
 	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
@@ -204,8 +204,8 @@ func TestArgumentsReachACommandAsTheyAre(t *testing.T) {
 	_ = s
 }
 
-func TestAHungCommandEndsWithItsContext(t *testing.T) {
-	s, target := server(t)
+func TestHungCommandEndsWithItsContext(t *testing.T) {
+	s, target := newTestServer(t)
 	hang := make(chan struct{})
 	defer close(hang)
 	s.Run = func(c sshtest.Command) int {
@@ -233,8 +233,8 @@ func TestAHungCommandEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestACommandThatAHungGuestDoesNotBeginEndsWithItsContext(t *testing.T) {
-	s, target := server(t)
+func TestCommandNotStartedByHungGuestEndsWithItsContext(t *testing.T) {
+	s, target := newTestServer(t)
 	sh, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{})
 	if err != nil {
 		t.Fatal(err)
@@ -266,8 +266,8 @@ func (a *agent) Exec(_ context.Context, req *driverv1.ExecRequest) (*driverv1.Ex
 	return a.exec(req)
 }
 
-func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
-	s, target := server(t)
+func TestGuestAgentIsUsedWhenSSHFails(t *testing.T) {
+	s, target := newTestServer(t)
 	s.Stop()
 	id := &homelabv1.Identity{Vmid: 201}
 	a := &agent{exec: func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
@@ -298,9 +298,9 @@ func TestTheGuestAgentIsTheWayInWhenSSHFails(t *testing.T) {
 	expect.ErrorText(t, "the error must tell both ways", err, "refused", "guest agent: QEMU guest agent is not running")
 }
 
-func TestNothingRunsOnTheWrongMachine(t *testing.T) {
+func TestWrongMachineRunsNothing(t *testing.T) {
 	t.Run("host key", func(t *testing.T) {
-		s, target := server(t)
+		s, target := newTestServer(t)
 		s.Run = func(c sshtest.Command) int { t.Errorf("ran %s", c.Line); return 0 }
 		target.HostKeys = []string{sshtest.Line(sshtest.NewKey(t).PublicKey())}
 		if _, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{}); !errors.Is(err, errdefs.ErrDenied) {
@@ -341,7 +341,7 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 
 	for name, who := range map[string]guest.Identity{"hostname": {Hostname: "k3s-2"}, "machine-id": {MachineID: "other"}} {
 		t.Run(name, func(t *testing.T) {
-			s, target := server(t)
+			s, target := newTestServer(t)
 			s.Run = func(c sshtest.Command) int {
 				script, _ := guesttest.Script(c)
 				if want := "cat /proc/sys/kernel/hostname /etc/machine-id"; script != want {
@@ -357,8 +357,8 @@ func TestNothingRunsOnTheWrongMachine(t *testing.T) {
 	}
 }
 
-func TestATunnelLeadsThroughTheGuest(t *testing.T) {
-	s, target := server(t)
+func TestTunnelLeadsThroughGuest(t *testing.T) {
+	s, target := newTestServer(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

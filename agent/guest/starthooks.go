@@ -8,14 +8,14 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// startHooksLimit is the timeout for checking and writing the start hooks.
-const startHooksLimit = 30 * time.Second
+// startHooksTimeout is the timeout for checking and writing the start hooks.
+const startHooksTimeout = 30 * time.Second
 
 // AddStartHooks gives a node the start hooks unless it has them; see k3s.StartHooksScript. They count from the
 // next start of k3s, so the steps that lead to such a start call this. A failure is only a warning, because k3s works
 // without them.
 func AddStartHooks(ctx context.Context, sh *Shell, coming k3s.Role, e step.Emit) {
-	ctx, cancel := context.WithTimeout(ctx, startHooksLimit)
+	ctx, cancel := context.WithTimeout(ctx, startHooksTimeout)
 	defer cancel()
 
 	res, err := sh.Run(ctx, k3s.HasStartHooksScript(coming), nil)

@@ -31,12 +31,12 @@ type System struct {
 //go:embed scripts/system.sh
 var systemScript string
 
-// askLimit is the timeout of each request to a guest whose record is in doubt.
-const askLimit = 20 * time.Second
+// askTimeout is the timeout of each request to a guest whose record is in doubt.
+const askTimeout = 20 * time.Second
 
 // ReadSystem asks a guest's guest agent who the guest is.
 func ReadSystem(ctx context.Context, agent Execer, id *homelabv1.Identity) (System, error) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	res, err := OpenAgent(agent, id).Run(ctx, systemScript, nil)
 	return parseSystem(string(res.Stdout), id.GetGeneration()), err

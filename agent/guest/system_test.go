@@ -30,7 +30,7 @@ func TestParseSystemFindsNameAndDiskIdentity(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatTheGuestContradictsDiffers(t *testing.T) {
+func TestDifferencesAreOnlyWhatGuestContradicts(t *testing.T) {
 	want := &homelabv1.GuestWant{Identity: &homelabv1.Identity{Generation: 1}, NodeName: "web", MachineId: "m1"}
 	known := Target{HostKeys: []string{"ssh-ed25519 A"}}
 	for differs, s := range map[string]System{

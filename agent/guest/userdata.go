@@ -126,7 +126,7 @@ func (u UserData) Render() ([]byte, error) {
 	if u.Custom != nil {
 		u.Custom.Merge(&all, u.User)
 	}
-	nameLoginGroup(yamlnode.Get(&all, "users").Content[0])
+	setPrimaryGroup(yamlnode.Get(&all, "users").Content[0])
 	return encode(&all)
 }
 
@@ -165,9 +165,9 @@ func HoldK3s(userData []byte, id string) ([]byte, error) {
 	return encode(config)
 }
 
-// nameLoginGroup makes the group of the login user's name its primary group. Otherwise useradd creates that group, and
+// setPrimaryGroup makes the group of the login user's name its primary group. Otherwise useradd creates that group, and
 // fails if the image has it, as Ubuntu has admin.
-func nameLoginGroup(login *yaml.Node) {
+func setPrimaryGroup(login *yaml.Node) {
 	states := func(keys ...string) bool {
 		return slices.ContainsFunc(keys, func(key string) bool { return yamlnode.Get(login, key) != nil })
 	}

@@ -96,7 +96,7 @@ func TestUserDataDisablesK3sOnceForEachUndo(t *testing.T) {
 	}
 }
 
-func TestTheLoginUserGetsTheGroupOfItsName(t *testing.T) {
+func TestLoginUserGetsGroupOfSameName(t *testing.T) {
 	for _, c := range []struct{ user, own, want string }{
 		{"staff", "gecos: x", "staff staff"},
 		{"admin", "groups: []", "admin admin"},

@@ -22,7 +22,7 @@ var guestPorts = []string{"tap", "veth", "fwpr", "fwln"}
 func (h *Host) bridges() ([]*homelabv1.Bridge, *homelabv1.Fact) {
 	entries, err := os.ReadDir(h.Path(netFolder))
 	if err != nil {
-		return nil, fact.Unknownf("%s", h.cause(err))
+		return nil, fact.Unknownf("%s", h.errorText(err))
 	}
 
 	sdn, _ := os.ReadFile(h.Path(parse.VNetsFile)) // missing without SDN
@@ -48,7 +48,7 @@ func (h *Host) bridges() ([]*homelabv1.Bridge, *homelabv1.Fact) {
 		if slices.Contains(vnets, e.Name()) {
 			b.Kind = homelabv1.BridgeKind_BRIDGE_KIND_VNET
 		}
-		if v, err := h.text(netFolder, e.Name(), "mtu"); err == nil {
+		if v, err := h.readText(netFolder, e.Name(), "mtu"); err == nil {
 			n, _ := strconv.ParseInt(v, 10, 32) // 0 is unknown
 			b.Mtu = int32(n)
 		}
@@ -87,16 +87,16 @@ func ovsBridge(name string) *homelabv1.Bridge {
 
 func (h *Host) linuxBridge(name string) *homelabv1.Bridge {
 	ports, portsErr := h.outerPorts(name)
-	b := &homelabv1.Bridge{Name: name, Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: ports, Up: h.bridgeUp(name)}
+	b := &homelabv1.Bridge{Name: name, Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: ports, Up: h.bridgeUpFact(name)}
 	if portsErr != nil {
-		b.Carrier = fact.Unknownf("%s", h.cause(portsErr))
+		b.Carrier = fact.Unknownf("%s", h.errorText(portsErr))
 	} else {
-		b.Carrier = h.carrier(ports)
+		b.Carrier = h.carrierFact(ports)
 	}
 
-	switch v, err := h.text(netFolder, name, "bridge", "vlan_filtering"); {
+	switch v, err := h.readText(netFolder, name, "bridge", "vlan_filtering"); {
 	case err != nil:
-		b.VlanAware = fact.Unknownf("%s", h.cause(err))
+		b.VlanAware = fact.Unknownf("%s", h.errorText(err))
 	case v == "1":
 		b.VlanAware = fact.Yes("")
 	default:
@@ -105,24 +105,24 @@ func (h *Host) linuxBridge(name string) *homelabv1.Bridge {
 	return b
 }
 
-// bridgeUp reports whether a bridge is up. A configured bridge without a connected port has the operstate
-// "down" until its first guest starts; bridgeUp counts it as up.
-func (h *Host) bridgeUp(name string) *homelabv1.Fact {
-	state, err := h.text(netFolder, name, "operstate")
+// bridgeUpFact reports whether a bridge is up. A configured bridge without a connected port has the operstate
+// "down" until its first guest starts; bridgeUpFact counts it as up.
+func (h *Host) bridgeUpFact(name string) *homelabv1.Fact {
+	state, err := h.readText(netFolder, name, "operstate")
 	switch {
 	case err != nil:
-		return fact.Unknownf("%s", h.cause(err))
+		return fact.Unknownf("%s", h.errorText(err))
 	case state == "up" || state == "unknown": // the kernel's "unknown": up, without carrier detection
 		return fact.Yes("")
-	case h.adminUp(name):
+	case h.isAdminUp(name):
 		return fact.Yes("no connected port yet")
 	}
 	return fact.Nof("%s is %s", name, state)
 }
 
-// adminUp reports whether IFF_UP (0x1) is set.
-func (h *Host) adminUp(name string) bool {
-	v, err := h.text(netFolder, name, "flags")
+// isAdminUp reports whether IFF_UP (0x1) is set.
+func (h *Host) isAdminUp(name string) bool {
+	v, err := h.readText(netFolder, name, "flags")
 	if err != nil {
 		return false
 	}
@@ -146,14 +146,14 @@ func (h *Host) outerPorts(name string) ([]string, error) {
 	return ports, nil
 }
 
-// carrier reports whether any of the ports has a carrier. Reading the carrier of an interface that
+// carrierFact reports whether any of the ports has a carrier. Reading the carrier of an interface that
 // is down fails with EINVAL, which counts as no carrier.
-func (h *Host) carrier(ports []string) *homelabv1.Fact {
+func (h *Host) carrierFact(ports []string) *homelabv1.Fact {
 	if len(ports) == 0 {
 		return fact.Nof("no physical port")
 	}
 	for _, p := range ports {
-		if v, err := h.text(netFolder, p, "carrier"); err == nil && v == "1" {
+		if v, err := h.readText(netFolder, p, "carrier"); err == nil && v == "1" {
 			return fact.Yes(p)
 		}
 	}

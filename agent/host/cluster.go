@@ -8,18 +8,18 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// cluster fills in the state of pve-cluster, the node name and the PVE cluster. An empty /etc/pve
+// observeCluster fills in the state of pve-cluster, the node name and the PVE cluster. An empty /etc/pve
 // means that pmxcfs is not mounted, not that the host has no guests.
-func (h *Host) cluster(o *homelabv1.Observation) {
+func (h *Host) observeCluster(o *homelabv1.Observation) {
 	unknown := func(reason string) {
 		o.PveCluster = fact.Unknownf("%s", reason)
 		o.Quorate = fact.Unknownf("%s", reason)
 	}
 
-	o.NodeName, _ = h.text("etc/hostname")
+	o.NodeName, _ = h.readText("etc/hostname")
 	entries, err := os.ReadDir(h.Path("etc/pve"))
 	if err != nil {
-		unknown(h.cause(err))
+		unknown(h.errorText(err))
 		return
 	}
 	if len(entries) == 0 {
@@ -30,7 +30,7 @@ func (h *Host) cluster(o *homelabv1.Observation) {
 
 	data, err := os.ReadFile(h.Path("etc/pve/.members"))
 	if err != nil {
-		unknown(h.cause(err))
+		unknown(h.errorText(err))
 		return
 	}
 	m, err := parse.ReadMembers(data)

@@ -14,7 +14,7 @@ import (
 
 // BootID returns the kernel's id of this boot, or "" if it cannot be read.
 func (h *Host) BootID() string {
-	id, _ := h.text("proc/sys/kernel/random/boot_id")
+	id, _ := h.readText("proc/sys/kernel/random/boot_id")
 	return id
 }
 
@@ -30,7 +30,7 @@ func (h *Host) Dependents() (*homelabv1.HostInspection, error) {
 	if err != nil {
 		return nil, err
 	}
-	resources, err := h.optional("etc/pve/ha/resources.cfg")
+	resources, err := h.readOptionalFile("etc/pve/ha/resources.cfg")
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (h *Host) Dependents() (*homelabv1.HostInspection, error) {
 func (h *Host) vmList() ([]parse.ClusterGuest, error) {
 	list, err := os.ReadFile(h.Path("etc/pve/.vmlist"))
 	if err != nil {
-		return nil, fmt.Errorf("%s; check that pve-cluster is running (systemctl status pve-cluster)", h.cause(err))
+		return nil, fmt.Errorf("%s; check that pve-cluster is running (systemctl status pve-cluster)", h.errorText(err))
 	}
 	return parse.VMList(list)
 }
@@ -82,7 +82,7 @@ func (h *Host) runningContainers(guests []parse.ClusterGuest) (all []*homelabv1.
 func (h *Host) BacksUp() bool {
 	tasks, _ := os.ReadFile(h.Path("var/log/pve/tasks/active")) // a new host has none
 	return slices.ContainsFunc(parse.ActiveTasks(tasks), func(u parse.UPID) bool {
-		stat, _ := h.text("proc", strconv.FormatInt(u.PID, 10), "stat") // a killed worker stays listed
+		stat, _ := h.readText("proc", strconv.FormatInt(u.PID, 10), "stat") // a killed worker stays listed
 		started, runs := parse.StartTime(stat)
 		return u.Type == "vzdump" && runs && started == u.PStart
 	})

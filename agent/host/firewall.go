@@ -35,18 +35,18 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 		return fact.Unknownf("/etc/pve is not mounted")
 	}
 
-	cluster, err := h.firewall(allRules)
+	cluster, err := h.readFirewall(allRules)
 	if err != nil {
-		return fact.Unknownf("%s", h.cause(err))
+		return fact.Unknownf("%s", h.errorText(err))
 	}
 	// Proxmox's firewall is off until it is enabled for the datacenter.
 	if on := cluster.Options["enable"]; on == "" || on == "0" {
 		return fact.Yes("Proxmox's firewall is off")
 	}
 
-	own, err := h.firewall(ownRules)
+	own, err := h.readFirewall(ownRules)
 	if err != nil {
-		return fact.Unknownf("%s", h.cause(err))
+		return fact.Unknownf("%s", h.errorText(err))
 	}
 	if own.Options["enable"] == "0" {
 		return fact.Yes("Proxmox's firewall is off for this host")
@@ -54,7 +54,7 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 	return judgePorts(firewall{cluster, own, self}, ports)
 }
 
-func (h *Host) firewall(file string) (parse.Firewall, error) {
+func (h *Host) readFirewall(file string) (parse.Firewall, error) {
 	data, err := os.ReadFile(h.Path(file))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -74,7 +74,7 @@ func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 	some := []string(nil)
 	byHost := false
 	for _, p := range ports {
-		switch open, host := f.open(p); open {
+		switch open, host := f.isOpen(p); open {
 		case homelabv1.Truth_TRUTH_NO:
 			closed[p.Proto] = append(closed[p.Proto], strconv.Itoa(p.Number))
 			if host {
@@ -111,20 +111,20 @@ func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 	return fact.Yes("")
 }
 
-// open reports whether other machines may reach a port. It is unknown if only some sources may,
+// isOpen reports whether other machines may reach a port. It is unknown if only some sources may,
 // because those may be all that need to. byHost is true if a rule of this host closes the port.
-func (f firewall) open(p Port) (open homelabv1.Truth, byHost bool) {
+func (f firewall) isOpen(p Port) (open homelabv1.Truth, byHost bool) {
 	closed := homelabv1.Truth_TRUTH_NO
-	own := len(f.expand(f.own.Rules))
-	for i, r := range f.expand(slices.Concat(f.own.Rules, f.cluster.Rules)) {
+	own := len(f.expandGroups(f.own.Rules))
+	for i, r := range f.expandGroups(slices.Concat(f.own.Rules, f.cluster.Rules)) {
 		if r.Type != "in" || !r.HitsPort(p.Proto, p.Number) {
 			continue
 		}
-		if r.Target != "" && !f.covers(r.Target) {
+		if r.Target != "" && !f.coversHost(r.Target) {
 			continue
 		}
 		switch accept := r.Action == "ACCEPT"; {
-		case accept && !r.HasOtherConditions && (r.Source == "" || f.covers(r.Source)):
+		case accept && !r.HasOtherConditions && (r.Source == "" || f.coversHost(r.Source)):
 			return homelabv1.Truth_TRUTH_YES, false
 		case accept:
 			closed = homelabv1.Truth_TRUTH_UNKNOWN
@@ -139,8 +139,8 @@ func (f firewall) open(p Port) (open homelabv1.Truth, byHost bool) {
 	return closed, false
 }
 
-// expand replaces each reference to a security group with the group's rules.
-func (f firewall) expand(rules []parse.FirewallRule) []parse.FirewallRule {
+// expandGroups replaces each reference to a security group with the group's rules.
+func (f firewall) expandGroups(rules []parse.FirewallRule) []parse.FirewallRule {
 	var all []parse.FirewallRule
 	for _, r := range rules {
 		if r.Type == "group" {
@@ -152,13 +152,13 @@ func (f firewall) expand(rules []parse.FirewallRule) []parse.FirewallRule {
 	return all
 }
 
-// covers reports whether a rule's addresses include this host. They may be an IP set, an alias, a
+// coversHost reports whether a rule's addresses include this host. They may be an IP set, an alias, a
 // range, or a list of addresses and networks.
-func (f firewall) covers(addresses string) bool {
+func (f firewall) coversHost(addresses string) bool {
 	if set, ok := strings.CutPrefix(addresses, "+"); ok {
 		set = strings.ToLower(strings.TrimPrefix(set, "dc/"))
 		// Proxmox adds the host's network to the IP set "management".
-		return set == "management" || slices.ContainsFunc(f.cluster.Sets[set], f.covers)
+		return set == "management" || slices.ContainsFunc(f.cluster.Sets[set], f.coversHost)
 	}
 
 	if first, last, ok := strings.Cut(addresses, "-"); ok {

@@ -46,25 +46,25 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		CorruptsVxlan:   h.corruptsVXLAN(),
 		UptimeSeconds:   h.uptime(now),
 		BootId:          h.BootID(),
-		ShuttingDown:    h.shuttingDown(),
-		Cpus:            h.cpus(),
+		ShuttingDown:    h.shutdownFact(),
+		Cpus:            h.cpuCount(),
 		Processor:       h.processor(),
 		CpuLoad:         -1,
-		RootUsedPercent: h.rootUsed(),
+		RootUsedPercent: h.rootUsedPercent(),
 		PciDevices:      h.pciDevices(),
 		UsbDevices:      h.usbDevices(),
 	}
 	o.MemoryBytes, o.MemoryUse = h.memory()
-	h.cluster(o)
+	h.observeCluster(o)
 
-	stat := h.stat()
+	stat := h.readStat()
 	if n, ok := stat.nodes[o.NodeName]; ok && now.Sub(n.at) < statStale {
 		o.CpuLoad = n.cpu
 		o.MemoryUsedBytes = n.memoryUsed
 	}
 	o.Uptimes = stat.uptimes(now.Add(-time.Duration(o.UptimeSeconds+1) * time.Second)) // the uptime is rounded down
 
-	o.Mappings = h.mappings(o.NodeName)
+	o.Mappings = h.resourceMappings(o.NodeName)
 	o.Pools, o.PoolsKnown = h.resourcePools()
 	o.BackupJobs = h.backupJobs()
 	o.Bridges, o.BridgesKnown = h.bridges()
@@ -73,8 +73,8 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	return o
 }
 
-// cause formats a file system error for users, with the host's root removed from the path.
-func (h *Host) cause(err error) string {
+// errorText formats a file system error for users, with the host's root removed from the path.
+func (h *Host) errorText(err error) string {
 	var pe *fs.PathError
 	if !errors.As(err, &pe) {
 		return err.Error()
@@ -89,8 +89,8 @@ func (h *Host) cause(err error) string {
 	return name + ": " + pe.Err.Error()
 }
 
-// text returns the content of a small file, without surrounding white space.
-func (h *Host) text(elem ...string) (string, error) {
+// readText returns the content of a small file, without surrounding white space.
+func (h *Host) readText(elem ...string) (string, error) {
 	data, err := os.ReadFile(h.Path(elem...))
 	return strings.TrimSpace(string(data)), err
 }

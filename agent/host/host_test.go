@@ -125,12 +125,12 @@ vmbr0	00000000	010200C0	0003	0	0	0	00000000	0	0	0
 9302
 `
 
-// TestTheLatestFigureOfAStorageCounts: after an upgrade or a fresh install both releases'
+// TestStorageUsesLatestFigure: after an upgrade or a fresh install both releases'
 // lines are there for minutes, in any order.
-func TestTheLatestFigureOfAStorageCounts(t *testing.T) {
+func TestStorageUsesLatestFigure(t *testing.T) {
 	fresh := "pve-storage-9.0/pve1/local:1795379507:300000000000:27315736576"
 	for _, text := range []string{fresh + "\npve2-storage/pve1/local:1795370000:500:100", "pve2-storage/pve1/local:1795370000:500:100\n" + fresh} {
-		o := lay(t, strings.Replace(clustered, fresh, text, 1)).Observe(now)
+		o := newTestHost(t, strings.Replace(clustered, fresh, text, 1)).Observe(now)
 		if s := o.GetStorages()[0]; s.GetTotalBytes() != 300000000000 {
 			t.Errorf("total bytes = %v, want 300000000000", s.GetTotalBytes())
 		}
@@ -139,7 +139,7 @@ func TestTheLatestFigureOfAStorageCounts(t *testing.T) {
 
 // TestFreeSpaceIsWhatPvesmStatusCallsAvailable: not what is kept for root.
 func TestFreeSpaceIsWhatPvesmStatusCallsAvailable(t *testing.T) {
-	h := lay(t, clustered)
+	h := newTestHost(t, clustered)
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.Path("var/lib/vz"), &st); err != nil {
 		t.Fatal(err)
@@ -157,8 +157,8 @@ func TestFreeSpaceIsWhatPvesmStatusCallsAvailable(t *testing.T) {
 	}
 }
 
-// lay writes a host's files and opens it. drop are paths to leave out.
-func lay(t *testing.T, text string, drop ...string) *host.Host {
+// newTestHost writes a host's files and opens it. drop are paths to leave out.
+func newTestHost(t *testing.T, text string, drop ...string) *host.Host {
 	t.Helper()
 	root := t.TempDir()
 	for _, f := range txtar.Parse([]byte(text)).Files {
@@ -188,8 +188,8 @@ var (
 	unknown = homelabv1.Truth_TRUTH_UNKNOWN
 )
 
-func TestAHostIsReadFromItsFiles(t *testing.T) {
-	h := lay(t, clustered+"-- var/lib/vz/snippets/gpu.sh --\n-- var/lib/vz/snippets/user-data.yaml --\n")
+func TestHostIsReadFromItsFiles(t *testing.T) {
+	h := newTestHost(t, clustered+"-- var/lib/vz/snippets/gpu.sh --\n-- var/lib/vz/snippets/user-data.yaml --\n")
 	if err := os.Chmod(h.Path("var/lib/vz/snippets/gpu.sh"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestObserveReadsStatisticsOfOlderProxmoxReleases(t *testing.T) {
 	text := strings.NewReplacer("pve-storage-9.0/", "pve2-storage/", "pve-node-9.0/", "pve2-node/").Replace(clustered)
 	text = strings.Replace(text, "-- usr/share/perl5/PVE/pvecfg.pm --", "-- x --", 1) +
 		"-- var/lib/dpkg/status --\nPackage: other\nVersion: 1\n\nPackage: pve-manager\nStatus: install ok installed\nVersion: 8.4.1\n"
-	o := lay(t, text).Observe(now)
+	o := newTestHost(t, text).Observe(now)
 	if got := o.GetStorages()[0].GetTotalBytes(); got != 300000000000 {
 		t.Errorf("storages[0] total bytes = %v, want 300000000000", got)
 	}
@@ -266,9 +266,9 @@ func TestObserveReadsStatisticsOfOlderProxmoxReleases(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
+func TestUnreadableFactsAreUnknown(t *testing.T) {
 	t.Run("an empty /etc/pve is not an empty host", func(t *testing.T) {
-		h := lay(t, clustered, "etc/pve")
+		h := newTestHost(t, clustered, "etc/pve")
 		if err := os.Mkdir(h.Path("etc/pve"), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -288,7 +288,7 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 	})
 
 	t.Run("no quorum", func(t *testing.T) {
-		o := lay(t, strings.Replace(clustered, `"quorate": 1`, `"quorate": 0`, 1)).Observe(now)
+		o := newTestHost(t, strings.Replace(clustered, `"quorate": 1`, `"quorate": 0`, 1)).Observe(now)
 		if got := o.GetPveCluster(); got.GetTruth() != yes {
 			t.Errorf("pve cluster = %v, want yes", got)
 		}
@@ -299,7 +299,7 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 
 	t.Run("no PVE cluster is quorate", func(t *testing.T) {
 		text := strings.Replace(clustered, "-- etc/pve/.members --", "-- etc/pve/.members --\n{\"nodename\": \"pve1\",\"version\": 0}\n-- x --", 1)
-		o := lay(t, text).Observe(now)
+		o := newTestHost(t, text).Observe(now)
 		if got := o.GetQuorate(); got.GetTruth() != yes {
 			t.Errorf("quorate = %v, want yes", got)
 		}
@@ -310,13 +310,13 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 
 	t.Run("a cluster whose corosync is gone is not quorate", func(t *testing.T) {
 		text := strings.Replace(clustered, "-- etc/pve/.members --", "-- etc/pve/corosync.conf --\ntotem {}\n-- etc/pve/.members --\n{\"nodename\": \"pve1\",\"version\": 0}\n-- x --", 1)
-		if o := lay(t, text).Observe(now); o.GetQuorate().GetTruth() != no {
+		if o := newTestHost(t, text).Observe(now); o.GetQuorate().GetTruth() != no {
 			t.Errorf("quorate = %v, want no", o.GetQuorate())
 		}
 	})
 
 	t.Run("figures of a pvestatd that stopped", func(t *testing.T) {
-		o := lay(t, clustered).Observe(now.Add(10 * time.Minute))
+		o := newTestHost(t, clustered).Observe(now.Add(10 * time.Minute))
 		local, zfs := o.GetStorages()[0], o.GetStorages()[1]
 		if got := local.GetSpaceKnown(); got.GetTruth() != unknown {
 			t.Errorf("local space known = %v, want unknown", got)
@@ -336,7 +336,7 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 	})
 
 	t.Run("nothing at all", func(t *testing.T) {
-		o := lay(t, "").Observe(now)
+		o := newTestHost(t, "").Observe(now)
 		for name, f := range map[string]*homelabv1.Fact{
 			"bridges": o.GetBridgesKnown(), "storages": o.GetStoragesKnown(), "cluster": o.GetPveCluster(),
 			"quorate": o.GetQuorate(), "shutting down": o.GetShuttingDown(),
@@ -363,15 +363,15 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 	})
 
 	t.Run("shutting down", func(t *testing.T) {
-		if o := lay(t, clustered+"-- run/systemd/shutdown/scheduled --\nUSEC=1\n").Observe(now); o.GetShuttingDown().GetTruth() != yes {
+		if o := newTestHost(t, clustered+"-- run/systemd/shutdown/scheduled --\nUSEC=1\n").Observe(now); o.GetShuttingDown().GetTruth() != yes {
 			t.Errorf("shutting down = %v, want yes", o.GetShuttingDown())
 		}
 	})
 }
 
-func TestProcessorsAreComparedByWhatTheyCanDo(t *testing.T) {
+func TestProcessorsAreComparedByFeatures(t *testing.T) {
 	of := func(mhz, flags string) string {
-		h := lay(t, "-- proc/cpuinfo --\nvendor_id\t: GenuineIntel\nmodel name\t: Xeon\ncpu MHz\t: "+mhz+"\nflags\t: "+flags+"\n\nflags\t: of the second core\n")
+		h := newTestHost(t, "-- proc/cpuinfo --\nvendor_id\t: GenuineIntel\nmodel name\t: Xeon\ncpu MHz\t: "+mhz+"\nflags\t: "+flags+"\n\nflags\t: of the second core\n")
 		return h.Observe(now).GetProcessor().GetFeatures()
 	}
 	one := of("800", "aes sse4_2")
@@ -391,7 +391,7 @@ func TestProcessorsAreComparedByWhatTheyCanDo(t *testing.T) {
 
 func TestMissingVirtualizationIsObserved(t *testing.T) {
 	for flags, want := range map[string]bool{"aes vmx": false, "aes svm": false, "aes": true, "": false} {
-		h := lay(t, "-- proc/cpuinfo --\nflags\t: "+flags+"\n")
+		h := newTestHost(t, "-- proc/cpuinfo --\nflags\t: "+flags+"\n")
 		if got := h.Observe(now).GetProcessor().GetLacksVirtualization(); got != want {
 			t.Errorf("flags %q: lacks virtualization = %t, want %t", flags, got, want)
 		}

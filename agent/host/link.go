@@ -40,7 +40,7 @@ func (h *Host) Link(name string, vlan uint16) (Link, error) {
 	}
 
 	l := Link{Ports: append([]arp.Port{{Name: name, VLAN: vlan}}, h.portsToVLAN(bridges[i], vlan)...)}
-	text, err := h.text(netFolder, name, "address")
+	text, err := h.readText(netFolder, name, "address")
 	if err == nil {
 		l.MAC, err = net.ParseMAC(text)
 	}
@@ -48,7 +48,7 @@ func (h *Host) Link(name string, vlan uint16) (Link, error) {
 		l.Own, err = h.ownAddresses()
 	}
 	if err != nil {
-		return Link{}, errdefs.Errorf(errdefs.ErrUnavailable, "bridge %s: %s", name, h.cause(err))
+		return Link{}, errdefs.Errorf(errdefs.ErrUnavailable, "bridge %s: %s", name, h.errorText(err))
 	}
 	return l, nil
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// cpus returns the number of logical CPUs, or 0 if it cannot be read.
-func (h *Host) cpus() int32 {
+// cpuCount returns the number of logical CPUs, or 0 if it cannot be read.
+func (h *Host) cpuCount() int32 {
 	var n int32
 	for line := range h.lines("proc/cpuinfo") {
 		if key, _, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == "processor" {
@@ -93,23 +93,23 @@ func (h *Host) lines(name string) func(yield func(string) bool) {
 	}
 }
 
-// shuttingDown checks for a shutdown scheduled in systemd, and for /run/nologin, which exists while
+// shutdownFact checks for a shutdown scheduled in systemd, and for /run/nologin, which exists while
 // the machine shuts down or boots.
-func (h *Host) shuttingDown() *homelabv1.Fact {
+func (h *Host) shutdownFact() *homelabv1.Fact {
 	for _, f := range []string{"run/systemd/shutdown/scheduled", "run/nologin"} {
 		if _, err := os.Stat(h.Path(f)); err == nil {
 			return fact.Yes("/" + f + " exists")
 		}
 	}
 	if _, err := os.Stat(h.Path("run")); err != nil {
-		return fact.Unknownf("%s", h.cause(err))
+		return fact.Unknownf("%s", h.errorText(err))
 	}
 	return fact.Nof("no shutdown is scheduled")
 }
 
-// rootUsed returns the usage of the root file system in percent, or -1 on error. Like df, it
+// rootUsedPercent returns the usage of the root file system in percent, or -1 on error. Like df, it
 // excludes the blocks reserved for root.
-func (h *Host) rootUsed() float64 {
+func (h *Host) rootUsedPercent() float64 {
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.root, &st); err != nil {
 		return -1
@@ -194,8 +194,8 @@ func (h *Host) usbDevices() []string {
 	return slices.Compact(out)
 }
 
-// mappings lists the PVE cluster's resource mappings that have a device or folder on the node.
-func (h *Host) mappings(node string) []string {
+// resourceMappings lists the PVE cluster's resource mappings that have a device or folder on the node.
+func (h *Host) resourceMappings(node string) []string {
 	var all []string
 	for _, m := range []struct{ kind, file string }{{"dir", "directory.cfg"}, {"pci", "pci.cfg"}, {"usb", "usb.cfg"}} {
 		text, _ := os.ReadFile(h.Path("etc/pve/mapping", m.file)) // without the file there are none
@@ -218,8 +218,8 @@ func (h *Host) resourcePools() ([]string, *homelabv1.Fact) {
 
 // backupJobs returns the jobs of the PVE cluster that list their VMs. Both files are optional.
 func (h *Host) backupJobs() (jobs []*homelabv1.BackupJob) {
-	config, _ := h.text("etc/pve/jobs.cfg")
-	cron, _ := h.text("etc/pve/vzdump.cron")
+	config, _ := h.readText("etc/pve/jobs.cfg")
+	cron, _ := h.readText("etc/pve/vzdump.cron")
 	for _, job := range parse.BackupJobs(config, cron) {
 		jobs = append(jobs, &homelabv1.BackupJob{Id: job.ID, Vmids: job.VMIDs})
 	}

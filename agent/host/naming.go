@@ -20,7 +20,7 @@ func (h *Host) NamedBy(file, node string) ([]string, error) {
 	if node == "" {
 		entries, err := os.ReadDir(h.Path("etc/pve/nodes"))
 		if err != nil {
-			return nil, errors.New(h.cause(err))
+			return nil, errors.New(h.errorText(err))
 		}
 		nodes = nil
 		for _, e := range entries {
@@ -33,7 +33,7 @@ func (h *Host) NamedBy(file, node string) ([]string, error) {
 		dir := h.Path("etc/pve/nodes", n, "qemu-server")
 		entries, err := os.ReadDir(dir)
 		if err != nil {
-			return nil, errors.New(h.cause(err))
+			return nil, errors.New(h.errorText(err))
 		}
 		for _, e := range entries {
 			vmid, isVM := strings.CutSuffix(e.Name(), ".conf")
@@ -45,7 +45,7 @@ func (h *Host) NamedBy(file, node string) ([]string, error) {
 			case errors.Is(err, fs.ErrNotExist):
 				continue // the VM was removed meanwhile
 			case err != nil:
-				return nil, fmt.Errorf("VM %s: %s", vmid, h.cause(err))
+				return nil, fmt.Errorf("VM %s: %s", vmid, h.errorText(err))
 			case bytes.Contains(text, []byte("/"+path.Base(file))):
 				vms = append(vms, "VM "+vmid)
 			}

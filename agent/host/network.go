@@ -23,11 +23,11 @@ type route struct {
 	gateway netip.Addr
 }
 
-func (r route) onLink() bool { return r.gateway.IsUnspecified() }
+func (r route) isOnLink() bool { return r.gateway.IsUnspecified() }
 
 // routes returns the main table, in which the better of two routes to a network comes first.
 func (h *Host) routes() ([]route, error) {
-	text, err := h.text("proc/net/route")
+	text, err := h.readText("proc/net/route")
 	var out []route
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line) // Iface Destination Gateway Flags RefCnt Use Metric Mask
@@ -35,21 +35,21 @@ func (h *Host) routes() ([]route, error) {
 			continue
 		}
 		if mask, err := strconv.ParseUint(f[7], 16, 32); err == nil {
-			out = append(out, route{dev: f[0], to: netip.PrefixFrom(hexAddress(f[1]), bits.OnesCount64(mask)), gateway: hexAddress(f[2])})
+			out = append(out, route{dev: f[0], to: netip.PrefixFrom(parseHexAddress(f[1]), bits.OnesCount64(mask)), gateway: parseHexAddress(f[2])})
 		}
 	}
 	return out, err
 }
 
-// hexAddress reads an address that the kernel printed as a number in the machine's byte order.
-func hexAddress(s string) netip.Addr {
+// parseHexAddress reads an address that the kernel printed as a number in the machine's byte order.
+func parseHexAddress(s string) netip.Addr {
 	n, _ := strconv.ParseUint(s, 16, 32) // the kernel's format is fixed
 	return netip.AddrFrom4([4]byte(binary.NativeEndian.AppendUint32(nil, uint32(n))))
 }
 
 // ownAddresses returns the host's IPv4 addresses on all interfaces, in order.
 func (h *Host) ownAddresses() ([]netip.Addr, error) {
-	text, err := h.text("proc/net/fib_trie")
+	text, err := h.readText("proc/net/fib_trie")
 	var out []netip.Addr
 	leaf := ""
 	for line := range strings.Lines(text) {
@@ -87,13 +87,13 @@ func (h *Host) networks(routes []route, configured []byte) map[string][]*homelab
 	for _, a := range slices.DeleteFunc(addresses, netip.Addr.IsLinkLocalUnicast) {
 		var subnet netip.Prefix
 		for _, r := range routes {
-			if r.onLink() && r.to.Contains(a) && r.to.Bits() > subnet.Bits() && bridge.TakesGuests(r.to) {
+			if r.isOnLink() && r.to.Contains(a) && r.to.Bits() > subnet.Bits() && bridge.TakesGuests(r.to) {
 				subnet = r.to
 			}
 		}
 
 		for _, r := range routes {
-			if r.onLink() && r.to == subnet {
+			if r.isOnLink() && r.to == subnet {
 				vlan := vlans[r.dev]
 				name := cmp.Or(vlan.Parent, r.dev)
 				out[name] = append(out[name], &homelabv1.HostNetwork{Address: netip.PrefixFrom(a, subnet.Bits()).String(), Gateway: gatewayOn(r, routes), Vlan: vlan.Tag})
@@ -124,7 +124,7 @@ var tailnet = netip.MustParsePrefix("100.64.0.0/10")
 func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
 	routes, _ := h.routes() // without them, no server is known to be behind a tunnel
 	for _, file := range resolverFiles {
-		text, _ := h.text(file) // a missing file names none
+		text, _ := h.readText(file) // a missing file names none
 		var out []string
 		for line := range strings.Lines(text) {
 			f := strings.Fields(line)
@@ -132,8 +132,8 @@ func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
 				continue
 			}
 			a, err := netip.ParseAddr(f[1])
-			routed := a.IsGlobalUnicast() && !tailnet.Contains(a) && !onOwnLink(routes, a)
-			if err == nil && a.Is4() && (onBridge(bridges, a) || routed) {
+			routed := a.IsGlobalUnicast() && !tailnet.Contains(a) && !isOffDefaultInterface(routes, a)
+			if err == nil && a.Is4() && (isOnBridge(bridges, a) || routed) {
 				out = append(out, f[1])
 			}
 		}
@@ -144,9 +144,9 @@ func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
 	return nil
 }
 
-// onOwnLink reports whether the host reaches an address through another interface than that of its default route, such as
+// isOffDefaultInterface reports whether the host reaches an address through another interface than that of its default route, such as
 // a VPN's or Docker's.
-func onOwnLink(routes []route, a netip.Addr) bool {
+func isOffDefaultInterface(routes []route, a netip.Addr) bool {
 	var best, usual route
 	for _, r := range slices.Backward(routes) {
 		if r.to.Contains(a) && r.to.Bits() >= best.to.Bits() {
@@ -159,8 +159,8 @@ func onOwnLink(routes []route, a netip.Addr) bool {
 	return best.dev != usual.dev
 }
 
-// onBridge reports whether an address is in a network of one of the bridges.
-func onBridge(bridges []*homelabv1.Bridge, a netip.Addr) bool {
+// isOnBridge reports whether an address is in a network of one of the bridges.
+func isOnBridge(bridges []*homelabv1.Bridge, a netip.Addr) bool {
 	for _, b := range bridges {
 		for _, n := range b.GetNetworks() {
 			if p, err := netip.ParsePrefix(n.GetAddress()); err == nil && p.Contains(a) {

@@ -81,9 +81,9 @@ Local:
         /32 host LOCAL
 `
 
-func TestAnAddressBelongsToItsBridgeAndVLAN(t *testing.T) {
+func TestAddressBelongsToItsBridgeAndVLAN(t *testing.T) {
 	var got []string
-	for _, b := range lay(t, networked).Observe(now).GetBridges() {
+	for _, b := range newTestHost(t, networked).Observe(now).GetBridges() {
 		for _, n := range b.GetNetworks() {
 			got = append(got, fmt.Sprintf("%s vlan %d: %s via %q", b.GetName(), n.GetVlan(), n.GetAddress(), n.GetGateway()))
 		}
@@ -94,7 +94,7 @@ func TestAnAddressBelongsToItsBridgeAndVLAN(t *testing.T) {
 	}
 }
 
-func TestOnlyDNSServersThatAGuestCanAskAreReported(t *testing.T) {
+func TestDNSServersAreReportedOnlyIfGuestsCanReachThem(t *testing.T) {
 	const own, tailscale = "-- etc/resolv.conf --\nsearch lan\n", "nameserver 100.100.100.100\nnameserver fd7a:115c:a1e0::53\n"
 	for files, want := range map[string]string{
 		"": "",
@@ -103,22 +103,22 @@ func TestOnlyDNSServersThatAGuestCanAskAreReported(t *testing.T) {
 		own + "nameserver 127.0.0.53\n-- run/systemd/resolve/resolv.conf --\nnameserver 192.0.2.53\n":                     "192.0.2.53",
 		own + tailscale + "-- etc/resolv.pre-tailscale-backup.conf --\nnameserver 192.0.2.1\n":                            "192.0.2.1",
 	} {
-		if got := strings.Join(lay(t, networked+files).Observe(now).GetDnsServers(), " "); got != want {
+		if got := strings.Join(newTestHost(t, networked+files).Observe(now).GetDnsServers(), " "); got != want {
 			t.Errorf("%s\ngot %q, want %q", files, got, want)
 		}
 	}
 }
 
-func TestADNSServerInDockerOrBehindAVPNIsNotReported(t *testing.T) {
+func TestDNSServerInDockerOrBehindVPNIsNotReported(t *testing.T) {
 	const files = "-- proc/net/route --\nvmbr0 00000000 010200C0 0003 0 0 0 00000000\nwg0 006433C6 00000000 0001 0 0 0 00FFFFFF\n" +
 		"-- etc/resolv.conf --\nnameserver 198.51.100.53\nnameserver 203.0.113.53\n"
-	if got := strings.Join(lay(t, files).Observe(now).GetDnsServers(), " "); got != "203.0.113.53" {
+	if got := strings.Join(newTestHost(t, files).Observe(now).GetDnsServers(), " "); got != "203.0.113.53" {
 		t.Errorf("DNS servers = %q, want 203.0.113.53", got)
 	}
 }
 
 func TestProbesReachEveryMachineOfAVLAN(t *testing.T) {
-	h := lay(t, networked)
+	h := newTestHost(t, networked)
 	for _, want := range [][]arp.Port{
 		{{Name: "vmbr0"}},
 		{{Name: "vmbr0", VLAN: 20}},
@@ -138,12 +138,12 @@ func TestProbesReachEveryMachineOfAVLAN(t *testing.T) {
 	}
 }
 
-func TestABridgeThatWouldStaySilentIsNotProbed(t *testing.T) {
+func TestBridgeThatCannotAnswerIsNotProbed(t *testing.T) {
 	for text, want := range map[string]string{
 		strings.Replace(networked, "eno1/carrier --\n1", "eno1/carrier --\n0", 1):           "bridge vmbr0 has no carrier on eno1",
 		strings.Replace(networked, "vmbr0/operstate --\nup", "vmbr0/operstate --\ndown", 1): "bridge vmbr0 is down; on its host: ifup vmbr0",
 	} {
-		_, err := lay(t, text).Link("vmbr0", 0)
+		_, err := newTestHost(t, text).Link("vmbr0", 0)
 		if !errors.Is(err, errdefs.ErrRefused) {
 			t.Fatalf("Link: got %v, want ErrRefused", err)
 		}

@@ -18,26 +18,26 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// lookupLimit is how long all questions to DNS may take together.
-const lookupLimit = 5 * time.Second
+// lookupTimeout is how long all questions to DNS may take together.
+const lookupTimeout = 5 * time.Second
 
 // providers returns the servers of the storages, and the QDevice.
 func (h *Host) providers(ctx context.Context) (all []*homelabv1.Provider, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
-	storages, err := h.optional("etc/pve/storage.cfg")
+	storages, err := h.readOptionalFile("etc/pve/storage.cfg")
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range parse.Storages(storages) {
-		mounted := h.mountedFrom(s.Path)
+		mounted := h.shareServerAddress(s.Path)
 		if server := cmp.Or(s.Server, mounted); server != "" && !s.Disabled {
 			all = append(all, &homelabv1.Provider{Storage: s.Name, Server: server, Addresses: h.resolve(ctx, cmp.Or(mounted, server))})
 		}
 	}
 
-	corosync, err := h.optional("etc/pve/corosync.conf")
+	corosync, err := h.readOptionalFile("etc/pve/corosync.conf")
 	if err != nil {
 		return nil, err
 	}
@@ -47,18 +47,18 @@ func (h *Host) providers(ctx context.Context) (all []*homelabv1.Provider, err er
 	return all, nil
 }
 
-// optional reads a file that may be missing.
-func (h *Host) optional(name string) ([]byte, error) {
+// readOptionalFile reads a file that may be missing.
+func (h *Host) readOptionalFile(name string) ([]byte, error) {
 	text, err := os.ReadFile(h.Path(name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New(h.cause(err))
+		return nil, errors.New(h.errorText(err))
 	}
 	return text, nil
 }
 
-// mountedFrom returns the address of the NFS or SMB server that has a folder, or "". It also finds a share in /etc/fstab.
-func (h *Host) mountedFrom(folder string) (address string) {
-	text, _ := h.text("proc/mounts") // without it, the configuration counts
+// shareServerAddress returns the address of the NFS or SMB server that has a folder, or "". It also finds a share in /etc/fstab.
+func (h *Host) shareServerAddress(folder string) (address string) {
+	text, _ := h.readText("proc/mounts") // without it, the configuration counts
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 3 && strings.HasPrefix(folder+"/", f[1]+"/") {
 			address = parse.Options(f[3], "")["addr"]
@@ -72,7 +72,7 @@ func (h *Host) resolve(ctx context.Context, server string) (all []string) {
 	if a, err := netip.ParseAddr(server); err == nil {
 		return []string{a.String()}
 	}
-	text, _ := h.text("etc/hosts") // DNS is next
+	text, _ := h.readText("etc/hosts") // DNS is next
 	for line := range strings.Lines(strings.ToLower(text)) {
 		line, _, _ = strings.Cut(line, "#")
 		if f := strings.Fields(line); len(f) > 1 && slices.Contains(f[1:], strings.ToLower(server)) {
@@ -87,8 +87,8 @@ func (h *Host) resolve(ctx context.Context, server string) (all []string) {
 
 // allAddresses returns the host's IPv4 and IPv6 addresses, without those that every machine has.
 func (h *Host) allAddresses() (all []string) {
-	own, _ := h.ownAddresses()             // .members has the main one
-	text, _ := h.text("proc/net/if_inet6") // missing without IPv6
+	own, _ := h.ownAddresses()                 // .members has the main one
+	text, _ := h.readText("proc/net/if_inet6") // missing without IPv6
 	for line := range strings.Lines(text) {
 		var raw []byte
 		if _, err := fmt.Sscanf(line, "%x", &raw); err == nil && len(raw) == net.IPv6len {
@@ -103,8 +103,8 @@ func (h *Host) allAddresses() (all []string) {
 	return all
 }
 
-// providedHere says whether a provider goes down with this host.
-func providedHere(p *homelabv1.Provider, in *homelabv1.HostInspection, members parse.Members, arp map[string]string) *homelabv1.Fact {
+// providedHereFact says whether a provider goes down with this host.
+func providedHereFact(p *homelabv1.Provider, in *homelabv1.HostInspection, members parse.Members, arp map[string]string) *homelabv1.Fact {
 	provides := func(address string) bool { return slices.Contains(p.GetAddresses(), address) }
 	var nodes []string
 	for _, n := range members.Nodes {

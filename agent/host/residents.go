@@ -18,7 +18,7 @@ import (
 func (h *Host) AddNeighbours(ctx context.Context, in *homelabv1.HostInspection) error {
 	text, err := os.ReadFile(h.Path("etc/pve/.members"))
 	if err != nil {
-		return errors.New(h.cause(err))
+		return errors.New(h.errorText(err))
 	}
 	members, err := parse.ReadMembers(text)
 	if err != nil {
@@ -37,7 +37,7 @@ func (h *Host) AddNeighbours(ctx context.Context, in *homelabv1.HostInspection) 
 
 	in.Addresses = h.allAddresses()
 	for _, p := range in.Providers {
-		p.Here = providedHere(p, in, members, arp)
+		p.Here = providedHereFact(p, in, members, arp)
 	}
 	in.Watchdogs = h.watchdogs(members, in.GetHaResources())
 	settings, _ := os.ReadFile(h.Path("etc/pve/nodes", members.NodeName, "config")) // most nodes have none
@@ -51,7 +51,7 @@ func (h *Host) residents(arp map[string]string) (all []*homelabv1.Resident, err 
 		return nil, err
 	}
 
-	reported := h.stat().guests
+	reported := h.readStat().guests
 	for _, g := range guests {
 		folder := "qemu-server"
 		if g.Type == "lxc" {
@@ -62,7 +62,7 @@ func (h *Host) residents(arp map[string]string) (all []*homelabv1.Resident, err 
 			continue // destroyed since the list was read
 		}
 		if err != nil {
-			return nil, errors.New(h.cause(err))
+			return nil, errors.New(h.errorText(err))
 		}
 
 		c := parse.VM(text)
@@ -99,7 +99,7 @@ func addressesOf(c *parse.Config, arp map[string]string) []string {
 
 // arpTable returns the hardware addresses of the host's neighbours in upper case, by IP address.
 func (h *Host) arpTable() map[string]string {
-	text, _ := h.text("proc/net/arp") // without it, less is known
+	text, _ := h.readText("proc/net/arp") // without it, less is known
 	table := map[string]string{}
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line) // address, type, flags, MAC, mask, device

@@ -62,5 +62,5 @@ func TestAddNeighboursFindsProvidersAndWatchdogs(t *testing.T) {
 	expect("watchdogs", "[b torn] [new] true", w.GetArmed(), w.GetUnreported(), w.GetArmedByShutdown())
 	expect("delays", "30 90", in.GetOnbootDelaySeconds(), in.GetResidents()[0].GetUpSeconds())
 	expect("storages", "[] [own vg]", in.GetResidents()[0].GetStorages(), in.GetResidents()[1].GetStorages())
-	expect("since the boot", "map[101:7]", h.stat().uptimes(time.Unix(10, 0)).GetSeconds())
+	expect("since the boot", "map[101:7]", h.readStat().uptimes(time.Unix(10, 0)).GetSeconds())
 }

@@ -37,7 +37,7 @@ type storageStat struct {
 	total, used int64 // bytes
 }
 
-func (h *Host) stat() stat {
+func (h *Host) readStat() stat {
 	data, err := os.ReadFile(h.Path("etc/pve/.rrd"))
 	if err != nil {
 		return stat{err: err}
@@ -64,9 +64,9 @@ func parseStat(text string) stat {
 			if len(f) < 4 {
 				continue
 			}
-			at, ok1 := number(f[1])
-			total, ok2 := number(f[2])
-			used, ok3 := number(f[3])
+			at, ok1 := parseInt(f[1])
+			total, ok2 := parseInt(f[2])
+			used, ok3 := parseInt(f[3])
 			if ok1 && ok2 && ok3 && at >= s.storages[f[0]].at.Unix() {
 				s.storages[f[0]] = storageStat{at: time.Unix(at, 0), total: total, used: used}
 			}
@@ -75,9 +75,9 @@ func parseStat(text string) stat {
 			if len(f) < 6 {
 				continue
 			}
-			vmid, ok1 := number(f[0])
-			at, ok2 := number(f[5])
-			uptime, _ := number(f[1]) // U is 0
+			vmid, ok1 := parseInt(f[0])
+			at, ok2 := parseInt(f[5])
+			uptime, _ := parseInt(f[1]) // U is 0
 			if ok1 && ok2 && at >= s.guests[int32(vmid)].at.Unix() {
 				s.guests[int32(vmid)] = guestStat{at: time.Unix(at, 0), running: f[3] == "running", uptime: uptime}
 			}
@@ -86,8 +86,8 @@ func parseStat(text string) stat {
 			if len(f) < 10 {
 				continue
 			}
-			at, ok1 := number(f[3])
-			used, ok2 := number(f[9])
+			at, ok1 := parseInt(f[3])
+			used, ok2 := parseInt(f[9])
 			cpu, err := strconv.ParseFloat(f[6], 64)
 			if ok1 && ok2 && err == nil && at >= s.nodes[f[0]].at.Unix() {
 				s.nodes[f[0]] = nodeStat{at: time.Unix(at, 0), cpu: cpu, memoryUsed: used}
@@ -97,7 +97,7 @@ func parseStat(text string) stat {
 	return s
 }
 
-func number(s string) (int64, bool) {
+func parseInt(s string) (int64, bool) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	return n, err == nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-func assignment(s parse.StorageConfig, node string) homelabv1.Assignment {
-	switch enabled, _ := onNode(s, node); {
+func storageAssignment(s parse.StorageConfig, node string) homelabv1.Assignment {
+	switch enabled, _ := isEnabledOnNode(s, node); {
 	case !enabled:
 		return homelabv1.Assignment_ASSIGNMENT_NONE
 	case len(s.Nodes) == 0:
@@ -22,8 +22,8 @@ func assignment(s parse.StorageConfig, node string) homelabv1.Assignment {
 	return homelabv1.Assignment_ASSIGNMENT_THIS_NODE
 }
 
-// onNode reports whether the storage is enabled for the node, and the reason if it is not.
-func onNode(s parse.StorageConfig, node string) (bool, string) {
+// isEnabledOnNode reports whether the storage is enabled for the node, and the reason if it is not.
+func isEnabledOnNode(s parse.StorageConfig, node string) (bool, string) {
 	switch {
 	case s.Disabled:
 		return false, "disabled in storage.cfg"
@@ -40,7 +40,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 	}
 	data, err := os.ReadFile(h.Path("etc/pve/storage.cfg"))
 	if err != nil && !os.IsNotExist(err) {
-		return nil, fact.Unknownf("%s", h.cause(err))
+		return nil, fact.Unknownf("%s", h.errorText(err))
 	}
 
 	var out []*homelabv1.Storage
@@ -50,7 +50,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		folder := folders[i]
 		one := &homelabv1.Storage{
 			Name: s.Name, Type: s.Type, Content: slices.Sorted(slices.Values(s.Content)), Shared: s.Shared, Path: s.Path, Provisioning: space.Provisioning(s.Thin),
-			VolumeChain: s.VolumeChain, Assignment: assignment(s, o.GetNodeName()), Servers: s.Servers, Disabled: s.Disabled,
+			VolumeChain: s.VolumeChain, Assignment: storageAssignment(s, o.GetNodeName()), Servers: s.Servers, Disabled: s.Disabled,
 		}
 		for content := range s.Folders {
 			if one.Folders == nil {
@@ -63,18 +63,18 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		age := now.Sub(seen.at).Round(time.Second)
 		switch {
 		case st.err != nil:
-			one.SpaceKnown = fact.Unknownf("%s", h.cause(st.err))
+			one.SpaceKnown = fact.Unknownf("%s", h.errorText(st.err))
 		case !ok:
 			one.SpaceKnown = fact.Unknownf("pvestatd has not reported its size")
 		case age > statStale:
 			one.SpaceKnown = fact.Unknownf("pvestatd reported its size %s ago (systemctl status pvestatd)", age)
 		default:
 			one.TotalBytes = seen.total
-			one.FreeBytes = seen.total - seen.used - folder.reservedOf(seen.total)
+			one.FreeBytes = seen.total - seen.used - folder.reservedBytes(seen.total)
 			one.SpaceKnown = fact.Yes(age.String() + " old")
 		}
 
-		one.Active = h.active(s, folder, o.GetNodeName(), st, now)
+		one.Active = h.storageActiveFact(s, folder, o.GetNodeName(), st, now)
 		one.Hangs = folder.hangs
 		one.HookScripts = folder.hookScripts
 		one.Snippets = folder.snippets
@@ -84,11 +84,11 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 	return out, fact.Yes("")
 }
 
-// active reports whether the storage can be used on this node. pvestatd reports sizes only for
+// storageActiveFact reports whether the storage can be used on this node. pvestatd reports sizes only for
 // active storages, so a fresh figure means yes. A missing figure means no only if pvestatd reports
 // other storages.
-func (h *Host) active(s parse.StorageConfig, folder storageFolder, node string, st stat, now time.Time) *homelabv1.Fact {
-	if ok, why := onNode(s, node); !ok {
+func (h *Host) storageActiveFact(s parse.StorageConfig, folder storageFolder, node string, st stat, now time.Time) *homelabv1.Fact {
+	if ok, why := isEnabledOnNode(s, node); !ok {
 		return fact.Nof("%s", why)
 	}
 	switch {
@@ -115,7 +115,7 @@ func (h *Host) active(s parse.StorageConfig, folder storageFolder, node string, 
 	case s.Type == "dir" && s.MountPoint == "" && s.Path != "":
 		return fact.Yes("its folder exists")
 	case st.err != nil:
-		return fact.Unknownf("%s", h.cause(st.err))
+		return fact.Unknownf("%s", h.errorText(st.err))
 	}
 	return fact.Unknownf("pvestatd has reported nothing for %s (systemctl status pvestatd)", statStale)
 }

@@ -71,7 +71,7 @@ func blockBytes(blocks uint64, size int64) int64 {
 func (h *Host) listSnippets(path string, to *storageFolder) {
 	files, err := os.ReadDir(path)
 	if err != nil && !os.IsNotExist(err) {
-		to.snippetsKnown = fact.Unknownf("%s", h.cause(err))
+		to.snippetsKnown = fact.Unknownf("%s", h.errorText(err))
 		return
 	}
 
@@ -88,9 +88,9 @@ func (h *Host) listSnippets(path string, to *storageFolder) {
 	}
 }
 
-// reservedOf returns the bytes that are reserved for root. pvestatd does not report them, and pvesm status does not
+// reservedBytes returns the bytes that are reserved for root. pvestatd does not report them, and pvesm status does not
 // count them as available. It returns 0 if the file system's size differs from pvestatd's total.
-func (f storageFolder) reservedOf(total int64) int64 {
+func (f storageFolder) reservedBytes(total int64) int64 {
 	if f.total != total {
 		return 0
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestTheVersionsThatCorruptVXLAN(t *testing.T) {
+func TestVersionsThatCorruptVXLAN(t *testing.T) {
 	for _, c := range []struct {
 		qemu, server string
 		want         bool

@@ -25,7 +25,7 @@ func wantFile(t *testing.T, path string, want []byte) {
 	got, err := os.ReadFile(path)
 	expect.NoError(t, "ReadFile", err)
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s has %d bytes with SHA-256 %s, want %d with %s", path, len(got), sum(got), len(want), sum(want))
+		t.Errorf("%s has %d bytes with SHA-256 %s, want %d with %s", path, len(got), sha256Hex(got), len(want), sha256Hex(want))
 	}
 }
 

@@ -28,7 +28,7 @@ func (s *Store) ResolveChannel(ctx context.Context, server string, channel k3s.C
 
 	resp, err := client.Do(req)
 	if err != nil {
-		return "", errdefs.Errorf(errdefs.ErrUnavailable, "%s: %w", req.URL.Host, cause(err))
+		return "", errdefs.Errorf(errdefs.ErrUnavailable, "%s: %w", req.URL.Host, withoutURL(err))
 	}
 	defer resp.Body.Close()
 	if version == "" && resp.StatusCode != http.StatusNotFound {

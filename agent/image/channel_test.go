@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestAChannelsVersionIsTheEndOfItsRedirect(t *testing.T) {
+func TestChannelVersionComesFromRedirect(t *testing.T) {
 	mux := http.NewServeMux()
 	for from, to := range map[string]string{
 		"/stable": "/tag/v1.35.2+k3s1", "/latest": "/moved", "/moved": "/tag/v1.36.0%2Bk3s1", "/v1.34": "/sign-in",
@@ -22,7 +22,7 @@ func TestAChannelsVersionIsTheEndOfItsRedirect(t *testing.T) {
 	server := wan.Start(mux)
 	defer server.Close()
 
-	s, _, _ := store(t, nil)
+	s, _, _ := newTestStore(t, nil)
 	for channel, want := range map[k3s.Channel]string{"stable": "v1.35.2+k3s1", "latest": "v1.36.0+k3s1", "v1.99": ""} {
 		got, err := s.ResolveChannel(t.Context(), server.URL, channel)
 		expect.NoError(t, "ResolveChannel", err)

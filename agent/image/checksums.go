@@ -24,13 +24,13 @@ var (
 // name is set.
 type checksum struct{ name, sha256, sha512 string }
 
-// contradict reports whether two digests are both known, and differ.
-func contradict(a, b string) bool { return a != "" && b != "" && a != b }
+// digestsConflict reports whether two digests are both known, and differ.
+func digestsConflict(a, b string) bool { return a != "" && b != "" && a != b }
 
-// fromList returns the digests that a checksum list has for file, a path on the same server. If the
+// digestsFromList returns the digests that a checksum list has for file, a path on the same server. If the
 // list has only one file, its name is ignored: the URL often says "latest", while the list names
 // the exact build. At worst the digest belongs to another file, and the image is refused.
-func fromList(r io.Reader, file string) (Digests, error) {
+func digestsFromList(r io.Reader, file string) (Digests, error) {
 	text, err := io.ReadAll(r)
 	if err != nil {
 		return Digests{}, err
@@ -65,7 +65,7 @@ func fromList(r io.Reader, file string) (Digests, error) {
 		if c.name != name {
 			continue
 		}
-		if contradict(d.SHA256, c.sha256) || contradict(d.SHA512, c.sha512) {
+		if digestsConflict(d.SHA256, c.sha256) || digestsConflict(d.SHA512, c.sha512) {
 			return Digests{}, errdefs.Errorf(errdefs.ErrRefused, "the list has several checksums for one file; set the image's sha256 instead")
 		}
 		d = Digests{SHA256: cmp.Or(d.SHA256, c.sha256), SHA512: cmp.Or(d.SHA512, c.sha512)}

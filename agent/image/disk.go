@@ -26,7 +26,7 @@ func IsOfTemplate(src *homelabv1.ImageSource) bool {
 
 // fromDisk has the disk copied into the part, and verifies that like a download.
 func (f *fetch) fromDisk(ctx context.Context) (Image, error) {
-	room, err := f.allowed(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
+	room, err := f.maxSize(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
 	if err != nil {
 		return Image{}, err
 	}
@@ -43,18 +43,18 @@ func (f *fetch) fromDisk(ctx context.Context) (Image, error) {
 	if err != nil {
 		return Image{}, err
 	}
-	if err := f.p.read(ctx, file.Size()); err != nil {
+	if err := f.p.hashPrefix(ctx, file.Size()); err != nil {
 		return Image{}, err
 	}
 
 	f.p.setTotal(file.Size())
-	f.p.add(int(file.Size()))
+	f.p.addBytes(int(file.Size()))
 	f.p.addSender(f.Disk.Name)
 	f.url = f.Source.GetUrl()
 
-	img, differs, err := f.judge()
+	img, differs, err := f.verifyAndStore()
 	if differs != "" {
-		return Image{}, errdefs.Errorf(errdefs.ErrRefused, "from %s: %s%s", f.Disk.Name, differs, f.hint())
+		return Image{}, errdefs.Errorf(errdefs.ErrRefused, "from %s: %s%s", f.Disk.Name, differs, f.digestMismatchHint())
 	}
 	return img, err
 }

@@ -32,7 +32,7 @@ func (s *Store) Dry(dry, lull time.Duration) *Store {
 // For fuzzing.
 var (
 	ReadHead  = readHead
-	FromList  = fromList
-	Unpacker  = unpacker
+	FromList  = digestsFromList
+	Unpacker  = newDecompressor
 	HeadBytes = headBytes
 )

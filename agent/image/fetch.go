@@ -83,17 +83,17 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 		return img, false, "", nil
 	}
 
-	want, proof, err := s.expected(ctx, job)
+	want, proof, err := s.expectedDigests(ctx, job)
 	if err != nil {
 		return Image{}, false, "", err
 	}
 
-	made, err := madeFolder(job.To.Local)
+	made, err := ensureDir(job.To.Local)
 	if err != nil {
 		return Image{}, false, "", err
 	}
 	s.sweep(job.To)
-	if err := s.dropParts(job.To, src.GetName(), false); err != nil {
+	if err := s.removeParts(job.To, src.GetName(), false); err != nil {
 		return Image{}, false, "", err
 	}
 
@@ -121,7 +121,7 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 	switch {
 	case err == nil:
 		end = partComplete
-	case interrupted && p.resumable() && p.save() == nil:
+	case interrupted && p.isResumable() && p.saveSidecar() == nil:
 		end = partResumable
 	}
 	s.closePart(p, end)
@@ -133,20 +133,20 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 		return Image{}, true, "", fmt.Errorf("image %s: %w", src.GetName(), err)
 	}
 
-	_ = s.dropParts(job.To, src.GetName(), true) // the next fetch tries again
+	_ = s.removeParts(job.To, src.GetName(), true) // the next fetch tries again
 	return img, true, strings.Join(p.from, ", "), nil
 }
 
-// madeFolder creates a folder if it is missing, and reports whether it was.
-func madeFolder(dir string) (bool, error) {
+// ensureDir creates a folder if it is missing, and reports whether it was.
+func ensureDir(dir string) (bool, error) {
 	if _, err := os.Stat(dir); err == nil {
 		return false, nil
 	}
 	return true, os.MkdirAll(dir, 0o755)
 }
 
-// expected returns the digests that the file must have, and how they were obtained.
-func (s *Store) expected(ctx context.Context, job Job) (Digests, homelabv1.Verification, error) {
+// expectedDigests returns the digests that the file must have, and how they were obtained.
+func (s *Store) expectedDigests(ctx context.Context, job Job) (Digests, homelabv1.Verification, error) {
 	src := job.Source
 	want, err := digestsOf(src)
 	if err != nil {
@@ -185,13 +185,13 @@ func (f *fetch) run(ctx context.Context) (Image, error) {
 
 	done, total := f.p.size()
 	if len(f.why) == 0 {
-		return Image{}, errdefs.Errorf(errdefs.ErrUnavailable, "received %s, and no other host has the file", ofTotal(done, total))
+		return Image{}, errdefs.Errorf(errdefs.ErrUnavailable, "received %s, and no other host has the file", formatProgress(done, total))
 	}
-	return Image{}, errdefs.Errorf(errdefs.ErrUnavailable, "received %s; copying from the other hosts failed: %s", ofTotal(done, total), f.why)
+	return Image{}, errdefs.Errorf(errdefs.ErrUnavailable, "received %s; copying from the other hosts failed: %s", formatProgress(done, total), f.why)
 }
 
-// ofTotal formats the received and total size for a message.
-func ofTotal(done, total int64) string {
+// formatProgress formats the received and total size for a message.
+func formatProgress(done, total int64) string {
 	if total == 0 {
 		return human.Size(done) + " of an unknown size"
 	}
@@ -276,10 +276,10 @@ func SourceFault(src *homelabv1.ImageSource, err error) bool {
 	return errors.Is(err, errdefs.ErrRefused)
 }
 
-// allowed returns the maximum size of the file in bytes.
-func (f *fetch) allowed(seen FileInfo) (int64, error) {
+// maxSize returns the maximum size of the file in bytes.
+func (f *fetch) maxSize(seen FileInfo) (int64, error) {
 	if f.Check == nil {
-		free, err := freeIn(f.To)
+		free, err := freeBytesIn(f.To)
 		if err != nil || seen.Bytes-seen.Done <= free {
 			return free + seen.Done, err
 		}
@@ -291,50 +291,50 @@ func (f *fetch) allowed(seen FileInfo) (int64, error) {
 		return 0, errChecked{err}
 	}
 	if n < 0 {
-		n, err = freeIn(f.To)
+		n, err = freeBytesIn(f.To)
 		n += seen.Done
 	}
 	return n, err
 }
 
-// judge verifies the completed download, and stores it under its final name if it is correct. The
+// verifyAndStore verifies the completed download, and stores it under its final name if it is correct. The
 // second result describes a digest mismatch.
-func (f *fetch) judge() (Image, string, error) {
+func (f *fetch) verifyAndStore() (Image, string, error) {
 	got := f.p.digests()
-	if text := f.p.want.differs(got); text != "" {
+	if text := f.p.want.describeMismatch(got); text != "" {
 		return Image{}, text, nil
 	}
 
 	size, _ := f.p.size()
-	head, err := f.headOfWhole(size)
+	head, err := f.readCompleteHead(size)
 	if err != nil {
 		return Image{}, "", err
 	}
 
 	// Check the size again: only now is the content of a compressed file known for certain.
-	if _, err := f.allowed(FileInfo{Head: head, Bytes: size, Done: size}); err != nil {
+	if _, err := f.maxSize(FileInfo{Head: head, Bytes: size, Done: size}); err != nil {
 		return Image{}, "", err
 	}
-	img, err := f.keep(got, head, size)
+	img, err := f.store(got, head, size)
 	return img, "", err
 }
 
-// headOfWhole identifies the completed download.
-func (f *fetch) headOfWhole(size int64) (Head, error) {
+// readCompleteHead identifies the completed download.
+func (f *fetch) readCompleteHead(size int64) (Head, error) {
 	if IsK3s(f.Source) {
 		return Head{Format: formatK3s}, nil
 	}
 	return headOf(f.p.f, size, f.p.iso)
 }
 
-// keep renames the download to its final name. It writes the record first: a record without a file
+// store renames the download to its final name. It writes the record first: a record without a file
 // is ignored, but a file without a record could stay forever.
-func (f *fetch) keep(got Digests, head Head, size int64) (Image, error) {
-	f.p.settle()
+func (f *fetch) store(got Digests, head Head, size int64) (Image, error) {
+	f.p.waitForSidecar()
 	file := fmt.Sprintf("%s-%s.%s", f.p.name, got.SHA256[:12], head.Format)
 	rec := Record{
-		Name: f.p.name, URL: Masked(f.url), Query: queryOf(f.url), SHA256: got.SHA256, SHA512: got.SHA512,
-		Verified: f.proof != homelabv1.Verification_VERIFICATION_NO, Verification: proofText(f.proof),
+		Name: f.p.name, URL: Masked(f.url), Query: queryHash(f.url), SHA256: got.SHA256, SHA512: got.SHA512,
+		Verified: f.proof != homelabv1.Verification_VERIFICATION_NO, Verification: verificationText(f.proof),
 		Format: head.Format, Compression: head.Compression, Bytes: size, Virtual: head.VirtualBytes, Unpacked: head.UnpackedBytes, File: file,
 	}
 	if head.Compression != "" {

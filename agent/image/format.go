@@ -63,7 +63,7 @@ func readHead(head []byte, size int64, iso bool) (Head, error) {
 	}
 
 	h := Head{Compression: kind, UnpackedBytes: unpackedSize(kind, head)}
-	inner, err := beginning(kind, bytes.NewReader(head))
+	inner, err := decompressHead(kind, bytes.NewReader(head))
 	if err != nil {
 		return Head{}, err
 	}
@@ -108,8 +108,8 @@ func readPlain(head []byte, size int64, iso bool) (Head, error) {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "VHD and VDI disks are not supported; convert the file with qemu-img convert -O qcow2 first")
 	}
 
-	gpt := at(head, 512, "EFI PART") || at(head, 4096, "EFI PART")
-	if !gpt && !at(head, 510, "\x55\xaa") {
+	gpt := hasMagicAt(head, 512, "EFI PART") || hasMagicAt(head, 4096, "EFI PART")
+	if !gpt && !hasMagicAt(head, 510, "\x55\xaa") {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "it is neither qcow2 nor VMDK nor a disk with a boot sector (MBR or GPT)")
 	}
 	return Head{Format: formatRaw, VirtualBytes: max(size, gptSize(head))}, nil
@@ -119,13 +119,13 @@ func readPlain(head []byte, size int64, iso bool) (Head, error) {
 const isoMagic = 32769
 
 func readISO(head []byte, size int64) (Head, error) {
-	if !at(head, isoMagic, "CD001") {
+	if !hasMagicAt(head, isoMagic, "CD001") {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "it is not an ISO file: it has no ISO 9660 header")
 	}
 	return Head{Format: formatISO, VirtualBytes: size}, nil
 }
 
-func at(b []byte, offset int, magic string) bool {
+func hasMagicAt(b []byte, offset int, magic string) bool {
 	return len(b) >= offset+len(magic) && string(b[offset:offset+len(magic)]) == magic
 }
 
@@ -134,7 +134,7 @@ func at(b []byte, offset int, magic string) bool {
 func gptSize(head []byte) int64 {
 	for _, sector := range []int64{512, 4096} {
 		h := int(sector)
-		if !at(head, h, "EFI PART") || len(head) < h+40 {
+		if !hasMagicAt(head, h, "EFI PART") || len(head) < h+40 {
 			continue
 		}
 		// The backup header is in the last sector.
@@ -242,7 +242,7 @@ func headOf(r io.ReaderAt, size int64, iso bool) (Head, error) {
 	}
 
 	// The content of a compressed file can be identified for certain only now that it is complete.
-	inner, err := beginning(h.Compression, io.NewSectionReader(r, 0, size))
+	inner, err := decompressHead(h.Compression, io.NewSectionReader(r, 0, size))
 	if err != nil {
 		return h, err
 	}

@@ -32,17 +32,17 @@ func vmdk(description string) []byte {
 	return b
 }
 
-// listing is a VMDK whose header gives no size, so that QEMU opens the files that its
+// vmdkWithoutSize is a VMDK whose header gives no size, so that QEMU opens the files that its
 // description names, of the first type that stands there.
-func listing() []byte {
+func vmdkWithoutSize() []byte {
 	b := vmdk("# createType=\"monolithicFlat\"\n" + strings.Replace(fmt.Sprintf(goodVMDK, "monolithicSparse"), "SPARSE \"noble.vmdk\"", "FLAT \"/etc/shadow\" 0", 1))
 	binary.LittleEndian.PutUint64(b[12:], 0)
 	return b
 }
 
-// aside is a VMDK with a good description, and another text where QEMU looks for the
+// vmdkWithParentText is a VMDK with a good description, and another text where QEMU looks for the
 // name of a parent.
-func aside(text string) []byte {
+func vmdkWithParentText(text string) []byte {
 	b := vmdk(text)
 	binary.LittleEndian.PutUint64(b[28:], 40)
 	copy(b[40*512:], fmt.Sprintf(goodVMDK, "monolithicSparse"))
@@ -58,13 +58,13 @@ func gpt(at int) []byte {
 	return b
 }
 
-func encrypted() []byte {
+func encryptedQcow2() []byte {
 	b := qcow2(0, 0)
 	b[35] = 2
 	return b
 }
 
-func extended(kind uint32) []byte {
+func qcow2WithExtension(kind uint32) []byte {
 	b := qcow2(0, 0)
 	binary.BigEndian.PutUint32(b[100:], 104)
 	binary.BigEndian.PutUint32(b[104:], 0xe2792aca)
@@ -74,7 +74,7 @@ func extended(kind uint32) []byte {
 	return b
 }
 
-func TestTheFormatComesFromTheContent(t *testing.T) {
+func TestFormatIsDetectedFromContent(t *testing.T) {
 	sized := qcow2(0, 0)
 	binary.BigEndian.PutUint64(sized[24:], 10<<30)
 	iso := make([]byte, 64<<10)
@@ -96,20 +96,20 @@ func TestTheFormatComesFromTheContent(t *testing.T) {
 		"ISO":                         {content: iso, iso: true, format: "iso", virtual: 64 << 10},
 		"empty":                       {why: "empty"},
 		"disk as ISO":                 {content: raw(1 << 20), iso: true, why: "not an ISO file"},
-		"packed ISO":                  {content: zipped(iso), iso: true, why: "unpack the file first"},
+		"packed ISO":                  {content: compressGzip(iso), iso: true, why: "unpack the file first"},
 		"backing file":                {content: qcow2(512, 0), why: "backing file"},
 		"external data":               {content: qcow2(0, 4), why: "an external data file"},
-		"external data by its name":   {content: extended(0x44415441), why: "an external data file"},
-		"encryption":                  {content: encrypted(), why: "encrypted"},
-		"LUKS":                        {content: extended(0x0537be77), why: "encrypted"},
+		"external data by its name":   {content: qcow2WithExtension(0x44415441), why: "an external data file"},
+		"encryption":                  {content: encryptedQcow2(), why: "encrypted"},
+		"LUKS":                        {content: qcow2WithExtension(0x0537be77), why: "encrypted"},
 		"flat VMDK":                   {content: vmdk(fmt.Sprintf(goodVMDK, "monolithicFlat")), why: "other files"},
 		"split VMDK":                  {content: vmdk(fmt.Sprintf(goodVMDK, "twoGbMaxExtentSparse")), why: "other files"},
 		"two extents":                 {content: vmdk(fmt.Sprintf(goodVMDK, "monolithicSparse") + "RW 1 SPARSE \"/etc/shadow\"\n"), why: "names 2 files"},
 		"a parent":                    {content: vmdk(strings.Replace(fmt.Sprintf(goodVMDK, "monolithicSparse"), "ffffffff", "12345678", 1)), why: "needs another one (its parent)"},
 		"a parent's name":             {content: vmdk(fmt.Sprintf(goodVMDK, "monolithicSparse") + "parentFileNameHint=\"/x\"\n"), why: "needs another one (its parent)"},
 		"a parent in a comment":       {content: vmdk(fmt.Sprintf(goodVMDK, "monolithicSparse") + "#parentFileNameHint=\"/x\"\n"), why: "needs another one (its parent)"},
-		"a parent elsewhere":          {content: aside("parentFileNameHint=\"/x\"\n"), why: "needs another one (its parent)"},
-		"a list of files":             {content: listing(), why: "other files"},
+		"a parent elsewhere":          {content: vmdkWithParentText("parentFileNameHint=\"/x\"\n"), why: "needs another one (its parent)"},
+		"a list of files":             {content: vmdkWithoutSize(), why: "other files"},
 		"an extent without its words": {content: append(vmdk("")[:28], make([]byte, 4096)...), why: "one of several"},
 		"descriptor":                  {content: []byte("# Disk DescriptorFile\nversion=1\n"), why: "other files"},
 		"zip":                         {content: []byte("PK\x03\x04...."), why: "unpack it first"},
@@ -126,7 +126,7 @@ func TestTheFormatComesFromTheContent(t *testing.T) {
 	}
 }
 
-func zipped(content []byte) []byte {
+func compressGzip(content []byte) []byte {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
 	_, _ = w.Write(content)
@@ -134,7 +134,7 @@ func zipped(content []byte) []byte {
 	return b.Bytes()
 }
 
-func zstded(content []byte) []byte {
+func compressZstd(content []byte) []byte {
 	var b bytes.Buffer
 	w, _ := zstd.NewWriter(&b)
 	_, _ = w.Write(content)
@@ -142,19 +142,19 @@ func zstded(content []byte) []byte {
 	return b.Bytes()
 }
 
-// windowed asks for a window of that size, without needing it.
-func windowed(size int) []byte {
+// zstdWithWindow asks for a window of that size, without needing it.
+func zstdWithWindow(size int) []byte {
 	var b bytes.Buffer
 	w, _ := zstd.NewWriter(&b, zstd.WithWindowSize(size), zstd.WithEncoderConcurrency(1))
-	_, _ = w.Write(noise(2<<20, 1))
+	_, _ = w.Write(randomImage(2<<20, 1))
 	_ = w.Flush() // now it cannot say that all of it is small
-	_, _ = w.Write(noise(2<<20, 2))
+	_, _ = w.Write(randomImage(2<<20, 2))
 	_ = w.Close()
 	return b.Bytes()
 }
 
-// with packs with a program of this machine, and skips without it.
-func with(t *testing.T, program string, content []byte) []byte {
+// compressWith packs with a program of this machine, and skips without it.
+func compressWith(t *testing.T, program string, content []byte) []byte {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
@@ -169,16 +169,16 @@ func with(t *testing.T, program string, content []byte) []byte {
 	return out
 }
 
-func TestACompressedImageIsKeptAsPublishedAndUnpackedWhileItIsUsed(t *testing.T) {
-	content := append(noise(1<<20, 1), make([]byte, 1<<20)...)
+func TestCompressedImageIsStoredAsIsAndUnpackedDuringUse(t *testing.T) {
+	content := append(randomImage(1<<20, 1), make([]byte, 1<<20)...)
 	for kind, pack := range map[string]func(*testing.T) []byte{
-		"gz": func(*testing.T) []byte { return zipped(content) }, "zst": func(*testing.T) []byte { return zstded(content) },
-		"xz": func(t *testing.T) []byte { return with(t, "xz", content) }, "bz2": func(t *testing.T) []byte { return with(t, "bzip2", content) },
+		"gz": func(*testing.T) []byte { return compressGzip(content) }, "zst": func(*testing.T) []byte { return compressZstd(content) },
+		"xz": func(t *testing.T) []byte { return compressWith(t, "xz", content) }, "bz2": func(t *testing.T) []byte { return compressWith(t, "bzip2", content) },
 	} {
 		t.Run(kind, func(t *testing.T) {
 			g := newGround(t)
 			packed := pack(t)
-			src := from(serve(t, wan.New(packed)))
+			src := sourceFrom(serve(t, wan.New(packed)))
 			img, err := g.fetch(src)
 			if err != nil {
 				t.Fatal(err)
@@ -232,25 +232,25 @@ func TestFetchChecksTheContentOfACompressedFile(t *testing.T) {
 		content []byte
 		why     string
 	}{
-		"a backing file":  {zipped(append(qcow2(512, 0), noise(1<<20, 1)...)), "backing file"},
-		"no disk":         {zipped(bytes.Repeat([]byte("x7"), 1<<20)), "neither"},
-		"compressed more": {zipped(zipped(noise(1<<20, 1))), "twice"},
-		"nothing":         {zipped(nil), "empty"},
-		"a large window":  {windowed(128 << 20), "window larger than the limit of 64 MiB"},
+		"a backing file":  {compressGzip(append(qcow2(512, 0), randomImage(1<<20, 1)...)), "backing file"},
+		"no disk":         {compressGzip(bytes.Repeat([]byte("x7"), 1<<20)), "neither"},
+		"compressed more": {compressGzip(compressGzip(randomImage(1<<20, 1))), "twice"},
+		"nothing":         {compressGzip(nil), "empty"},
+		"a large window":  {zstdWithWindow(128 << 20), "window larger than the limit of 64 MiB"},
 	} {
 		g := newGround(t)
-		_, err := g.fetch(from(serve(t, wan.New(tc.content))))
+		_, err := g.fetch(sourceFrom(serve(t, wan.New(tc.content))))
 		if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), tc.why) {
 			t.Errorf("%s: error = %v, want a refusal with %q", name, err, tc.why)
 		}
-		g.clean()
+		g.wantNoPartialFiles()
 	}
 }
 
 func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
-	content := append(noise(1<<20, 1), make([]byte, 1<<20)...)
+	content := append(randomImage(1<<20, 1), make([]byte, 1<<20)...)
 	g := newGround(t)
-	img, err := g.fetch(from(serve(t, wan.New(with(t, "xz", content)))))
+	img, err := g.fetch(sourceFrom(serve(t, wan.New(compressWith(t, "xz", content)))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -269,8 +269,8 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 		t.Errorf("left over: %v", left)
 	}
 
-	packed := with(t, "xz", content)
-	cut, err := newGround(t).fetch(from(serve(t, wan.New(packed[:len(packed)/2]))))
+	packed := compressWith(t, "xz", content)
+	cut, err := newGround(t).fetch(sourceFrom(serve(t, wan.New(packed[:len(packed)/2]))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,26 +278,26 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrRefused, "cannot be unpacked")
 }
 
-func TestAnISOFileLiesWhereProxmoxLooksForIt(t *testing.T) {
-	content := noise(megs, 1)
+func TestISOIsStoredWhereProxmoxExpectsIt(t *testing.T) {
+	content := randomImage(megs, 1)
 	copy(content[32769:], "CD001")
 	g := newGround(t)
-	src := from(serve(t, wan.New(content)))
+	src := sourceFrom(serve(t, wan.New(content)))
 	src.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
 	img, err := g.fetch(src)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	file := "noble-" + sum(content)[:12] + ".iso"
+	file := "noble-" + sha256Hex(content)[:12] + ".iso"
 	expect.Equal(t, "path", img.Path, "/var/lib/vz/template/iso/"+file)
 	expect.Equal(t, "volume", img.Volume, "local:iso/"+file)
 	listed := onlyImage(t, g.to)
 	expect.Equal(t, "type", listed.GetType(), homelabv1.ImageType_IMAGE_TYPE_ISO)
 	expect.Equal(t, "format", listed.GetFormat(), "iso")
 
-	g.clean()
-	if err := g.s.Remove(sum(content), g.to); err != nil {
+	g.wantNoPartialFiles()
+	if err := g.s.Remove(sha256Hex(content), g.to); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := image.Find(src, g.to); ok {
@@ -312,22 +312,22 @@ func TestAnISOFileLiesWhereProxmoxLooksForIt(t *testing.T) {
 	expect.Equal(t, "volume", img.Volume, "local:iso/"+file)
 }
 
-func TestARecordOfAnOlderAgentIsRead(t *testing.T) {
+func TestRecordOfOlderAgentIsRead(t *testing.T) {
 	content := raw(4096)
 	g := newGround(t)
 	if err := os.MkdirAll(g.to.Local, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(g.to.Local, "noble-"+sum(content)[:12]+".raw")
+	file := filepath.Join(g.to.Local, "noble-"+sha256Hex(content)[:12]+".raw")
 	if err := os.WriteFile(file, content, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	old := fmt.Sprintf(`{"name": "noble", "url": "http://x/noble.img", "sha256": %q, "sha512": "", "verified": true, "format": "raw", "bytes": 4096, "file": %q, "changed": "2026-01-02T03:04:05Z"}`, sum(content), filepath.Base(file))
+	old := fmt.Sprintf(`{"name": "noble", "url": "http://x/noble.img", "sha256": %q, "sha512": "", "verified": true, "format": "raw", "bytes": 4096, "file": %q, "changed": "2026-01-02T03:04:05Z"}`, sha256Hex(content), filepath.Base(file))
 	if err := os.WriteFile(file+".json", []byte(old), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	img, ok := image.Find(&homelabv1.ImageSource{Name: "noble", Sha256: sum(content)}, g.to)
+	img, ok := image.Find(&homelabv1.ImageSource{Name: "noble", Sha256: sha256Hex(content)}, g.to)
 	expect.Equal(t, "found", ok, true)
 	expect.Equal(t, "proof", img.Record.Proof(), homelabv1.Verification_VERIFICATION_SPEC)
 }

@@ -35,12 +35,12 @@ func FuzzChecksumList(f *testing.F) {
 }
 
 func FuzzHead(f *testing.F) {
-	for _, b := range [][]byte{qcow2(0, 0), qcow2(1, 4), extended(0), encrypted(), raw(1024), gpt(512), gpt(4096), []byte("<html>"), []byte("KDMV")} {
+	for _, b := range [][]byte{qcow2(0, 0), qcow2(1, 4), qcow2WithExtension(0), encryptedQcow2(), raw(1024), gpt(512), gpt(4096), []byte("<html>"), []byte("KDMV")} {
 		f.Add(b, false)
 	}
 	f.Add(vmdk(fmt.Sprintf(goodVMDK, "monolithicSparse"))[:12<<10], false)
-	f.Add(zipped(raw(4096)), false)
-	f.Add(zstded(raw(4096)), false)
+	f.Add(compressGzip(raw(4096)), false)
+	f.Add(compressZstd(raw(4096)), false)
 	f.Add([]byte("\xfd7zXZ\x00"), true)
 
 	f.Fuzz(func(t *testing.T, head []byte, iso bool) {
@@ -56,8 +56,8 @@ func FuzzHead(f *testing.F) {
 
 func FuzzUnpack(f *testing.F) {
 	for _, kind := range []string{"gz", "zst", "xz", "bz2"} {
-		f.Add(kind, zipped(raw(4096)))
-		f.Add(kind, zstded(raw(4096)))
+		f.Add(kind, compressGzip(raw(4096)))
+		f.Add(kind, compressZstd(raw(4096)))
 	}
 	f.Add("bz2", []byte("BZh9\x17rE8P\x90\x00\x00\x00\x00"))
 	f.Add("xz", []byte("\xfd7zXZ\x00\x00\x04\xe6\xd6\xb4F\x00\x00\x00\x00\x1c\xdfD!\x1f\xb6\xf3}\x01\x00\x00\x00\x00\x04YZ"))

@@ -41,7 +41,7 @@ func newClient() *http.Client {
 		if err != nil {
 			return nil, err
 		}
-		return newLine(conn), nil
+		return newCountingConn(conn), nil
 	}
 
 	// This is used only without a proxy. With a proxy, net/http sets up TLS itself.
@@ -61,7 +61,7 @@ func newClient() *http.Client {
 			_ = conn.Close()
 			return nil, cmp.Or(context.Cause(ctx), err)
 		}
-		return newLine(secure), nil
+		return newCountingConn(secure), nil
 	}
 
 	return &http.Client{Transport: transport, CheckRedirect: checkRedirect}
@@ -106,13 +106,13 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &stallGuard{ctx: ctx, cancel: cancel, limit: s.stall}
+	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: s.stall}
 	var conn *countingConn
 	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { conn, _ = i.Conn.(*countingConn) }}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, address, nil)
 	if err != nil {
 		cancel(nil)
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "address %s: %w", Masked(address), cause(err))
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "address %s: %w", Masked(address), withoutURL(err))
 	}
 	if offset > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
@@ -133,22 +133,22 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 		if errors.Is(err, errdefs.ErrRefused) {
 			kind = errdefs.ErrRefused
 		}
-		return nil, errdefs.Errorf(kind, "get %s: %w", Masked(address), cause(err))
+		return nil, errdefs.Errorf(kind, "get %s: %w", Masked(address), withoutURL(err))
 	}
 
 	w.body = resp.Body
-	in, err := answered(resp, offset)
+	in, err := parseResponse(resp, offset)
 	if err != nil {
 		_ = w.Close()
 		return nil, fmt.Errorf("get %s: %w", Masked(address), err)
 	}
 	in.body = w
-	in.goesOn = func() bool { return conn != nil && resp.ContentLength > 0 && conn.wentOn(resp.ContentLength) }
+	in.goesOn = func() bool { return conn != nil && resp.ContentLength > 0 && conn.sentMoreThan(resp.ContentLength) }
 	return in, nil
 }
 
-// answered interprets the status and headers of a response.
-func answered(resp *http.Response, offset int64) (*incoming, error) {
+// parseResponse interprets the status and headers of a response.
+func parseResponse(resp *http.Response, offset int64) (*incoming, error) {
 	in := &incoming{total: max(resp.ContentLength, 0)}
 	if e := resp.Header.Get("ETag"); strings.HasPrefix(e, `"`) {
 		in.etag = e
@@ -158,7 +158,7 @@ func answered(resp *http.Response, offset int64) (*incoming, error) {
 	case code == http.StatusOK:
 		return in, nil
 	case code == http.StatusPartialContent && offset > 0:
-		from, to, total, err := contentRange(resp.Header.Get("Content-Range"))
+		from, to, total, err := parseContentRange(resp.Header.Get("Content-Range"))
 		otherLength := resp.ContentLength >= 0 && resp.ContentLength != to-from+1
 		pastTheEnd := total > 0 && to >= total
 		if err != nil || from != offset || otherLength || pastTheEnd {
@@ -188,8 +188,8 @@ type statusError struct{ text string }
 func (e *statusError) Error() string { return e.text }
 func (e *statusError) Unwrap() error { return errdefs.ErrUnavailable }
 
-// contentRange parses "bytes FROM-TO/TOTAL". It returns a total of 0 for "*".
-func contentRange(s string) (from, to, total int64, err error) {
+// parseContentRange parses "bytes FROM-TO/TOTAL". It returns a total of 0 for "*".
+func parseContentRange(s string) (from, to, total int64, err error) {
 	rest, hasUnit := strings.CutPrefix(s, "bytes ")
 	span, size, hasSize := strings.Cut(rest, "/")
 	first, last, hasEnd := strings.Cut(span, "-")
@@ -211,12 +211,12 @@ func contentRange(s string) (from, to, total int64, err error) {
 	return from, to, total, err
 }
 
-// cause strips the URL from an error of net/http or net/url, because the URL may contain a password
+// withoutURL strips the URL from an error of net/http or net/url, because the URL may contain a password
 // or a signature.
-func cause(err error) error {
+func withoutURL(err error) error {
 	var ue *url.Error
 	if !errors.As(err, &ue) {
-		return plain(err)
+		return rewordClosedError(err)
 	}
 	// For these two errors, net/http quotes the whole URL in the message.
 	switch text := ue.Err.Error(); {
@@ -225,12 +225,12 @@ func cause(err error) error {
 	case strings.HasPrefix(text, "invalid proxy address"):
 		return errors.New("the proxy in the agent's environment is not a valid URL (systemctl show -p Environment hl-agent)")
 	}
-	return plain(ue.Err)
+	return rewordClosedError(ue.Err)
 }
 
-// plain replaces net.ErrClosed, which only says that our side closed the connection, with a neutral
+// rewordClosedError replaces net.ErrClosed, which only says that our side closed the connection, with a neutral
 // message.
-func plain(err error) error {
+func rewordClosedError(err error) error {
 	if errors.Is(err, net.ErrClosed) {
 		return errors.New("the connection was closed")
 	}
@@ -240,20 +240,20 @@ func plain(err error) error {
 // stallGuard is a body that cancels a stalled transfer. Only the time spent inside Read counts, so the
 // caller may be slow.
 type stallGuard struct {
-	body   io.ReadCloser
-	ctx    context.Context // the request's context, which holds the cause of a cancellation
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
-	limit  time.Duration
+	body    io.ReadCloser
+	ctx     context.Context // the request's context, which holds the cause of a cancellation
+	cancel  context.CancelCauseFunc
+	timer   *time.Timer
+	timeout time.Duration
 }
 
 func (g *stallGuard) start() {
-	stalled := errdefs.Errorf(errdefs.ErrUnavailable, "no data received for %s", g.limit)
-	g.timer = time.AfterFunc(g.limit, func() { g.cancel(stalled) })
+	stalled := errdefs.Errorf(errdefs.ErrUnavailable, "no data received for %s", g.timeout)
+	g.timer = time.AfterFunc(g.timeout, func() { g.cancel(stalled) })
 }
 
 func (g *stallGuard) Read(p []byte) (int, error) {
-	g.timer.Reset(g.limit)
+	g.timer.Reset(g.timeout)
 	n, err := g.body.Read(p)
 	g.timer.Stop()
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, errdefs.ErrRefused) { // with ErrRefused, a peer withdraws the data it sent
@@ -262,7 +262,7 @@ func (g *stallGuard) Read(p []byte) (int, error) {
 		}
 		// This also hides io.ErrUnexpectedEOF, so that a cut connection is not mistaken for the end
 		// of the file.
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "the transfer was interrupted: %v", plain(err))
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "the transfer was interrupted: %v", rewordClosedError(err))
 	}
 	return n, err
 }
@@ -286,7 +286,7 @@ type countingConn struct {
 	once   sync.Once
 }
 
-func newLine(c net.Conn) *countingConn {
+func newCountingConn(c net.Conn) *countingConn {
 	return &countingConn{Conn: c, begin: []byte{}, closed: make(chan struct{})}
 }
 
@@ -337,8 +337,8 @@ func (l *countingConn) Close() error {
 	return l.Conn.Close()
 }
 
-// wentOn reports whether the server sent more than the header and a body of the given length.
-func (l *countingConn) wentOn(body int64) bool {
+// sentMoreThan reports whether the server sent more than the header and a body of the given length.
+func (l *countingConn) sentMoreThan(body int64) bool {
 	select {
 	case <-l.closed: // net/http closes it after the last byte of the body
 	case <-time.After(5 * lastLook):

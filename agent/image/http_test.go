@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAClosedConnectionIsNoReason(t *testing.T) {
+func TestClosedConnectionIsNotReportedAsCause(t *testing.T) {
 	for _, tc := range []struct {
 		err  error
 		want string
@@ -19,7 +19,7 @@ func TestAClosedConnectionIsNoReason(t *testing.T) {
 		{io.ErrUnexpectedEOF, "unexpected EOF"},
 		{errors.New("no such host"), "no such host"},
 	} {
-		if got := cause(tc.err).Error(); got != tc.want {
+		if got := withoutURL(tc.err).Error(); got != tc.want {
 			t.Errorf("%v: got %q", tc.err, got)
 		}
 	}

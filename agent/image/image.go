@@ -54,8 +54,8 @@ func FolderOf(root, storage, storagePath, isoFolder string) Folder {
 	return Folder{Storage: storage, Host: host, Local: filepath.Join(root, host), isoHost: iso, isoLocal: filepath.Join(root, iso)}
 }
 
-// files returns the folder for complete files. ISO files go where Proxmox looks for them.
-func (f Folder) files(iso bool) Folder {
+// completeFilesFolder returns the folder for complete files. ISO files go where Proxmox looks for them.
+func (f Folder) completeFilesFolder(iso bool) Folder {
 	if !iso {
 		return f
 	}
@@ -149,7 +149,7 @@ func (s *Store) sweep(f Folder) {
 // isAbandoned reports whether a file is an unpacked copy that no other process has locked, or an image without a record.
 func isAbandoned(path string) bool {
 	if strings.Contains(filepath.Base(path), unpackedMark) {
-		return !lockedElsewhere(path)
+		return !isLockedElsewhere(path)
 	}
 	_, err := os.Lstat(path + recordSuffix)
 	return os.IsNotExist(err)

@@ -44,9 +44,9 @@ func qcow2(backing uint64, features uint64) []byte {
 	return b
 }
 
-func sum(b []byte) string { s := sha256.Sum256(b); return hex.EncodeToString(s[:]) }
+func sha256Hex(b []byte) string { s := sha256.Sum256(b); return hex.EncodeToString(s[:]) }
 
-func quiet(int64, int64) {}
+func ignoreProgress(int64, int64) {}
 
 // fetch is a fetch from the source with that much room.
 func fetch(ctx context.Context, s *image.Store, src *homelabv1.ImageSource, to image.Folder, free int64, told func(n, total int64)) (image.Image, bool, error) {
@@ -63,8 +63,8 @@ func fetch(ctx context.Context, s *image.Store, src *homelabv1.ImageSource, to i
 	return img, changed, err
 }
 
-// store has one file root with one image in it, and a folder to fetch into.
-func store(t *testing.T, content []byte) (s *image.Store, url string, to image.Folder) {
+// newTestStore has one file root with one image in it, and a folder to fetch into.
+func newTestStore(t *testing.T, content []byte) (s *image.Store, url string, to image.Folder) {
 	t.Helper()
 	dir := t.TempDir()
 	files := filepath.Join(dir, "files")
@@ -80,8 +80,8 @@ func store(t *testing.T, content []byte) (s *image.Store, url string, to image.F
 
 func TestFetchAFileAndFindItAgain(t *testing.T) {
 	content := raw(3 << 20)
-	s, url, to := store(t, content)
-	src := &homelabv1.ImageSource{Name: "noble", Url: url, Sha256: strings.ToUpper(sum(content))}
+	s, url, to := newTestStore(t, content)
+	src := &homelabv1.ImageSource{Name: "noble", Url: url, Sha256: strings.ToUpper(sha256Hex(content))}
 	if _, ok := image.Find(src, to); ok {
 		t.Error("found before it was fetched")
 	}
@@ -95,18 +95,18 @@ func TestFetchAFileAndFindItAgain(t *testing.T) {
 	expect.Equal(t, "changed", changed, true)
 	expect.Equal(t, "the last progress", told, int64(len(content)))
 
-	want := "/var/lib/vz/template/homelab/noble-" + sum(content)[:12] + ".raw"
+	want := "/var/lib/vz/template/homelab/noble-" + sha256Hex(content)[:12] + ".raw"
 	expect.Equal(t, "path", img.Path, want)
 	expect.Equal(t, "format", img.Record.Format, "raw")
 	expect.Equal(t, "verified", img.Record.Verified, true)
 	wantFile(t, filepath.Join(to.Local, filepath.Base(want)), content)
 
-	_, changed, err = fetch(t.Context(), s, src, to, -1, quiet)
+	_, changed, err = fetch(t.Context(), s, src, to, -1, ignoreProgress)
 	expect.NoError(t, "the second Fetch", err)
 	expect.Equal(t, "changed by the second Fetch", changed, false)
 
 	listed := onlyImage(t, to)
-	expect.Equal(t, "SHA-256", listed.GetSha256(), sum(content))
+	expect.Equal(t, "SHA-256", listed.GetSha256(), sha256Hex(content))
 	expect.Equal(t, "storage", listed.GetStorage(), "local")
 	expect.Equal(t, "bytes", listed.GetBytes(), int64(len(content)))
 	left, _ := filepath.Glob(filepath.Join(to.Local, ".*"))
@@ -115,9 +115,9 @@ func TestFetchAFileAndFindItAgain(t *testing.T) {
 	}
 }
 
-func TestAnotherDigestIsAnotherImage(t *testing.T) {
-	s, url, to := store(t, raw(1<<20))
-	if _, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, quiet); err != nil {
+func TestDifferentDigestIsDifferentImage(t *testing.T) {
+	s, url, to := newTestStore(t, raw(1<<20))
+	if _, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, ignoreProgress); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := image.Find(&homelabv1.ImageSource{Name: "noble", Url: url}, to); !ok {
@@ -127,7 +127,7 @@ func TestAnotherDigestIsAnotherImage(t *testing.T) {
 	if _, ok := image.Find(wrong, to); ok {
 		t.Error("an image with another digest was found")
 	}
-	if _, _, err := fetch(t.Context(), s, wrong, to, -1, quiet); !errors.Is(err, errdefs.ErrRefused) {
+	if _, _, err := fetch(t.Context(), s, wrong, to, -1, ignoreProgress); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("got %v", err)
 	}
 	if n := len(image.List([]image.Folder{to})); n != 1 {
@@ -137,9 +137,9 @@ func TestAnotherDigestIsAnotherImage(t *testing.T) {
 
 func TestFindIgnoresAModifiedOrTruncatedImage(t *testing.T) {
 	content := raw(1 << 20)
-	s, url, to := store(t, content)
+	s, url, to := newTestStore(t, content)
 	src := &homelabv1.ImageSource{Name: "noble", Url: url}
-	img, _, err := fetch(t.Context(), s, src, to, -1, quiet)
+	img, _, err := fetch(t.Context(), s, src, to, -1, ignoreProgress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestFindIgnoresAModifiedOrTruncatedImage(t *testing.T) {
 		t.Error("a cut file is listed")
 	}
 
-	_, changed, err := fetch(t.Context(), s, src, to, -1, quiet)
+	_, changed, err := fetch(t.Context(), s, src, to, -1, ignoreProgress)
 	expect.NoError(t, "Fetch", err)
 	expect.Equal(t, "fetched again", changed, true)
 }
@@ -172,8 +172,8 @@ func TestFetchRefusesFilesThatAreNotDiskImages(t *testing.T) {
 		"gzip": []byte("\x1f\x8b\x08rest"), "backing file": qcow2(512, 0), "external data": qcow2(0, 4), "cut header": []byte("QFI\xfb\x00"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, url, to := store(t, content)
-			_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, quiet)
+			s, url, to := newTestStore(t, content)
+			_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, ignoreProgress)
 			if !errors.Is(err, errdefs.ErrRefused) {
 				t.Errorf("Fetch = %v, want ErrRefused", err)
 			}
@@ -184,8 +184,8 @@ func TestFetchRefusesFilesThatAreNotDiskImages(t *testing.T) {
 		})
 	}
 
-	s, url, to := store(t, qcow2(0, 0))
-	img, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, quiet)
+	s, url, to := newTestStore(t, qcow2(0, 0))
+	img, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, ignoreProgress)
 	expect.NoError(t, "Fetch", err)
 	expect.Equal(t, "format", img.Record.Format, "qcow2")
 	expect.Equal(t, "extension", filepath.Ext(img.Path), ".qcow2")
@@ -229,7 +229,7 @@ func TestHTTP(t *testing.T) {
 		_, _ = w.Write(content[:1<<20])
 	})
 	mux.HandleFunc("/SHA256SUMS", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, "%s *other.img\n%s *noble.img\n", strings.Repeat("0", 64), sum(content))
+		fmt.Fprintf(w, "%s *other.img\n%s *noble.img\n", strings.Repeat("0", 64), sha256Hex(content))
 	})
 	mux.HandleFunc("/CHECKSUM", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, "# comment\nSHA512 (noble.img) = %s\n", hex.EncodeToString(s512[:]))
@@ -250,11 +250,11 @@ func TestHTTP(t *testing.T) {
 		{"not there", &homelabv1.ImageSource{Url: "/none.img"}, errdefs.ErrNotFound},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			s, _, to := store(t, nil)
+			s, _, to := newTestStore(t, nil)
 			src := tc.src
 			src.Name = "noble"
 			src.Url = strings.Replace(srv.URL, "https://", "https://me:secret@", 1) + src.GetUrl() + "?sig=secret"
-			img, _, err := fetch(t.Context(), s, src, to, -1, quiet)
+			img, _, err := fetch(t.Context(), s, src, to, -1, ignoreProgress)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Fatalf("got %v, want kind %q", err, tc.kind)
 			}
@@ -266,7 +266,7 @@ func TestHTTP(t *testing.T) {
 			}
 
 			expect.Equal(t, "verified", img.Record.Verified, true)
-			expect.Equal(t, "SHA-256", img.Record.SHA256, sum(content))
+			expect.Equal(t, "SHA-256", img.Record.SHA256, sha256Hex(content))
 			if strings.Contains(img.Record.URL, "secret") {
 				t.Errorf("the record tells a secret: %s", img.Record.URL)
 			}
@@ -277,17 +277,17 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-func TestAnImageLargerThanTheRoomIsRefusedBeforeAnyChange(t *testing.T) {
-	s, url, to := store(t, raw(1<<20))
-	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, 1<<19, quiet)
+func TestImageLargerThanFreeSpaceIsRefusedBeforeAnyChange(t *testing.T) {
+	s, url, to := newTestStore(t, raw(1<<20))
+	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, 1<<19, ignoreProgress)
 	expect.Error(t, err, errdefs.ErrRefused, "it needs 1048576 bytes, storage local has 524288 free")
 	if _, err := os.Stat(to.Local); !os.IsNotExist(err) {
 		t.Error("something was written")
 	}
 }
 
-func TestACancelledFetchLeavesNothing(t *testing.T) {
-	s, url, to := store(t, raw(4<<20))
+func TestCancelledFetchLeavesNothing(t *testing.T) {
+	s, url, to := newTestStore(t, raw(4<<20))
 	ctx, cancel := context.WithCancel(t.Context())
 	_, _, err := fetch(ctx, s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, func(int64, int64) { cancel() })
 	if !errors.Is(err, context.Canceled) {
@@ -303,7 +303,7 @@ func TestACancelledFetchLeavesNothing(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(to.Local, ".noble.1.part"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, quiet); err != nil {
+	if _, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: url}, to, -1, ignoreProgress); err != nil {
 		t.Fatal(err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(to.Local, ".*")); len(left) > 0 {
@@ -311,7 +311,7 @@ func TestACancelledFetchLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestAServerThatNeverStopsDoesNotFillTheDisk(t *testing.T) {
+func TestEndlessDownloadDoesNotFillDisk(t *testing.T) {
 	srv := wan.Start(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(raw(1 << 20)) // without a length
 		for junk := bytes.Repeat([]byte("x"), 1<<20); r.Context().Err() == nil; {
@@ -319,16 +319,16 @@ func TestAServerThatNeverStopsDoesNotFillTheDisk(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	s, _, to := store(t, nil)
-	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: srv.URL + "/noble.img"}, to, 3<<20, quiet)
+	s, _, to := newTestStore(t, nil)
+	_, _, err := fetch(t.Context(), s, &homelabv1.ImageSource{Name: "noble", Url: srv.URL + "/noble.img"}, to, 3<<20, ignoreProgress)
 	expect.Error(t, err, errdefs.ErrRefused, "3145728 bytes")
 	if left, _ := os.ReadDir(to.Local); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 }
 
-func TestHTTPSEndsAtHTTPOnlyWithADigest(t *testing.T) {
-	content := noise(1<<20, 1)
+func TestRedirectFromHTTPSToHTTPNeedsDigest(t *testing.T) {
+	content := randomImage(1<<20, 1)
 	plain := httptest.NewServer(wan.New(content))
 	defer plain.Close()
 	safe := wan.Start(http.RedirectHandler(plain.URL+"/noble.img?sig=secret", http.StatusFound))
@@ -341,11 +341,11 @@ func TestHTTPSEndsAtHTTPOnlyWithADigest(t *testing.T) {
 	wantMaskedError(t, err, errdefs.ErrRefused)
 
 	g := newGround(t)
-	src := from(safe.URL + "/noble.img")
+	src := sourceFrom(safe.URL + "/noble.img")
 	_, err = g.fetch(src)
-	g.refused(err, "from https to http", "set the image's sha256")
+	g.wantRefused(err, "from https to http", "set the image's sha256")
 
-	src.Sha256 = sum(content)
+	src.Sha256 = sha256Hex(content)
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -353,8 +353,8 @@ func TestHTTPSEndsAtHTTPOnlyWithADigest(t *testing.T) {
 }
 
 func TestHTTPSThroughAProxy(t *testing.T) {
-	content := noise(1<<20, 1)
-	src := from(serve(t, wan.New(content)))
+	content := randomImage(1<<20, 1)
+	src := sourceFrom(serve(t, wan.New(content)))
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		server, err := net.Dial("tcp", r.Host)
 		if err != nil || r.Method != http.MethodConnect {
@@ -386,12 +386,12 @@ func TestHTTPSThroughAProxy(t *testing.T) {
 	g.wantStored(src, content)
 }
 
-func TestAnAddressThatDoesNotParseTellsNoSecret(t *testing.T) {
+func TestInvalidURLLeaksNoSecret(t *testing.T) {
 	_, _, err := image.New(nil).Open(t.Context(), "https://me:secret@host:port/x")
 	wantMaskedError(t, err, errdefs.ErrInvalid)
 }
 
-func TestARedirectThatDoesNotParseTellsNoSecret(t *testing.T) {
+func TestInvalidRedirectLeaksNoSecret(t *testing.T) {
 	srv := wan.Start(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "https://me:secret@host:port/x")
 		w.WriteHeader(http.StatusFound)
@@ -401,8 +401,8 @@ func TestARedirectThatDoesNotParseTellsNoSecret(t *testing.T) {
 	wantMaskedError(t, err, errdefs.ErrUnavailable)
 }
 
-func TestAPipeInTheFileRootsIsNotWaitedFor(t *testing.T) {
-	s, url, _ := store(t, nil)
+func TestPipeInFileRootsDoesNotBlock(t *testing.T) {
+	s, url, _ := newTestStore(t, nil)
 	pipe := strings.TrimPrefix(url, "file:") + ".pipe"
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
@@ -413,7 +413,7 @@ func TestAPipeInTheFileRootsIsNotWaitedFor(t *testing.T) {
 }
 
 func TestOpenExplainsALinkOutOfTheFileRoots(t *testing.T) {
-	s, url, _ := store(t, nil)
+	s, url, _ := newTestStore(t, nil)
 	link := strings.TrimPrefix(url, "file:") + ".link"
 	if err := os.Symlink("/etc/hostname", link); err != nil {
 		t.Fatal(err)
@@ -424,7 +424,7 @@ func TestOpenExplainsALinkOutOfTheFileRoots(t *testing.T) {
 
 func TestRefreshDownloadsTheSourceAgain(t *testing.T) {
 	older := raw(1 << 20)
-	s, url, to := store(t, older)
+	s, url, to := newTestStore(t, older)
 	src := &homelabv1.ImageSource{Name: "noble", Url: url}
 	job := image.Job{Source: src, To: to, WAN: true}
 	if _, _, _, err := s.Fetch(t.Context(), job); err != nil {
@@ -438,38 +438,38 @@ func TestRefreshDownloadsTheSourceAgain(t *testing.T) {
 	img, changed, _, err := s.Fetch(t.Context(), job)
 	expect.NoError(t, "Fetch", err)
 	expect.Equal(t, "changed without Refresh", changed, false)
-	expect.Equal(t, "SHA-256 without Refresh", img.Record.SHA256, sum(older))
+	expect.Equal(t, "SHA-256 without Refresh", img.Record.SHA256, sha256Hex(older))
 
 	job.Refresh = true
 	img, changed, _, err = s.Fetch(t.Context(), job)
 	expect.NoError(t, "Fetch", err)
 	expect.Equal(t, "changed with Refresh", changed, true)
-	expect.Equal(t, "SHA-256 with Refresh", img.Record.SHA256, sum(newer))
+	expect.Equal(t, "SHA-256 with Refresh", img.Record.SHA256, sha256Hex(newer))
 
 	for _, content := range [][]byte{older, newer} {
-		known := &homelabv1.ImageSource{Name: "noble", Url: url, Sha256: sum(content)}
+		known := &homelabv1.ImageSource{Name: "noble", Url: url, Sha256: sha256Hex(content)}
 		if _, ok := image.Find(known, to); !ok {
-			t.Errorf("%s is gone", sum(content))
+			t.Errorf("%s is gone", sha256Hex(content))
 		}
 	}
 
 	// Another name for the same file needs no other file.
-	if img, ok := image.Find(&homelabv1.ImageSource{Name: "ubuntu", Url: url, Sha256: sum(older)}, to); !ok || img.Record.SHA256 != sum(older) {
+	if img, ok := image.Find(&homelabv1.ImageSource{Name: "ubuntu", Url: url, Sha256: sha256Hex(older)}, to); !ok || img.Record.SHA256 != sha256Hex(older) {
 		t.Errorf("Find under another name = %v, %v, want the older file", img.Record, ok)
 	}
 }
 
-func TestTwoAddressesThatDifferInTheirQueryAreTwoFiles(t *testing.T) {
-	files := map[string][]byte{"file=a": noise(1<<20, 1), "file=b": noise(1<<20, 2)}
+func TestURLsWithDifferentQueriesAreDifferentFiles(t *testing.T) {
+	files := map[string][]byte{"file=a": randomImage(1<<20, 1), "file=b": randomImage(1<<20, 2)}
 	srv := wan.Start(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(files[r.URL.RawQuery]) }))
 	defer srv.Close()
 
 	g := newGround(t)
 	for query, content := range files {
-		src := from(srv.URL + "/get?" + query)
+		src := sourceFrom(srv.URL + "/get?" + query)
 		img, err := g.fetch(src)
 		expect.NoError(t, "Fetch", err)
-		expect.Equal(t, "SHA-256 of "+query, img.Record.SHA256, sum(content))
+		expect.Equal(t, "SHA-256 of "+query, img.Record.SHA256, sha256Hex(content))
 		g.wantStored(src, content)
 	}
 
@@ -478,7 +478,7 @@ func TestTwoAddressesThatDifferInTheirQueryAreTwoFiles(t *testing.T) {
 			t.Errorf("it is said to be the file of %s", c.GetUrl())
 		}
 	}
-	if _, ok := image.Find(from(srv.URL+"/get"), g.to); ok {
+	if _, ok := image.Find(sourceFrom(srv.URL+"/get"), g.to); ok {
 		t.Error("one of them is taken for the file of the address without a query")
 	}
 }

@@ -50,7 +50,7 @@ func (s *Store) Importable(ctx context.Context, img Image, room int64) (path str
 		done()
 		return "", nil, fmt.Errorf("unpack image %s: %w", img.Record.Name, err)
 	}
-	return filepath.Join(img.in.Host, name), func() { s.leave(local); done() }, nil
+	return filepath.Join(img.in.Host, name), func() { s.releaseUnpacked(local); done() }, nil
 }
 
 // unpackTo takes a reference to the unpacked copy. It creates the copy, or waits for the goroutine
@@ -68,7 +68,7 @@ func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int6
 			c.err = s.unpack(ctx, img, local, room, c)
 			close(c.ready)
 			if c.err != nil {
-				s.leave(local)
+				s.releaseUnpacked(local)
 			}
 			return c.err
 		}
@@ -78,14 +78,14 @@ func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int6
 		select {
 		case <-c.ready:
 		case <-ctx.Done():
-			s.leave(local)
+			s.releaseUnpacked(local)
 			return ctx.Err()
 		}
 		if c.err == nil {
 			return nil
 		}
 
-		s.leave(local)
+		s.releaseUnpacked(local)
 		if errors.Is(c.err, errdefs.ErrRefused) {
 			return c.err
 		}
@@ -96,8 +96,8 @@ func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int6
 	}
 }
 
-// leave drops a reference to an unpacked copy, and deletes the copy after the last reference.
-func (s *Store) leave(local string) {
+// releaseUnpacked drops a reference to an unpacked copy, and deletes the copy after the last reference.
+func (s *Store) releaseUnpacked(local string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.unpacked[local]
@@ -116,7 +116,7 @@ func (s *Store) leave(local string) {
 
 func (s *Store) unpack(ctx context.Context, img Image, local string, room int64, c *unpackedCopy) (err error) {
 	if room < 0 {
-		if room, err = freeIn(img.in); err != nil {
+		if room, err = freeBytesIn(img.in); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func (s *Store) unpack(ctx context.Context, img Image, local string, room int64,
 		return err
 	}
 	defer packed.Close()
-	z, err := unpacker(img.Record.Compression, packed)
+	z, err := newDecompressor(img.Record.Compression, packed)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (s *Store) unpack(ctx context.Context, img Image, local string, room int64,
 	if err != nil {
 		return err
 	}
-	lock(to) // keeps other hosts on this storage from sweeping the copy away
+	tryLock(to) // keeps other hosts on this storage from sweeping the copy away
 	c.f = to
 	size, err := unpackInto(ctx, to, z, room)
 	if err != nil {
@@ -155,7 +155,7 @@ func (s *Store) unpack(ctx context.Context, img Image, local string, room int64,
 	}
 
 	if r := img.Record; r.Unpacked != size || !r.Proved {
-		r.unpacked(size)
+		r.setUnpackedSize(size)
 		_ = r.write(img.in.Local) // on failure, the size is measured again next time
 	}
 	return durable.Sync(img.in.Local)
@@ -200,7 +200,7 @@ func (s *Store) VerifyUnpack(ctx context.Context, img Image, most int64) (Image,
 		return img, err
 	}
 	defer packed.Close()
-	z, err := unpacker(r.Compression, packed)
+	z, err := newDecompressor(r.Compression, packed)
 	if err != nil {
 		return img, err
 	}
@@ -225,7 +225,7 @@ func (s *Store) VerifyUnpack(ctx context.Context, img Image, most int64) (Image,
 		}
 	}
 
-	img.Record.unpacked(size)
+	img.Record.setUnpackedSize(size)
 	_ = img.Record.write(img.in.Local) // on failure, the size is measured again next time
 	return img, nil
 }
@@ -234,12 +234,12 @@ func (s *Store) VerifyUnpack(ctx context.Context, img Image, most int64) (Image,
 // content can exist twice, as a disk image and as an ISO file.
 func (s *Store) Paths(sha256 string, in Folder) []string {
 	var paths []string
-	for _, r := range records(in) {
+	for _, r := range readRecords(in) {
 		if r.SHA256 == sha256 {
 			paths = append(paths, r.image(in).Path)
 		}
 	}
-	for _, local := range s.leftParts(sha256, in) {
+	for _, local := range s.abandonedParts(sha256, in) {
 		paths = append(paths, filepath.Join(in.Host, filepath.Base(local)))
 	}
 	return paths
@@ -249,7 +249,7 @@ func (s *Store) Paths(sha256 string, in Folder) []string {
 // file is not an error. It returns ErrBusy while a file is being read or unpacked. It deletes the
 // record first, because sweep removes a file without a record.
 func (s *Store) Remove(sha256 string, in Folder) error {
-	for _, r := range records(in) {
+	for _, r := range readRecords(in) {
 		if r.SHA256 != sha256 {
 			continue
 		}
@@ -272,8 +272,8 @@ func (s *Store) Remove(sha256 string, in Folder) error {
 		}
 	}
 
-	for _, path := range s.leftParts(sha256, in) {
-		if err := s.dropPart(path); err != nil {
+	for _, path := range s.abandonedParts(sha256, in) {
+		if err := s.removePart(path); err != nil {
 			return err
 		}
 	}

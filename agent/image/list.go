@@ -36,8 +36,8 @@ func (d Digests) identifies(got Digests) bool {
 	return got.SHA512 == d.SHA512
 }
 
-// differs describes how got differs from d, or returns "" if it matches.
-func (d Digests) differs(got Digests) string {
+// describeMismatch describes how got differs from d, or returns "" if it matches.
+func (d Digests) describeMismatch(got Digests) string {
 	switch {
 	case d.SHA256 != "" && d.SHA256 != got.SHA256:
 		return fmt.Sprintf("its SHA-256 is %s and should be %s", got.SHA256, d.SHA256)
@@ -54,14 +54,14 @@ func digestsOf(src *homelabv1.ImageSource) (Digests, error) {
 }
 
 func (d Digests) check() error {
-	if !hexOf(d.SHA256, 64) || !hexOf(d.SHA512, 128) {
+	if !isHexOrEmpty(d.SHA256, 64) || !isHexOrEmpty(d.SHA512, 128) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "a digest is not a SHA-256 or SHA-512 in hex")
 	}
 	return nil
 }
 
-// hexOf reports whether s is empty or has exactly that many lower-case hex digits.
-func hexOf(s string, digits int) bool {
+// isHexOrEmpty reports whether s is empty or has exactly that many lower-case hex digits.
+func isHexOrEmpty(s string, digits int) bool {
 	onlyHex := strings.Trim(s, "0123456789abcdef") == ""
 	return s == "" || (len(s) == digits && onlyHex)
 }
@@ -87,7 +87,7 @@ func (s *Store) Resolve(ctx context.Context, src *homelabv1.ImageSource) (Digest
 	}
 	defer body.Close()
 
-	listed, err := fromList(io.LimitReader(body, maxList), u.Path)
+	listed, err := digestsFromList(io.LimitReader(body, maxList), u.Path)
 	if err != nil {
 		return Digests{}, fmt.Errorf("checksums of image %s (%s): %w", src.GetName(), Masked(src.GetChecksumsUrl()), err)
 	}

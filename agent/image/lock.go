@@ -21,32 +21,32 @@ import (
 // other hosts cannot read a locked range.
 const lockAt = 1 << 62
 
-func lockOf() *unix.Flock_t {
+func writeLock() *unix.Flock_t {
 	return &unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: lockAt, Len: 1}
 }
 
-// lock locks a file until it is closed, and returns false if somebody else holds the lock. It
+// tryLock locks a file until it is closed, and returns false if somebody else holds the lock. It
 // returns true on a file system without locks.
-func lock(f *os.File) bool {
-	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, lockOf())
+func tryLock(f *os.File) bool {
+	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, writeLock())
 	return !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES)
 }
 
-// lockedElsewhere reports whether another open file, normally of another host, holds the lock on
+// isLockedElsewhere reports whether another open file, normally of another host, holds the lock on
 // path.
-func lockedElsewhere(path string) bool {
+func isLockedElsewhere(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
-	l := lockOf()
+	l := writeLock()
 	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, l) == nil && l.Type != unix.F_UNLCK
 }
 
-// isAt reports whether f is still the file at path. The agent that held the lock may have renamed
+// isFileAt reports whether f is still the file at path. The agent that held the lock may have renamed
 // or removed it.
-func isAt(f *os.File, path string) bool {
+func isFileAt(f *os.File, path string) bool {
 	open, err := f.Stat()
 	if err != nil {
 		return false
@@ -72,7 +72,7 @@ func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error 
 
 	var stalled bool
 	ended := wait.Until(ctx, interval, wait.Forever, func() bool {
-		if !lockedElsewhere(path) {
+		if !isLockedElsewhere(path) {
 			return true
 		}
 

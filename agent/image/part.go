@@ -64,11 +64,11 @@ type part struct {
 	saved        time.Time
 	saving       chan struct{} // closed when the sidecar write in progress has finished
 
-	mu          sync.Mutex
-	moved       chan struct{} // closed and replaced with each change
-	done, total int64
-	restarts    int // number of restarts
-	over, whole bool
+	mu               sync.Mutex
+	moved            chan struct{} // closed and replaced with each change
+	done, total      int64
+	restarts         int // number of restarts
+	closed, complete bool
 }
 
 // partKey distinguishes parts with the same image name: by the expected digest, or else by the URL.
@@ -112,7 +112,7 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 	if err == nil {
 		f, err = os.OpenFile(p.path, os.O_RDWR|os.O_CREATE, 0o644)
 	}
-	if err == nil && (!lock(f) || !isAt(f, p.path)) {
+	if err == nil && (!tryLock(f) || !isFileAt(f, p.path)) {
 		_ = f.Close()
 		err = errElsewhere{p.path}
 	}
@@ -143,7 +143,7 @@ const (
 func (s *Store) discardPart(p *part) { s.closePart(p, partDiscarded) }
 
 func (s *Store) closePart(p *part, end partEnd) {
-	p.settle()
+	p.waitForSidecar()
 	if end == partDiscarded {
 		_ = os.Remove(p.path)
 		_ = os.Remove(p.side)
@@ -154,25 +154,25 @@ func (s *Store) closePart(p *part, end partEnd) {
 	s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.over = true
-	p.whole = end == partComplete
-	p.wake()
+	p.closed = true
+	p.complete = end == partComplete
+	p.wakeReaders()
 }
 
 // load verifies the part's data against its sidecar, and truncates the part to the verified bytes.
 func (p *part) load(ctx context.Context) error {
-	p.fresh()
-	side, ok := readSide(p.side)
+	p.resetHashes()
+	side, ok := readSidecar(p.side)
 	sameFile := side.SHA256 == p.want.SHA256 && side.SHA512 == p.want.SHA512
 	if !ok || side.Done <= 0 || !sameFile {
 		return p.f.Truncate(0)
 	}
 
-	if err := p.read(ctx, side.Done); err != nil {
+	if err := p.hashPrefix(ctx, side.Done); err != nil {
 		return err
 	}
 	if hex.EncodeToString(p.h256.Sum(nil)) != side.Sum {
-		p.fresh()
+		p.resetHashes()
 		return p.f.Truncate(0)
 	}
 
@@ -187,8 +187,8 @@ func (p *part) load(ctx context.Context) error {
 	return p.f.Truncate(p.done)
 }
 
-// read hashes the first n bytes.
-func (p *part) read(ctx context.Context, n int64) error {
+// hashPrefix hashes the first n bytes.
+func (p *part) hashPrefix(ctx context.Context, n int64) error {
 	buf := make([]byte, burst)
 	from := io.NewSectionReader(p.f, 0, n)
 	for {
@@ -213,7 +213,7 @@ func (p *part) hash(b []byte) {
 	}
 }
 
-func (p *part) fresh() {
+func (p *part) resetHashes() {
 	p.h256 = sha256.New()
 	p.h512 = nil
 	if p.want.SHA512 != "" {
@@ -221,7 +221,7 @@ func (p *part) fresh() {
 	}
 }
 
-func readSide(path string) (sidecar, bool) {
+func readSidecar(path string) (sidecar, bool) {
 	data, err := os.ReadFile(path)
 	var s sidecar
 	return s, err == nil && json.Unmarshal(data, &s) == nil
@@ -229,8 +229,8 @@ func readSide(path string) (sidecar, bool) {
 
 // restart discards the part's data.
 func (p *part) restart() error {
-	p.settle()
-	p.fresh()
+	p.waitForSidecar()
+	p.resetHashes()
 	p.origin = ""
 	p.etag = ""
 	p.from = nil
@@ -241,24 +241,24 @@ func (p *part) restart() error {
 		p.restarts++
 	}
 	p.done = 0
-	p.wake()
+	p.wakeReaders()
 	p.mu.Unlock()
 
 	_ = os.Remove(p.side)
 	return p.f.Truncate(0)
 }
 
-// wake notifies the waiting readers. p.mu must be held.
-func (p *part) wake() {
+// wakeReaders notifies the waiting readers. p.mu must be held.
+func (p *part) wakeReaders() {
 	close(p.moved)
 	p.moved = make(chan struct{})
 }
 
-func (p *part) add(n int) (done int64) {
+func (p *part) addBytes(n int) (done int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.done += int64(n)
-	p.wake()
+	p.wakeReaders()
 	return p.done
 }
 
@@ -290,12 +290,12 @@ func (p *part) digests() Digests {
 	return d
 }
 
-// resumable reports whether a later fetch can resume from the part's data.
-func (p *part) resumable() bool { return p.done > 0 && (p.want.Known() || p.etag != "") }
+// isResumable reports whether a later fetch can resume from the part's data.
+func (p *part) isResumable() bool { return p.done > 0 && (p.want.Known() || p.etag != "") }
 
 // checkpoint syncs the data and then writes the sidecar, in the background and at most once per p.every.
 func (p *part) checkpoint() {
-	if !p.resumable() || time.Since(p.saved) < p.every {
+	if !p.isResumable() || time.Since(p.saved) < p.every {
 		return
 	}
 	select {
@@ -306,30 +306,30 @@ func (p *part) checkpoint() {
 		}
 	}
 
-	side := p.state()
+	side := p.currentSidecar()
 	saving := make(chan struct{})
 	p.saved = time.Now()
 	p.saving = saving
 	go func() {
 		defer close(saving)
-		_ = p.write(side) // on failure, a resume starts from an earlier offset
+		_ = p.writeSidecar(side) // on failure, a resume starts from an earlier offset
 	}()
 }
 
-// settle waits for a sidecar write in progress.
-func (p *part) settle() {
+// waitForSidecar waits for a sidecar write in progress.
+func (p *part) waitForSidecar() {
 	if p.saving != nil {
 		<-p.saving
 	}
 }
 
-// save writes the sidecar synchronously.
-func (p *part) save() error {
-	p.settle()
-	return p.write(p.state())
+// saveSidecar writes the sidecar synchronously.
+func (p *part) saveSidecar() error {
+	p.waitForSidecar()
+	return p.writeSidecar(p.currentSidecar())
 }
 
-func (p *part) state() sidecar {
+func (p *part) currentSidecar() sidecar {
 	side := sidecar{
 		Name: p.name, Origin: p.origin, ETag: p.etag, SHA256: p.want.SHA256, SHA512: p.want.SHA512,
 		Sum: hex.EncodeToString(p.h256.Sum(nil)), From: slices.Clone(p.from),
@@ -341,7 +341,7 @@ func (p *part) state() sidecar {
 	return side
 }
 
-func (p *part) write(side sidecar) error {
+func (p *part) writeSidecar(side sidecar) error {
 	data, err := json.Marshal(side)
 	if err != nil {
 		return err
@@ -388,7 +388,7 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 		return one
 	}
 
-	side, ok := readSide(strings.TrimSuffix(path, partSuffix) + sideSuffix)
+	side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sideSuffix)
 	if !ok || side.Done == 0 {
 		return nil
 	}
@@ -397,16 +397,16 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 	one.Sha512 = side.SHA512
 	one.DoneBytes = side.Done
 	one.Bytes = side.Total
-	one.Active = lockedElsewhere(path)
+	one.Active = isLockedElsewhere(path)
 	if side.Type == typeISO {
 		one.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
 	}
 	return one
 }
 
-// dropParts removes an image's parts that will not be resumed: those without a sidecar, and those
+// removeParts removes an image's parts that will not be resumed: those without a sidecar, and those
 // older than partAge. If all is set, it removes every part that is not being fetched.
-func (s *Store) dropParts(to Folder, name string, all bool) error {
+func (s *Store) removeParts(to Folder, name string, all bool) error {
 	paths, err := filepath.Glob(filepath.Join(to.Local, "."+name+"*"+partSuffix))
 	if err != nil {
 		return err
@@ -414,7 +414,7 @@ func (s *Store) dropParts(to Folder, name string, all bool) error {
 
 	for _, path := range paths {
 		side := strings.TrimSuffix(path, partSuffix) + sideSuffix
-		known, ok := readSide(side)
+		known, ok := readSidecar(side)
 		if ok && known.Name != name {
 			continue // another image whose name starts with this name
 		}
@@ -429,32 +429,32 @@ func (s *Store) dropParts(to Folder, name string, all bool) error {
 		if resumable := ok && time.Since(st.ModTime()) < partAge; resumable && !all {
 			continue
 		}
-		if err := s.dropPart(path); err != nil {
+		if err := s.removePart(path); err != nil {
 			return fmt.Errorf("remove a partial download of image %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// dropPart removes a part and its sidecar, unless this host or another host is fetching it.
-func (s *Store) dropPart(path string) error {
+// removePart removes a part and its sidecar, unless this host or another host is fetching it.
+func (s *Store) removePart(path string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.parts[path] != nil || lockedElsewhere(path) {
+	if s.parts[path] != nil || isLockedElsewhere(path) {
 		return nil
 	}
 	return errors.Join(durable.Remove(path), durable.Remove(strings.TrimSuffix(path, partSuffix)+sideSuffix))
 }
 
-// leftParts returns the parts with that SHA-256 that no host is fetching.
-func (s *Store) leftParts(sha256 string, in Folder) []string {
+// abandonedParts returns the parts with that SHA-256 that no host is fetching.
+func (s *Store) abandonedParts(sha256 string, in Folder) []string {
 	paths, _ := filepath.Glob(filepath.Join(in.Local, ".*"+partSuffix)) // the pattern is valid
 	return slices.DeleteFunc(paths, func(path string) bool {
 		s.mu.Lock()
 		active := s.parts[path] != nil
 		s.mu.Unlock()
-		side, ok := readSide(strings.TrimSuffix(path, partSuffix) + sideSuffix)
-		return active || !ok || side.SHA256 != sha256 || lockedElsewhere(path)
+		side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sideSuffix)
+		return active || !ok || side.SHA256 != sha256 || isLockedElsewhere(path)
 	})
 }
 
@@ -465,7 +465,7 @@ func isPartOf(file, name string) bool {
 	if rest == "" || strings.Contains(rest[1:], "-") {
 		return false
 	}
-	withKey := rest[0] == '-' && hexOf(rest[1:], 16)
+	withKey := rest[0] == '-' && isHexOrEmpty(rest[1:], 16)
 	ofOlderAgent := rest[0] == '.' && !strings.Contains(rest[1:], ".")
 	return withKey || ofOlderAgent
 }

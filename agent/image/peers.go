@@ -63,7 +63,7 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			if together && f.singleSender {
 				break // start again at the first peer, to find the bad one
 			}
-			if i == 0 && f.mayBegin(peer, began) {
+			if i == 0 && f.isPeerAboutToStart(peer, began) {
 				break
 			}
 		}
@@ -91,10 +91,10 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 	}
 }
 
-// mayBegin reports whether a peer without the file is probably about to start, because all hosts of
+// isPeerAboutToStart reports whether a peer without the file is probably about to start, because all hosts of
 // a run start at once. The first peer gets this grace period so that the hosts do not all pull from
 // whichever host was fastest.
-func (f *fetch) mayBegin(peer Peer, began time.Time) bool {
+func (f *fetch) isPeerAboutToStart(peer Peer, began time.Time) bool {
 	return !f.WAN && errors.Is(f.why.of(peer.Name()), errdefs.ErrNotFound) && time.Since(began) < f.s.patience/5
 }
 
@@ -130,14 +130,14 @@ func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bo
 	}
 
 	f.url = f.Source.GetUrl()
-	img, differs, err := f.judge()
+	img, differs, err := f.verifyAndStore()
 	if err != nil {
 		return Image{}, gave, false, err
 	}
 	if differs == "" {
 		return img, gave, true, nil
 	}
-	return Image{}, true, false, f.blame(peer.Name(), whole, f.p.digests())
+	return Image{}, true, false, f.discardCorrupt(peer.Name(), whole, f.p.digests())
 }
 
 // pull requests the missing bytes from a peer. whole is true if the peer claims to have the
@@ -149,7 +149,7 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &stallGuard{ctx: ctx, cancel: cancel, limit: f.s.stall}
+	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: f.s.stall}
 	w.start()
 	got, err := peer.Pull(ctx, f.p.want, done)
 	w.timer.Stop()
@@ -170,12 +170,12 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 
 	f.p.pieces++
 	in := &incoming{body: w, from: done, total: got.Bytes, goesOn: func() bool { return false }}
-	return got.Whole, f.take(ctx, in, peer.Name())
+	return got.Whole, f.checkAndReceive(ctx, in, peer.Name())
 }
 
-// blame discards a file with the wrong digest, and reports who sent it. If several peers
+// discardCorrupt discards a file with the wrong digest, and reports who sent it. If several peers
 // contributed, it switches to one sender at a time.
-func (f *fetch) blame(last string, whole bool, got Digests) error {
+func (f *fetch) discardCorrupt(last string, whole bool, got Digests) error {
 	from := f.p.from
 	if err := f.p.restart(); err != nil {
 		return err
@@ -194,7 +194,7 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 		f.singleSender = true
 		err := errdefs.Errorf(errdefs.ErrUnavailable, "the data from several hosts has the wrong checksum: %s %s, should be %s", kind, sum, should)
 		f.why.add("together", err)
-		f.wrong("", fmt.Sprintf("the data from %s has the wrong checksum: %s %s, should be %s; retrying with one host at a time", list(from), kind, sum, should))
+		f.reportBadPeer("", fmt.Sprintf("the data from %s has the wrong checksum: %s %s, should be %s; retrying with one host at a time", joinNames(from), kind, sum, should))
 		return nil
 	}
 
@@ -202,22 +202,22 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 	f.excluded[last] = true
 	f.why.add(last, errdefs.Errorf(errdefs.ErrRefused, "wrong checksum: %s %s, should be %s", kind, sum, should))
 	if whole {
-		f.wrong(last, text)
+		f.reportBadPeer(last, text)
 	} else {
 		// The peer only relayed its own unfinished download, and will detect the error itself.
-		f.wrong("", text+"; that host was relaying its own unfinished download")
+		f.reportBadPeer("", text+"; that host was relaying its own unfinished download")
 	}
 	return nil
 }
 
-func (f *fetch) wrong(peer, text string) {
+func (f *fetch) reportBadPeer(peer, text string) {
 	if f.Wrong != nil {
 		f.Wrong(peer, text)
 	}
 }
 
-// list joins names as "a, b and c".
-func list(names []string) string {
+// joinNames joins names as "a, b and c".
+func joinNames(names []string) string {
 	out := ""
 	for i, n := range names {
 		switch {

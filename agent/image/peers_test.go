@@ -55,13 +55,13 @@ func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (imag
 	r, w := io.Pipe()
 	go func() {
 		defer file.Close()
-		_ = w.CloseWithError(h.pass(ctx, file, offset, w))
+		_ = w.CloseWithError(h.sendFile(ctx, file, offset, w))
 	}()
 	return image.PeerDownload{ReadCloser: r, Bytes: file.Bytes, Whole: file.Whole}, nil
 }
 
-// pass sends the file from an offset on, as far as the host lives.
-func (h *host) pass(ctx context.Context, file *image.Upload, at int64, to io.Writer) error {
+// sendFile sends the file from an offset on, as far as the host lives.
+func (h *host) sendFile(ctx context.Context, file *image.Upload, at int64, to io.Writer) error {
 	for {
 		b := make([]byte, 64<<10)
 		n, err := file.Next(ctx, b)
@@ -85,8 +85,8 @@ func (h *host) pass(ctx context.Context, file *image.Upload, at int64, to io.Wri
 func peerWith(t *testing.T, name string, content []byte) *host {
 	t.Helper()
 	g := newGround(t)
-	src := from(serve(t, wan.New(content)))
-	src.Sha256 = sum(content)
+	src := sourceFrom(serve(t, wan.New(content)))
+	src.Sha256 = sha256Hex(content)
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -103,25 +103,25 @@ func (g *ground) pull(src *homelabv1.ImageSource, peers ...image.Peer) (from str
 	return from, liars, err
 }
 
-func known(content []byte) *homelabv1.ImageSource {
-	return &homelabv1.ImageSource{Name: "noble", Url: "http://127.0.0.1:1/noble.img", Sha256: sum(content), Bytes: int64(len(content))}
+func sourceWithDigest(content []byte) *homelabv1.ImageSource {
+	return &homelabv1.ImageSource{Name: "noble", Url: "http://127.0.0.1:1/noble.img", Sha256: sha256Hex(content), Bytes: int64(len(content))}
 }
 
-func TestAFileComesFromAPeer(t *testing.T) {
-	content := noise(megs, 1)
+func TestFileIsFetchedFromPeer(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
-	from, _, err := g.pull(known(content), pve2)
+	from, _, err := g.pull(sourceWithDigest(content), pve2)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender", from, "pve2")
-	g.wantStored(known(content), content)
+	g.wantStored(sourceWithDigest(content), content)
 }
 
-func TestWithoutADigestNoPeerIsAsked(t *testing.T) {
-	content := noise(megs, 1)
+func TestPeersAreNotAskedWithoutDigest(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Sha256 = ""
 	if _, _, err := g.pull(src, pve2); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("got %v", err)
@@ -148,9 +148,9 @@ func stopsHalfway(s *wan.Server) (half, goOn chan struct{}) {
 // One host reads the source; a second takes the bytes from it as they come, and a
 // third from the second.
 func TestBytesArePassedOnAsTheyCome(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	s := wan.New(content)
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
 	half, goOn := stopsHalfway(s)
 	first := newGround(t)
@@ -200,8 +200,8 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 
 // All hosts of a run begin at once, and the one that a host should take the file from
 // may be a little later than itself.
-func TestTheFirstPeerHasAMomentToBegin(t *testing.T) {
-	content := noise(megs, 1)
+func TestFirstPeerGetsGracePeriod(t *testing.T) {
+	content := randomImage(megs, 1)
 	late := &host{name: "pve2", g: newGround(t)}
 	has := peerWith(t, "pve3", content)
 	begun := make(chan struct{})
@@ -217,13 +217,13 @@ func TestTheFirstPeerHasAMomentToBegin(t *testing.T) {
 	var all sync.WaitGroup
 	all.Go(func() {
 		<-begun
-		if _, _, err := late.g.pull(known(content), has); err != nil {
+		if _, _, err := late.g.pull(sourceWithDigest(content), has); err != nil {
 			t.Error(err)
 		}
 	})
 
 	other := &host{name: "pve4", g: has.g}
-	from, _, err := g.pull(known(content), late, other)
+	from, _, err := g.pull(sourceWithDigest(content), late, other)
 	expect.Equal(t, "error of the pull", err, nil)
 	expect.Equal(t, "sender", from, "pve2")
 	expect.Equal(t, "requests to pve4", len(other.offsets()), 0)
@@ -232,15 +232,15 @@ func TestTheFirstPeerHasAMomentToBegin(t *testing.T) {
 
 	g.s = image.New(nil).Hurry(2e9, 1e9)
 	g.to.Local = t.TempDir()
-	from, _, err = g.pull(known(content), &host{name: "pve5", g: newGround(t)}, other)
+	from, _, err = g.pull(sourceWithDigest(content), &host{name: "pve5", g: newGround(t)}, other)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender if the first peer never begins", from, "pve4")
 }
 
 func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	s := wan.New(content)
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
 	first := newGround(t)
 	second := newGround(t)
@@ -282,60 +282,60 @@ func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
 	}
 }
 
-func TestAPeerThatBreaksOffIsFollowedByTheNext(t *testing.T) {
-	content := noise(megs, 1)
+func TestNextPeerContinuesInterruptedTransfer(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
 	pve2.dies = megs / 2
 
-	from, _, err := g.pull(known(content), pve2, pve3)
+	from, _, err := g.pull(sourceWithDigest(content), pve2, pve3)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "senders", from, "pve2, pve3")
-	g.wantStored(known(content), content)
+	g.wantStored(sourceWithDigest(content), content)
 	if got := pve3.offsets(); len(got) != 1 || got[0] != megs/2 {
 		t.Errorf("offsets asked of pve3 = %v, want only %d", got, megs/2)
 	}
 }
 
-func flip(b []byte, offset int64) {
+func corruptByte(b []byte, offset int64) {
 	if offset <= megs/4 && offset+int64(len(b)) > megs/4 {
 		b[megs/4-offset] ^= 1
 	}
 }
 
-func TestAPeerThatLiesIsNamedAndNotAskedAgain(t *testing.T) {
-	content := noise(megs, 1)
+func TestPeerWithWrongDataIsReportedAndSkipped(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
-	pve2.lies = flip
+	pve2.lies = corruptByte
 
-	from, liars, err := g.pull(known(content), pve2, pve3)
+	from, liars, err := g.pull(sourceWithDigest(content), pve2, pve3)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender", from, "pve3")
-	g.wantStored(known(content), content)
+	g.wantStored(sourceWithDigest(content), content)
 	expect.Equal(t, "number of liars", len(liars), 1)
-	prefix, suffix := "pve2 sent data with the wrong checksum: SHA-256 ", ", should be "+sum(content)
+	prefix, suffix := "pve2 sent data with the wrong checksum: SHA-256 ", ", should be "+sha256Hex(content)
 	if text := liars["pve2"]; !strings.HasPrefix(text, prefix) || !strings.HasSuffix(text, suffix) {
 		t.Errorf("report = %q, want %q...%q", text, prefix, suffix)
 	}
 	expect.Equal(t, "requests to pve2", len(pve2.offsets()), 1)
 }
 
-func TestALiarAmongSeveralIsFound(t *testing.T) {
-	content := noise(megs, 1)
+func TestBadPeerAmongSeveralIsIdentified(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
 	pve4 := peerWith(t, "pve4", content)
 	pve2.dies = megs / 8
-	pve3.lies = flip
+	pve3.lies = corruptByte
 
-	from, liars, err := g.pull(known(content), pve2, pve3, pve4)
+	from, liars, err := g.pull(sourceWithDigest(content), pve2, pve3, pve4)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender", from, "pve4")
-	g.wantStored(known(content), content)
+	g.wantStored(sourceWithDigest(content), content)
 	expect.Equal(t, "number of reports", len(liars), 2)
 	if want := "the data from pve2 and pve3 has the wrong checksum"; !strings.Contains(liars[""], want) {
 		t.Errorf("reports = %v, want one with %q", liars, want)
@@ -345,13 +345,13 @@ func TestALiarAmongSeveralIsFound(t *testing.T) {
 	}
 }
 
-func TestTheSourceMakesUpForALiar(t *testing.T) {
-	content := noise(megs, 1)
+func TestFetchFallsBackToSourceAfterBadPeer(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	pve2 := peerWith(t, "pve2", content)
 	s := wan.New(content)
 	pve2.lies = func(b []byte, _ int64) { copy(b, "<html>") }
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
 	if _, err := g.fetch(src, pve2); err != nil {
 		t.Fatal(err)
@@ -360,11 +360,11 @@ func TestTheSourceMakesUpForALiar(t *testing.T) {
 }
 
 func TestFilesArePassedOnByDigestOnly(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	pve2 := peerWith(t, "pve2", content)
 	folders := []image.Folder{pve2.g.to}
 
-	for _, want := range []image.Digests{{}, {SHA256: "noble"}, {SHA256: "../../etc/passwd"}, {SHA256: strings.ToUpper(sum(content))}} {
+	for _, want := range []image.Digests{{}, {SHA256: "noble"}, {SHA256: "../../etc/passwd"}, {SHA256: strings.ToUpper(sha256Hex(content))}} {
 		if _, err := pve2.g.s.OpenUpload(want, 0, folders); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("OpenUpload(%v) = %v, want ErrInvalid", want, err)
 		}
@@ -372,13 +372,13 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: strings.Repeat("0", 64)}, 0, folders); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("OpenUpload of an unknown digest = %v, want ErrNotFound", err)
 	}
-	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sum(content)}, megs+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
+	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, megs+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("OpenUpload past the end = %v, want ErrInvalid", err)
 	}
 
 	var at []*image.Upload
 	for {
-		p, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sum(content)}, 0, folders)
+		p, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, 0, folders)
 		if err != nil {
 			pve2.g.wantKind(err, errdefs.ErrBusy)
 			break
@@ -387,14 +387,14 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 	}
 	expect.Equal(t, "concurrent uploads", len(at), 8)
 
-	if err := pve2.g.s.Remove(sum(content), pve2.g.to); !errors.Is(err, errdefs.ErrBusy) {
+	if err := pve2.g.s.Remove(sha256Hex(content), pve2.g.to); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("removed while it was read: %v", err)
 	}
 	for _, p := range at {
 		p.Close()
 	}
 	for range 2 {
-		if err := pve2.g.s.Remove(sum(content), pve2.g.to); err != nil {
+		if err := pve2.g.s.Remove(sha256Hex(content), pve2.g.to); err != nil {
 			t.Error(err)
 		}
 	}
@@ -409,7 +409,7 @@ func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 	content := raw(1 << 20)
 	whole := peerWith(t, "pve1", content)
 	whole.dies = 512 << 10
-	src := known(content)
+	src := sourceWithDigest(content)
 	one := &host{name: "pve2", g: newGround(t)}
 	two := &host{name: "pve3", g: newGround(t)}
 	for _, h := range []*host{one, two} {
@@ -429,7 +429,7 @@ func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 // TestWrongDataIsDiscardedByEveryPeer who was given it as it came.
 func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 	content := raw(1 << 20)
-	src := known(content)
+	src := sourceWithDigest(content)
 	server := wan.New(append(raw(1<<20-8), "another!"...))
 	going := make(chan struct{})
 	server.Gate = func(offset int64, done <-chan struct{}) {
@@ -475,7 +475,7 @@ func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 }
 
 func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	asked := make(chan struct{})
 	answer := make(chan struct{})
 	files := wan.New(content)
@@ -487,7 +487,7 @@ func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
 	defer srv.Close()
 
 	g := newGround(t)
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Url = srv.URL
 	src.Bytes = 0
 	fetched := make(chan error, 1)
@@ -497,7 +497,7 @@ func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
 	}()
 
 	<-asked
-	file, err := g.s.OpenUpload(image.Digests{SHA256: sum(content)}, 0, []image.Folder{g.to})
+	file, err := g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, 0, []image.Folder{g.to})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,8 +25,8 @@ func (s *Store) SetRate(bytes int64) {
 	}
 }
 
-// pass blocks until the limiter allows n bytes.
-func pass(ctx context.Context, l *rate.Limiter, n int) error {
+// waitForLimiter blocks until the limiter allows n bytes.
+func waitForLimiter(ctx context.Context, l *rate.Limiter, n int) error {
 	for n > 0 && l.Limit() != rate.Inf {
 		k := min(n, burst)
 		if err := l.WaitN(ctx, k); err != nil {

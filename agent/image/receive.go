@@ -27,7 +27,7 @@ const (
 // bytes since the start of the transfer.
 type ring struct {
 	mu                    sync.Mutex
-	turned                *sync.Cond
+	changed               *sync.Cond
 	buf                   []byte
 	came, written, hashed int64
 	ended                 bool  // no more data will arrive
@@ -35,8 +35,8 @@ type ring struct {
 	broken                error // the error that stopped the writer
 }
 
-// stretch returns the contiguous part of the buffer between two positions, at most pieceBytes long.
-func (r *ring) stretch(from, to int64) []byte {
+// slice returns the contiguous part of the buffer between two positions, at most pieceBytes long.
+func (r *ring) slice(from, to int64) []byte {
 	start := from % int64(len(r.buf))
 	return r.buf[start : start+min(to-from, int64(len(r.buf))-start, pieceBytes)]
 }
@@ -52,34 +52,34 @@ func (r *ring) await(ready func() (from, to int64, over bool)) []byte {
 			return nil
 		}
 		if to > from {
-			return r.stretch(from, to)
+			return r.slice(from, to)
 		}
 		if over {
 			return nil
 		}
-		r.turned.Wait()
+		r.changed.Wait()
 	}
 }
 
-func (r *ring) turn(change func()) {
+func (r *ring) update(change func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change()
-	r.turned.Broadcast()
+	r.changed.Broadcast()
 }
 
 // receive appends body to the part, and closes body. It returns ErrRefused if the part would exceed
 // limit bytes. It returns a read error only after appending all data before it.
 func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, who string) error {
 	r := &ring{buf: make([]byte, ringBytes)}
-	r.turned = sync.NewCond(&r.mu)
+	r.changed = sync.NewCond(&r.mu)
 	start, _ := f.p.size()
 
 	var stages sync.WaitGroup
-	stages.Go(func() { f.s.read(ctx, body, r) })
+	stages.Go(func() { f.s.readIntoRing(ctx, body, r) })
 	stages.Go(func() {
-		if err := f.write(r, start, limit); err != nil {
-			r.turn(func() { r.broken = err })
+		if err := f.writeFromRing(r, start, limit); err != nil {
+			r.update(func() { r.broken = err })
 			_ = body.Close() // unblocks the reader
 		}
 	})
@@ -91,12 +91,12 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 		}
 		f.p.addSender(who)
 		f.p.hash(b)
-		r.turn(func() { r.hashed += int64(len(b)) })
+		r.update(func() { r.hashed += int64(len(b)) })
 
 		if f.s.Received != nil {
 			f.s.Received(len(b), who == ItsSource)
 		}
-		done := f.p.add(len(b))
+		done := f.p.addBytes(len(b))
 		f.p.checkpoint()
 		_, total := f.p.size()
 		f.Progress(Progress{Done: done, Total: total, From: who})
@@ -110,8 +110,8 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 	return r.err
 }
 
-// read copies body into the ring, within the rate limit.
-func (s *Store) read(ctx context.Context, body io.Reader, r *ring) {
+// readIntoRing copies body into the ring, within the rate limit.
+func (s *Store) readIntoRing(ctx context.Context, body io.Reader, r *ring) {
 	for {
 		b := r.await(func() (int64, int64, bool) { return r.came, r.hashed + int64(len(r.buf)), false })
 		if b == nil {
@@ -119,11 +119,11 @@ func (s *Store) read(ctx context.Context, body io.Reader, r *ring) {
 		}
 
 		n, err := body.Read(b)
-		if perr := errors.Join(ctx.Err(), pass(ctx, s.receiving, n)); perr != nil {
+		if perr := errors.Join(ctx.Err(), waitForLimiter(ctx, s.receiving, n)); perr != nil {
 			err = perr
 		}
 
-		r.turn(func() {
+		r.update(func() {
 			r.came += int64(n)
 			if err != nil {
 				r.ended = true
@@ -138,8 +138,8 @@ func (s *Store) read(ctx context.Context, body io.Reader, r *ring) {
 	}
 }
 
-// write copies the ring into the part's file, from the offset start on. Only write changes r.written.
-func (f *fetch) write(r *ring, start, limit int64) error {
+// writeFromRing copies the ring into the part's file, from the offset start on. Only write changes r.written.
+func (f *fetch) writeFromRing(r *ring, start, limit int64) error {
 	pushed := start
 	for {
 		b := r.await(func() (int64, int64, bool) { return r.written, r.came, r.ended })
@@ -149,34 +149,34 @@ func (f *fetch) write(r *ring, start, limit int64) error {
 
 		offset := start + r.written
 		end := offset + int64(len(b))
-		if err := f.overlong(end, limit); err != nil {
+		if err := f.checkLength(end, limit); err != nil {
 			return err
 		}
 		if err := writeSparse(f.p.f, b, offset); err != nil {
 			return err
 		}
-		r.turn(func() { r.written += int64(len(b)) })
+		r.update(func() { r.written += int64(len(b)) })
 
 		if end-pushed >= pushBytes {
-			push(f.p.f, pushed, end-pushed)
+			startWriteback(f.p.f, pushed, end-pushed)
 			pushed = end
 		}
 	}
 }
 
-// overlong returns an error if n exceeds the announced size or limit.
-func (f *fetch) overlong(n, limit int64) error {
+// checkLength returns an error if n exceeds the announced size or limit.
+func (f *fetch) checkLength(n, limit int64) error {
 	_, total := f.p.size()
 	switch {
 	case total > 0 && n > total:
-		return errGoesOn(total)
+		return errTooLong(total)
 	case n <= limit:
 		return nil
 	}
 	return errChecked{errdefs.Errorf(errdefs.ErrRefused, "the file is larger than the %d bytes that are free", limit)}
 }
 
-func errGoesOn(total int64) error {
+func errTooLong(total int64) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "the file is longer than its announced length of %d bytes", total)
 }
 
@@ -188,9 +188,9 @@ func writeSparse(to *os.File, data []byte, at int64) error {
 	for len(data) > 0 {
 		b := data[:min(block, len(data))]
 		// Write consecutive non-zero blocks in one call.
-		hole = zero(b)
+		hole = isAllZero(b)
 		if !hole {
-			for len(b) < len(data) && !zero(data[len(b):min(len(b)+block, len(data))]) {
+			for len(b) < len(data) && !isAllZero(data[len(b):min(len(b)+block, len(data))]) {
 				b = data[:min(len(b)+block, len(data))]
 			}
 			if _, err := to.WriteAt(b, at); err != nil {
@@ -208,14 +208,14 @@ func writeSparse(to *os.File, data []byte, at int64) error {
 	return nil
 }
 
-// zero reports whether all bytes are 0. Comparing b with itself, one byte further on, is much faster than a loop.
-func zero(b []byte) bool {
+// isAllZero reports whether all bytes are 0. Comparing b with itself, one byte further on, is much faster than a loop.
+func isAllZero(b []byte) bool {
 	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])
 }
 
-// freeIn returns the free bytes on a folder's file system. Fetches use it as a limit, so that an
+// freeBytesIn returns the free bytes on a folder's file system. Fetches use it as a limit, so that an
 // endless sender cannot fill the host's disk.
-func freeIn(f Folder) (int64, error) {
+func freeBytesIn(f Folder) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.Local, &st); err != nil {
 		return 0, fmt.Errorf("free space on storage %s: %w", f.Storage, err)
@@ -223,7 +223,7 @@ func freeIn(f Folder) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// push starts the writeback of a range without waiting for it. It is only an optimisation.
-func push(f *os.File, from, n int64) {
+// startWriteback starts the writeback of a range without waiting for it. It is only an optimisation.
+func startWriteback(f *os.File, from, n int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), from, n, unix.SYNC_FILE_RANGE_WRITE)
 }

@@ -62,7 +62,7 @@ func (r Record) Proof() homelabv1.Verification {
 	return homelabv1.Verification_VERIFICATION_SPEC
 }
 
-func proofText(v homelabv1.Verification) string {
+func verificationText(v homelabv1.Verification) string {
 	switch v {
 	case homelabv1.Verification_VERIFICATION_SPEC:
 		return "spec"
@@ -72,8 +72,8 @@ func proofText(v homelabv1.Verification) string {
 	return "no"
 }
 
-// unpacked records the size of the completely unpacked file.
-func (r *Record) unpacked(size int64) {
+// setUnpackedSize records the size of the completely unpacked file.
+func (r *Record) setUnpackedSize(size int64) {
 	r.Unpacked = size
 	r.Proved = true
 	if r.Format == formatRaw {
@@ -107,7 +107,7 @@ func (r Record) Copy(storage string) *homelabv1.ImageCopy {
 
 // image returns the Image that the record describes.
 func (r Record) image(in Folder) Image {
-	dir := in.files(r.Type == typeISO)
+	dir := in.completeFilesFolder(r.Type == typeISO)
 	img := Image{Path: filepath.Join(dir.Host, r.File), Record: r, local: filepath.Join(dir.Local, r.File), in: in}
 	if r.Type == typeISO {
 		img.Volume = in.Storage + ":iso/" + r.File
@@ -115,8 +115,8 @@ func (r Record) image(in Folder) Image {
 	return img
 }
 
-// records returns the valid records in a folder, sorted by name.
-func records(f Folder) []Record {
+// readRecords returns the valid records in a folder, sorted by name.
+func readRecords(f Folder) []Record {
 	entries, err := os.ReadDir(f.Local)
 	if err != nil {
 		return nil
@@ -148,7 +148,7 @@ func records(f Folder) []Record {
 func List(folders []Folder) []*homelabv1.ImageCopy {
 	var out []*homelabv1.ImageCopy
 	for _, f := range folders {
-		for _, r := range records(f) {
+		for _, r := range readRecords(f) {
 			out = append(out, r.Copy(f.Storage))
 		}
 	}
@@ -159,8 +159,8 @@ func List(folders []Folder) []*homelabv1.ImageCopy {
 // counts, not the name. Without a checksum, a file that was fetched from one of src's URLs matches.
 // Find hashes a file again if it was modified since it was last hashed.
 func Find(src *homelabv1.ImageSource, in Folder) (Image, bool) {
-	for _, r := range records(in) {
-		if r.matches(src, in) && r.intact(in) {
+	for _, r := range readRecords(in) {
+		if r.matches(src, in) && r.isIntact(in) {
 			return r.image(in), true
 		}
 	}
@@ -170,9 +170,9 @@ func Find(src *homelabv1.ImageSource, in Folder) (Image, bool) {
 // findDigest returns a file with the given digest, regardless of its name.
 func findDigest(want Digests, folders []Folder) (Image, bool) {
 	for _, f := range folders {
-		for _, r := range records(f) {
+		for _, r := range readRecords(f) {
 			same := want.Known() && want.identifies(Digests{SHA256: r.SHA256, SHA512: r.SHA512})
-			if same && r.intact(f) {
+			if same && r.isIntact(f) {
 				return r.image(f), true
 			}
 		}
@@ -199,22 +199,22 @@ func (r Record) matches(src *homelabv1.ImageSource, in Folder) bool {
 	if src.GetChecksumsUrl() != "" && !r.Verified {
 		return false
 	}
-	for _, address := range addresses(src) {
-		if r.URL == Masked(address) && r.Query == queryOf(address) {
+	for _, address := range sourceURLs(src) {
+		if r.URL == Masked(address) && r.Query == queryHash(address) {
 			return true
 		}
 	}
 	return false
 }
 
-// addresses returns a source's URL, followed by its mirrors.
-func addresses(src *homelabv1.ImageSource) []string {
+// sourceURLs returns a source's URL, followed by its mirrors.
+func sourceURLs(src *homelabv1.ImageSource) []string {
 	return append([]string{src.GetUrl()}, src.GetMirrors()...)
 }
 
-// queryOf returns a hash of a URL's query, or "" if there is none. The query itself may contain a
+// queryHash returns a hash of a URL's query, or "" if there is none. The query itself may contain a
 // signature.
-func queryOf(address string) string {
+func queryHash(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.RawQuery == "" {
 		return ""
@@ -234,7 +234,7 @@ func (r *Record) sha512(in Folder) string {
 	return r.SHA512
 }
 
-func (r Record) intact(in Folder) bool {
+func (r Record) isIntact(in Folder) bool {
 	path := r.image(in).local
 	st, err := os.Stat(path)
 	if err != nil {

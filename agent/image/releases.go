@@ -59,7 +59,7 @@ func (r Releases) Use(version string) error {
 // lastUse returns when a release was last used, or zero if it has no complete file.
 func lastUse(f Folder) time.Time {
 	st, err := os.Stat(f.Local)
-	if err != nil || len(records(f)) == 0 {
+	if err != nil || len(readRecords(f)) == 0 {
 		return time.Time{}
 	}
 	return st.ModTime()

@@ -10,8 +10,8 @@ import (
 func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
 	for _, etag := range []string{"", `W/"1"`} {
 		g := newGround(t)
-		newer := noise(megs, 2)
-		s := wan.New(noise(megs, 1))
+		newer := randomImage(megs, 2)
+		s := wan.New(randomImage(megs, 1))
 		s.ETag = etag
 		s.DropEvery = megs / 2
 		s.Gate = func(offset int64, _ <-chan struct{}) {
@@ -24,7 +24,7 @@ func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
 			}
 		}
 
-		src := from(serve(t, s))
+		src := sourceFrom(serve(t, s))
 		_, err := g.fetch(src)
 		expect.NoError(t, "Fetch", err)
 		g.wantStored(src, newer)
@@ -34,13 +34,13 @@ func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
 
 func TestDownloadWithAWrongChecksumTriesEachMirrorOnce(t *testing.T) {
 	g := newGround(t)
-	source := wan.New(noise(megs, 1))
-	mirror := wan.New(noise(megs, 1))
-	src := from(serve(t, source), serve(t, mirror))
-	src.Sha256 = sum(nil)
+	source := wan.New(randomImage(megs, 1))
+	mirror := wan.New(randomImage(megs, 1))
+	src := sourceFrom(serve(t, source), serve(t, mirror))
+	src.Sha256 = sha256Hex(nil)
 
 	_, err := g.fetch(src)
-	g.refused(err, "should be "+sum(nil))
+	g.wantRefused(err, "should be "+sha256Hex(nil))
 	expect.Equal(t, "requests to the source", len(source.Requests()), 1)
 	expect.Equal(t, "requests to the mirror", len(mirror.Requests()), 1)
 }

@@ -46,7 +46,7 @@ func (s *Store) OpenUpload(want Digests, offset int64, folders []Folder) (*Uploa
 	s.pulls++
 	s.mu.Unlock()
 
-	out, err := s.pass(want, offset, folders)
+	out, err := s.openUpload(want, offset, folders)
 	if err != nil {
 		s.mu.Lock()
 		s.pulls--
@@ -55,16 +55,16 @@ func (s *Store) OpenUpload(want Digests, offset int64, folders []Folder) (*Uploa
 	return out, err
 }
 
-func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Upload, error) {
+func (s *Store) openUpload(want Digests, offset int64, folders []Folder) (*Upload, error) {
 	out := &Upload{s: s, at: offset}
 	// Look for the part first: a part can become a complete file meanwhile, but not the reverse.
 	if p := s.partOf(want); p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if !p.over && offset > p.done {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the host has only received %s so far", ofTotal(p.done, p.total))
+		if !p.closed && offset > p.done {
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the host has only received %s so far", formatProgress(p.done, p.total))
 		}
-		if !p.over {
+		if !p.closed {
 			f, err := os.Open(p.path)
 			if err == nil {
 				out.f = f
@@ -116,7 +116,7 @@ func (t *Upload) Ready(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
 	}
-	if _, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
+	if _, err := t.p.waitForData(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
 		return err
 	}
 	_, t.Bytes = t.p.size()
@@ -128,7 +128,7 @@ func (t *Upload) Ready(ctx context.Context) error {
 func (t *Upload) Next(ctx context.Context, buf []byte) (int, error) {
 	n := int64(len(buf))
 	if t.p != nil {
-		ready, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout)
+		ready, err := t.p.waitForData(ctx, t.at, t.began, t.s.stalledPartTimeout)
 		if err != nil {
 			return 0, err
 		}
@@ -142,7 +142,7 @@ func (t *Upload) Next(ctx context.Context, buf []byte) (int, error) {
 
 	k, err := t.f.ReadAt(buf[:n], t.at)
 	if int64(k) < n && t.p != nil {
-		if _, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
+		if _, err := t.p.waitForData(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
 			return 0, err // the part was discarded between the wait and the read
 		}
 	}
@@ -151,7 +151,7 @@ func (t *Upload) Next(ctx context.Context, buf []byte) (int, error) {
 	}
 
 	t.at += n
-	return k, pass(ctx, t.s.sending, k)
+	return k, waitForLimiter(ctx, t.s.sending, k)
 }
 
 // Close closes the file and frees its pull slot.
@@ -173,18 +173,18 @@ func (s *Store) release(path string) {
 	}
 }
 
-// after waits until the part has data past at, and returns how many bytes; 0 means the end of the
+// waitForData waits until the part has data past at, and returns how many bytes; 0 means the end of the
 // file. It waits at most dry for the part to grow. Otherwise, two hosts could wait for each other
 // after losing the host that reads the source.
-func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration) (int64, error) {
+func (p *part) waitForData(ctx context.Context, at int64, began int, dry time.Duration) (int64, error) {
 	limit := time.NewTimer(dry)
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
 		done := p.done
 		total := p.total
-		over := p.over
-		whole := p.whole
+		over := p.closed
+		whole := p.complete
 		now := p.restarts
 		moved := p.moved
 		p.mu.Unlock()
@@ -198,13 +198,13 @@ func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration
 		case over && whole && at == done:
 			return 0, nil
 		case over:
-			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download stopped at %s", ofTotal(done, total))
+			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download stopped at %s", formatProgress(done, total))
 		}
 
 		select {
 		case <-moved:
 		case <-limit.C:
-			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download has been stuck at %s for %s", ofTotal(done, total), dry)
+			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download has been stuck at %s for %s", formatProgress(done, total), dry)
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}

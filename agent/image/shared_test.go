@@ -13,13 +13,13 @@ import (
 // On shared storage the agents of two hosts have one folder. Both began the same part,
 // and one cut off what the other had written.
 func TestSharedStorageIsFilledByOneHost(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	s := wan.New(content)
-	src := known(content)
+	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
 	half, goOn := stopsHalfway(s)
 	pve1 := newGround(t)
-	pve2 := pve1.again()
+	pve2 := pve1.afterRestart()
 
 	var all sync.WaitGroup
 	all.Go(func() {
@@ -52,11 +52,11 @@ func TestSharedStorageIsFilledByOneHost(t *testing.T) {
 	}
 }
 
-func TestAnUnpackedCopyOfAnotherHostIsLeftToIt(t *testing.T) {
-	content := noise(1<<20, 1)
+func TestUnpackedCopyOfAnotherHostIsLeftAlone(t *testing.T) {
+	content := randomImage(1<<20, 1)
 	pve1 := newGround(t)
-	pve2 := pve1.again()
-	img, err := pve1.fetch(from(serve(t, wan.New(zipped(content)))))
+	pve2 := pve1.afterRestart()
+	img, err := pve1.fetch(sourceFrom(serve(t, wan.New(compressGzip(content)))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,12 +79,12 @@ func TestAnUnpackedCopyOfAnotherHostIsLeftToIt(t *testing.T) {
 }
 
 // Who began before it and got nothing takes the empty folder away with its part.
-func TestAHostThatWaitedMakesTheFolderAgain(t *testing.T) {
-	content := noise(megs, 1)
-	src := known(content)
+func TestWaitingHostRecreatesFolder(t *testing.T) {
+	content := randomImage(megs, 1)
+	src := sourceWithDigest(content)
 	src.Url = serve(t, wan.New(content))
 	pve1 := newGround(t)
-	pve2 := pve1.again()
+	pve2 := pve1.afterRestart()
 
 	var all sync.WaitGroup
 	asked := make(chan struct{})

@@ -22,7 +22,7 @@ const ItsSource = "its source"
 // fromSources tries the image's URL and then its mirrors, until one delivers the file.
 func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 	var why reasons
-	for _, address := range addresses(f.Source) {
+	for _, address := range sourceURLs(f.Source) {
 		img, err := f.fromSource(ctx, address)
 		if err == nil {
 			return img, nil
@@ -42,7 +42,7 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 	for _, one := range why {
 		var wrong *wrongDigest
 		if errors.As(one.err, &wrong) {
-			hint = f.hint()
+			hint = f.digestMismatchHint()
 		}
 	}
 
@@ -71,8 +71,8 @@ func downloadAdvice(src *homelabv1.ImageSource, address string, kind errdefs.Kin
 	return remediation.Textf("\n  check %s, then run the same command again", check)
 }
 
-// hint returns what helps when the source's file has another digest, if anything does.
-func (f *fetch) hint() remediation.Text {
+// digestMismatchHint returns what helps when the source's file has another digest, if anything does.
+func (f *fetch) digestMismatchHint() remediation.Text {
 	digestGiven := f.Source.GetSha256() != "" || f.Source.GetSha512() != ""
 	switch {
 	case f.proof == verificationSpec, IsK3s(f.Source):
@@ -107,10 +107,10 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 	}
 
 	for {
-		err := f.attempt(ctx, address)
+		err := f.downloadOnce(ctx, address)
 		if err == nil {
 			f.url = address
-			img, differs, err := f.judge()
+			img, differs, err := f.verifyAndStore()
 			if differs == "" {
 				return img, err
 			}
@@ -132,7 +132,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 
 		var final *statusError
 		if ctx.Err() != nil || !errors.Is(err, errdefs.ErrUnavailable) || errors.As(err, &final) {
-			return Image{}, f.dropRefused(err)
+			return Image{}, f.discardIfRefused(err)
 		}
 
 		if done, _ := f.p.size(); done > furthest {
@@ -141,7 +141,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 		}
 		again++
 		if again >= maxAttemptsWithoutProgress {
-			return Image{}, f.short(err)
+			return Image{}, f.withReceivedSize(err)
 		}
 		if !sleep.For(ctx, f.s.retry) {
 			return Image{}, ctx.Err()
@@ -149,21 +149,21 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 	}
 }
 
-// dropRefused discards the data after ErrRefused, so that the next source does not resume from it.
-func (f *fetch) dropRefused(err error) error {
+// discardIfRefused discards the data after ErrRefused, so that the next source does not resume from it.
+func (f *fetch) discardIfRefused(err error) error {
 	if errors.Is(err, errdefs.ErrRefused) {
 		return errors.Join(err, f.p.restart())
 	}
 	return err
 }
 
-// short adds the received size to the error of an incomplete download.
-func (f *fetch) short(err error) error {
+// withReceivedSize adds the received size to the error of an incomplete download.
+func (f *fetch) withReceivedSize(err error) error {
 	done, total := f.p.size()
 	if done == 0 {
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "received only %s: %w", ofTotal(done, total), err)
+	return errdefs.Errorf(errdefs.ErrUnavailable, "received only %s: %w", formatProgress(done, total), err)
 }
 
 // hasETagOf reports whether the part came from address, with an ETag.
@@ -178,8 +178,8 @@ func (f *fetch) mayResume(address string) bool {
 	return done > 0 && (f.p.want.Known() || f.hasETagOf(address))
 }
 
-// attempt makes one request, and appends the response to the part.
-func (f *fetch) attempt(ctx context.Context, address string) error {
+// downloadOnce makes one request, and appends the response to the part.
+func (f *fetch) downloadOnce(ctx context.Context, address string) error {
 	done, total := f.p.size()
 	if !f.mayResume(address) {
 		if err := f.p.restart(); err != nil {
@@ -218,7 +218,7 @@ func (f *fetch) attempt(ctx context.Context, address string) error {
 	f.p.origin = hashText(address)
 	f.p.etag = in.etag
 	f.p.pieces++
-	return f.take(ctx, in, ItsSource)
+	return f.checkAndReceive(ctx, in, ItsSource)
 }
 
 // open requests the file at address from offset on.
@@ -253,14 +253,14 @@ func (f *fetch) open(ctx context.Context, address string, offset int64) (*incomi
 	return &incoming{body: file, from: offset, total: size, goesOn: func() bool { return false }}, nil
 }
 
-// take checks the file's first bytes, and then appends the incoming data to the part.
-func (f *fetch) take(ctx context.Context, in *incoming, who string) error {
+// checkAndReceive checks the file's first bytes, and then appends the incoming data to the part.
+func (f *fetch) checkAndReceive(ctx context.Context, in *incoming, who string) error {
 	if _, total := f.p.size(); in.total > 0 && in.total != total {
 		f.p.setTotal(in.total)
 	}
 
 	done, total := f.p.size()
-	body, limit, err := f.begin(in, done, total)
+	body, limit, err := f.checkHead(in, done, total)
 	if err != nil {
 		return err
 	}
@@ -273,15 +273,15 @@ func (f *fetch) take(ctx context.Context, in *incoming, who string) error {
 	case total > 0 && done < total:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the download stopped after %d of %d bytes", done, total)
 	case in.goesOn():
-		return errGoesOn(total)
+		return errTooLong(total)
 	}
 	f.p.setTotal(done)
 	return nil
 }
 
-// begin checks the first 64 KiB and the announced size before the rest is read. It returns a body
+// checkHead checks the first 64 KiB and the announced size before the rest is read. It returns a body
 // that still includes the bytes it read, and the size limit.
-func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, error) {
+func (f *fetch) checkHead(in *incoming, done, total int64) (io.ReadCloser, int64, error) {
 	head := make([]byte, headBytes)
 	old := int(min(done, headBytes))
 	if _, err := f.p.f.ReadAt(head[:old], 0); err != nil && !errors.Is(err, io.EOF) {
@@ -291,7 +291,7 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 	n, err := io.ReadFull(in.body, head[old:])
 	ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	all := old + n
-	body := putBack(head[old:all], err, in.body)
+	body := prependBytes(head[old:all], err, in.body)
 	failed := err != nil && !ended
 	endedEarly := ended && total > int64(all)
 	if failed || endedEarly {
@@ -306,7 +306,7 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 		return nil, 0, err
 	}
 
-	limit, err := f.allowed(FileInfo{Head: h, Bytes: total, Done: done})
+	limit, err := f.maxSize(FileInfo{Head: h, Bytes: total, Done: done})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -320,9 +320,9 @@ func (f *fetch) readHead(head []byte, size int64) (Head, error) {
 	return readHead(head, size, f.p.iso)
 }
 
-// putBack returns a body that yields the bytes already read, and then either the rest or the read
+// prependBytes returns a body that yields the bytes already read, and then either the rest or the read
 // error.
-func putBack(begin []byte, err error, rest io.ReadCloser) io.ReadCloser {
+func prependBytes(begin []byte, err error, rest io.ReadCloser) io.ReadCloser {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return again{io.MultiReader(strings.NewReader(string(begin)), rest), rest}
 	}

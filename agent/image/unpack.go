@@ -33,13 +33,13 @@ func compressionOf(head []byte) string {
 	return ""
 }
 
-// unpacker returns a reader that decompresses r.
-func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
+// newDecompressor returns a reader that decompresses r.
+func newDecompressor(kind string, r io.Reader) (io.ReadCloser, error) {
 	switch kind {
 	case "gz":
 		z, err := gzip.NewReader(r)
 		if err != nil {
-			return nil, packed(kind, err)
+			return nil, decompressError(kind, err)
 		}
 		return unpacking{Reader: z, kind: kind}, nil
 	case "bz2":
@@ -47,7 +47,7 @@ func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
 	case "xz":
 		z, err := xz.NewReader(bufio.NewReaderSize(r, headBytes), maxWindow)
 		if err != nil {
-			return nil, packed(kind, err)
+			return nil, decompressError(kind, err)
 		}
 		return unpacking{Reader: z, kind: kind}, nil
 	case "zst":
@@ -55,7 +55,7 @@ func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
 		// not limit a stream, only a block that is decoded at once.
 		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {
-			return nil, packed(kind, err)
+			return nil, decompressError(kind, err)
 		}
 		return unpacking{Reader: z, kind: kind, free: z.Close}, nil
 	}
@@ -72,7 +72,7 @@ type unpacking struct {
 func (u unpacking) Read(p []byte) (int, error) {
 	n, err := u.Reader.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = packed(u.kind, err)
+		err = decompressError(u.kind, err)
 	}
 	return n, err
 }
@@ -84,28 +84,28 @@ func (u unpacking) Close() error {
 	return nil
 }
 
-func packed(kind string, err error) error {
+func decompressError(kind string, err error) error {
 	if errors.Is(err, zstd.ErrWindowSizeExceeded) || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, xz.ErrMemlimit) {
 		return errdefs.Errorf(errdefs.ErrRefused, "unpacking the file (%s) needs a window larger than the limit of %d MiB: %w", kind, maxWindow>>20, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "it cannot be unpacked (%s): %w", kind, err)
 }
 
-// beginning decompresses up to 64 KiB from a file that may be truncated, and returns as much as it
+// decompressHead decompresses up to 64 KiB from a file that may be truncated, and returns as much as it
 // gets. It fails only if the decoder would need too much memory.
-func beginning(kind string, r io.Reader) ([]byte, error) {
-	z, err := unpacker(kind, r)
+func decompressHead(kind string, r io.Reader) ([]byte, error) {
+	z, err := newDecompressor(kind, r)
 	if err != nil {
-		return nil, tooLarge(err)
+		return nil, memoryLimitError(err)
 	}
 	defer z.Close()
 	out := make([]byte, headBytes)
 	n, err := io.ReadFull(z, out)
-	return out[:n], tooLarge(err)
+	return out[:n], memoryLimitError(err)
 }
 
-// tooLarge returns err if it is a decoder's memory limit error, and nil otherwise.
-func tooLarge(err error) error {
+// memoryLimitError returns err if it is a decoder's memory limit error, and nil otherwise.
+func memoryLimitError(err error) error {
 	if errors.Is(err, zstd.ErrWindowSizeExceeded) || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, xz.ErrMemlimit) {
 		return err
 	}

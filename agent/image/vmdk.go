@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// whole lists the single-file VMDK types. All other types reference more files.
-var whole = []string{"monolithicsparse", "streamoptimized"}
+// singleFileVMDKTypes lists the single-file VMDK types. All other types reference more files.
+var singleFileVMDKTypes = []string{"monolithicsparse", "streamoptimized"}
 
 // readVMDK parses the header of a sparse extent and its embedded descriptor. It refuses references
 // to other files, because a descriptor can name any file on the host as an extent or a parent.
@@ -41,7 +41,7 @@ func readVMDK(head []byte) (Head, error) {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "the VMDK descriptor is not within the first %d bytes", headBytes)
 	}
 
-	if err := checkDescription(head[offset*sector : (offset+size)*sector]); err != nil {
+	if err := checkDescriptor(head[offset*sector : (offset+size)*sector]); err != nil {
 		return Head{}, err
 	}
 	if namesParent(head[sector:]) {
@@ -60,8 +60,8 @@ func namesParent(text []byte) bool {
 	return bytes.Contains(text, []byte("parentFileNameHint"))
 }
 
-// checkDescription refuses a VMDK descriptor that references another file.
-func checkDescription(text []byte) error {
+// checkDescriptor refuses a VMDK descriptor that references another file.
+func checkDescriptor(text []byte) error {
 	text, _, _ = bytes.Cut(text, []byte{0})
 	extents := 0
 	kind := ""
@@ -92,7 +92,7 @@ func checkDescription(text []byte) error {
 	switch {
 	case lines.Err() != nil:
 		return errdefs.Errorf(errdefs.ErrRefused, "the VMDK descriptor cannot be read")
-	case kind != whole[0] && kind != whole[1]:
+	case kind != singleFileVMDKTypes[0] && kind != singleFileVMDKTypes[1]:
 		return errdefs.Errorf(errdefs.ErrRefused, "it is a VMDK of type %.40q, whose data is in other files", kind)
 	case extents != 1:
 		return errdefs.Errorf(errdefs.ErrRefused, "it is a VMDK that names %d files", extents)

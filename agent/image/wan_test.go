@@ -17,8 +17,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// noise is an image without holes.
-func noise(size int, seed uint64) []byte {
+// randomImage is an image without holes.
+func randomImage(size int, seed uint64) []byte {
 	b := make([]byte, size)
 	_, _ = wan.Synthetic{Seed: seed, Size: int64(size)}.ReadAt(b, 0)
 	return b
@@ -36,8 +36,8 @@ func newGround(t *testing.T) *ground {
 	return &ground{t: t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: image.FolderOf(t.TempDir(), "local", "/var/lib/vz", "")}
 }
 
-// again is the ground after the agent was killed.
-func (g *ground) again() *ground {
+// afterRestart is the ground after the agent was killed.
+func (g *ground) afterRestart() *ground {
 	return &ground{t: g.t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: g.to}
 }
 
@@ -55,11 +55,11 @@ func (g *ground) wantStored(src *homelabv1.ImageSource, content []byte) {
 		g.t.Fatal("it is not there")
 	}
 	wantFile(g.t, filepath.Join(g.to.Local, filepath.Base(img.Path)), content)
-	g.clean()
+	g.wantNoPartialFiles()
 }
 
-// clean checks that nothing half-written is left.
-func (g *ground) clean() {
+// wantNoPartialFiles checks that nothing half-written is left.
+func (g *ground) wantNoPartialFiles() {
 	g.t.Helper()
 	if left, _ := filepath.Glob(filepath.Join(g.to.Local, ".*")); len(left) > 0 {
 		g.t.Errorf("left over: %v", left)
@@ -73,14 +73,14 @@ func serve(t *testing.T, s *wan.Server) string {
 	return srv.URL + "/noble.img"
 }
 
-func from(url string, mirrors ...string) *homelabv1.ImageSource {
+func sourceFrom(url string, mirrors ...string) *homelabv1.ImageSource {
 	return &homelabv1.ImageSource{Name: "noble", Url: url, Mirrors: mirrors}
 }
 
-func (g *ground) refused(err error, texts ...string) {
+func (g *ground) wantRefused(err error, texts ...string) {
 	g.t.Helper()
 	g.wantKind(err, errdefs.ErrRefused, texts...)
-	g.clean()
+	g.wantNoPartialFiles()
 }
 
 func (g *ground) wantKind(err error, kind errdefs.Kind, texts ...string) {
@@ -97,10 +97,10 @@ func (g *ground) wantKind(err error, kind errdefs.Kind, texts ...string) {
 
 const megs = 4 << 20
 
-func TestAServerThatDropsEachEighthServesTheFileOnce(t *testing.T) {
-	content := noise(megs, 1)
+func TestRepeatedlyDroppedDownloadTransfersFileOnce(t *testing.T) {
+	content := randomImage(megs, 1)
 	for name, src := range map[string]func(*wan.Server) *homelabv1.ImageSource{
-		"with a checksum":    func(*wan.Server) *homelabv1.ImageSource { return &homelabv1.ImageSource{Sha256: sum(content)} },
+		"with a checksum":    func(*wan.Server) *homelabv1.ImageSource { return &homelabv1.ImageSource{Sha256: sha256Hex(content)} },
 		"with a strong ETag": func(s *wan.Server) *homelabv1.ImageSource { s.ETag = `"1"`; return new(homelabv1.ImageSource) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -120,15 +120,15 @@ func TestAServerThatDropsEachEighthServesTheFileOnce(t *testing.T) {
 	}
 }
 
-func TestWithoutAStrongETagOrAChecksumNothingIsResumed(t *testing.T) {
+func TestResumeNeedsStrongETagOrChecksum(t *testing.T) {
 	for _, etag := range []string{"", `W/"1"`} {
 		g := newGround(t)
-		s := wan.New(noise(megs, 1))
+		s := wan.New(randomImage(megs, 1))
 		s.ETag = etag
 		s.DropEvery = megs / 8
-		_, err := g.fetch(from(serve(t, s)))
+		_, err := g.fetch(sourceFrom(serve(t, s)))
 		g.wantKind(err, errdefs.ErrUnavailable, "512 KiB of 4 MiB")
-		g.clean()
+		g.wantNoPartialFiles()
 		for _, r := range s.Requests() {
 			if r.Range != "" {
 				t.Errorf("ETag %s: asked for %s", etag, r.Range)
@@ -140,14 +140,14 @@ func TestWithoutAStrongETagOrAChecksumNothingIsResumed(t *testing.T) {
 	}
 }
 
-func TestAFileThatChangesUnderItsETagIsBegunAnew(t *testing.T) {
+func TestDownloadRestartsIfFileChangesUnderETag(t *testing.T) {
 	g := newGround(t)
-	old := noise(megs, 1)
-	content := noise(megs, 2)
+	old := randomImage(megs, 1)
+	content := randomImage(megs, 2)
 	s := wan.New(old)
 	s.ETag = `"1"`
 	s.EndsAt = megs / 2
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset+wan.Step >= megs/2 {
 			s.Change(func(s *wan.Server) {
@@ -168,13 +168,13 @@ func TestAFileThatChangesUnderItsETagIsBegunAnew(t *testing.T) {
 	}
 }
 
-func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T) {
-	content := noise(megs, 1)
+func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	short := wan.New(content)
 	good := wan.New(content)
 	short.EndsAt = megs / 2
-	src := from(serve(t, short), serve(t, good))
+	src := sourceFrom(serve(t, short), serve(t, good))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -184,27 +184,27 @@ func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T
 	}
 
 	g = newGround(t)
-	_, err := g.fetch(from(src.GetUrl()))
+	_, err := g.fetch(sourceFrom(src.GetUrl()))
 	g.wantKind(err, errdefs.ErrUnavailable, "2 MiB of 4 MiB")
-	g.clean()
+	g.wantNoPartialFiles()
 
 	// With a checksum it does, and what was there stays for the next time.
 	g = newGround(t)
 	again := wan.New(content)
-	known := &homelabv1.ImageSource{Name: "noble", Url: src.GetUrl(), Sha256: sum(content)}
+	known := &homelabv1.ImageSource{Name: "noble", Url: src.GetUrl(), Sha256: sha256Hex(content)}
 	_, err = g.fetch(known)
 	g.wantKind(err, errdefs.ErrUnavailable, "2 MiB of 4 MiB")
-	parts := g.again().s.Parts([]image.Folder{g.to})
+	parts := g.afterRestart().s.Parts([]image.Folder{g.to})
 	if len(parts) != 1 {
 		t.Fatalf("parts = %v, want one", parts)
 	}
 	expect.Equal(t, "done bytes", parts[0].GetDoneBytes(), megs/2)
 	expect.Equal(t, "bytes", parts[0].GetBytes(), megs)
 	expect.Equal(t, "active", parts[0].GetActive(), false)
-	expect.Equal(t, "SHA-256", parts[0].GetSha256(), sum(content))
+	expect.Equal(t, "SHA-256", parts[0].GetSha256(), sha256Hex(content))
 
 	known.Mirrors = []string{serve(t, again)}
-	if _, err := g.again().fetch(known); err != nil {
+	if _, err := g.afterRestart().fetch(known); err != nil {
 		t.Fatal(err)
 	}
 	g.wantStored(known, content)
@@ -214,48 +214,48 @@ func TestAServerThatEndsEarlyIsLeftForAMirrorAndThenSaysHowMuchCame(t *testing.T
 }
 
 func TestFetchRefusesDataPastTheContentLength(t *testing.T) {
-	content := noise(megs, 1)
-	for _, with := range []string{"", sum(content)} {
+	content := randomImage(megs, 1)
+	for _, with := range []string{"", sha256Hex(content)} {
 		g := newGround(t)
 		s := wan.New(content)
 		s.GoesOn = 100
-		src := from(serve(t, s))
+		src := sourceFrom(serve(t, s))
 		src.Sha256 = with
 		_, err := g.fetch(src)
-		g.refused(err, "is longer than its announced length of 4194304 bytes")
+		g.wantRefused(err, "is longer than its announced length of 4194304 bytes")
 	}
 	// One that states no length goes on past the one that the step knows.
 	g := newGround(t)
-	s := wan.New(noise(megs+100, 1))
+	s := wan.New(randomImage(megs+100, 1))
 	s.NoLength = true
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
 	src.Bytes = megs
 	_, err := g.fetch(src)
-	g.refused(err, "is longer than its announced length of 4194304 bytes")
+	g.wantRefused(err, "is longer than its announced length of 4194304 bytes")
 }
 
-func TestAnHTMLPageIsRefused(t *testing.T) {
+func TestHTMLPageIsRefused(t *testing.T) {
 	g := newGround(t)
-	s := wan.New(noise(megs, 1))
+	s := wan.New(randomImage(megs, 1))
 	s.HTML = true
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	_, err := g.fetch(src)
-	g.refused(err, "an HTML page, not an image")
+	g.wantRefused(err, "an HTML page, not an image")
 	src.Sha256 = strings.Repeat("0", 64)
 	_, err = g.fetch(src)
-	g.refused(err, "an HTML page, not an image")
+	g.wantRefused(err, "an HTML page, not an image")
 }
 
-func TestAWrongChecksumIsRefusedAndThatAddressNotAskedAgain(t *testing.T) {
-	content := noise(megs, 1)
+func TestWrongChecksumIsRefusedAndURLNotRetried(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
-	bad := wan.New(noise(megs, 2))
+	bad := wan.New(randomImage(megs, 2))
 	good := wan.New(content)
-	src := from(serve(t, bad))
-	src.Sha256 = sum(content)
+	src := sourceFrom(serve(t, bad))
+	src.Sha256 = sha256Hex(content)
 	_, err := g.fetch(src)
-	g.refused(err, sum(content), sum(noise(megs, 2)))
+	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(megs, 2)))
 	if n := len(bad.Requests()); n != 1 {
 		t.Errorf("asked %d times", n)
 	}
@@ -266,10 +266,10 @@ func TestAWrongChecksumIsRefusedAndThatAddressNotAskedAgain(t *testing.T) {
 	g.wantStored(src, content)
 }
 
-func TestAPartOfAnotherFileIsDroppedBeforeTheServerIsJudged(t *testing.T) {
-	content := noise(megs, 1)
+func TestPartOfAnotherFileIsDiscardedBeforeServerIsBlamed(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
-	s := wan.New(noise(megs, 2))
+	s := wan.New(randomImage(megs, 2))
 	s.EndsAt = megs / 2
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset+wan.Step >= megs/2 {
@@ -280,47 +280,47 @@ func TestAPartOfAnotherFileIsDroppedBeforeTheServerIsJudged(t *testing.T) {
 			})
 		}
 	}
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
 	g.wantStored(src, content)
 }
 
-func TestAnotherFileThanTheRecordedOneIsRefused(t *testing.T) {
-	content := noise(megs, 1)
+func TestFileThatDiffersFromRecordIsRefused(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
-	s := wan.New(noise(megs/2, 2))
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
+	s := wan.New(randomImage(megs/2, 2))
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
 	src.Verification = homelabv1.Verification_VERIFICATION_NO
 	src.Bytes = megs
 	_, err := g.fetch(src)
-	g.refused(err, sum(content), sum(noise(megs/2, 2)), "hlctl images fetch noble --newest")
+	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(megs/2, 2)), "hlctl images fetch noble --newest")
 }
 
 func TestNewestDoesNotAdviseItselfWhenTheFileDiffersFromItsList(t *testing.T) {
 	g := newGround(t)
-	src := from(serve(t, wan.New(noise(megs/2, 2))))
-	src.Sha256 = sum(noise(megs/2, 1))
+	src := sourceFrom(serve(t, wan.New(randomImage(megs/2, 2))))
+	src.Sha256 = sha256Hex(randomImage(megs/2, 1))
 	src.Verification = homelabv1.Verification_VERIFICATION_LIST
 	_, err := g.fetch(src)
-	g.refused(err, "hlctl images fetch noble --newest")
+	g.wantRefused(err, "hlctl images fetch noble --newest")
 	_, _, _, err = g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Refresh: true})
-	g.refused(err, "does not match its published list of checksums", "images.noble.checksums")
+	g.wantRefused(err, "does not match its published list of checksums", "images.noble.checksums")
 	if strings.Contains(err.Error(), "--newest") {
 		t.Errorf("it advises itself: %v", err)
 	}
 }
 
-func TestAnswersOfServers(t *testing.T) {
-	content := noise(megs, 1)
+func TestFetchHandlesServerResponses(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
 	s.Status = 503
 	s.Times = 2
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -330,9 +330,9 @@ func TestAnswersOfServers(t *testing.T) {
 		g := newGround(t)
 		s := wan.New(content)
 		s.Status = status
-		_, err := g.fetch(from(serve(t, s)))
+		_, err := g.fetch(sourceFrom(serve(t, s)))
 		g.wantKind(err, kind)
-		g.clean()
+		g.wantNoPartialFiles()
 		attempts := 1
 		if status == 500 {
 			attempts = 5
@@ -346,19 +346,19 @@ func TestAnswersOfServers(t *testing.T) {
 	page := wan.New(nil)
 	missing.Status = 404
 	page.HTML = true
-	src = from(serve(t, missing), serve(t, page))
+	src = sourceFrom(serve(t, missing), serve(t, page))
 	_, err := g.fetch(src)
-	g.refused(err, src.GetUrl(), "404", src.GetMirrors()[0], "an HTML page")
+	g.wantRefused(err, src.GetUrl(), "404", src.GetMirrors()[0], "an HTML page")
 }
 
-func TestUserAndPasswordAreSentAndNeverTold(t *testing.T) {
-	content := noise(megs, 1)
+func TestUserAndPasswordAreSentButNeverReported(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
 	s.User = "me"
 	s.Password = "hush"
 	url := strings.Replace(serve(t, s), "https://", "https://me:hush@", 1)
-	src := from(url)
+	src := sourceFrom(url)
 	img, err := g.fetch(src)
 	expect.NoError(t, "Fetch", err)
 	if strings.Contains(img.Record.URL, "hush") {
@@ -377,20 +377,20 @@ func TestUserAndPasswordAreSentAndNeverTold(t *testing.T) {
 }
 
 func TestRedirectsAreFollowed(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
 	away := wan.New(nil)
 	away.Redirect = serve(t, s)
-	src := from(serve(t, away))
+	src := sourceFrom(serve(t, away))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
 	g.wantStored(src, content)
 }
 
-func TestAServerThatStandsStillEndsAnAttempt(t *testing.T) {
-	content := noise(megs, 1)
+func TestStalledServerEndsAttempt(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
 	g.s.Hurry(2*time.Second, 0)
@@ -403,7 +403,7 @@ func TestAServerThatStandsStillEndsAnAttempt(t *testing.T) {
 		}
 	}
 
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -413,9 +413,9 @@ func TestAServerThatStandsStillEndsAnAttempt(t *testing.T) {
 	}
 }
 
-// cutOff fetches until about half of the file is there, as an agent that is killed
+// interruptHalfway fetches until about half of the file is there, as an agent that is killed
 // then, and gives how much the part holds.
-func (g *ground) cutOff(src *homelabv1.ImageSource, s *wan.Server) {
+func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 	g.t.Helper()
 	ctx, kill := context.WithCancel(g.t.Context())
 	defer kill()
@@ -445,15 +445,15 @@ func (g *ground) cutOff(src *homelabv1.ImageSource, s *wan.Server) {
 	s.Change(func(s *wan.Server) { s.Gate = nil })
 }
 
-func TestAKilledFetchGoesOnFromItsPart(t *testing.T) {
-	content := noise(megs, 1)
+func TestKilledFetchResumesFromItsPart(t *testing.T) {
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	src.Sha512 = ""
 	s.ETag = `"1"`
-	g.cutOff(src, s)
-	if _, err := g.again().fetch(src); err != nil {
+	g.interruptHalfway(src, s)
+	if _, err := g.afterRestart().fetch(src); err != nil {
 		t.Fatal(err)
 	}
 	g.wantStored(src, content)
@@ -464,33 +464,33 @@ func TestAKilledFetchGoesOnFromItsPart(t *testing.T) {
 
 // TestRemoveDeletesPartialDownloads, also where there is no whole file.
 func TestRemoveDeletesPartialDownloads(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
-	g.cutOff(src, s)
-	if got := g.s.Paths(sum(noise(megs, 2)), g.to); len(got) > 0 {
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
+	g.interruptHalfway(src, s)
+	if got := g.s.Paths(sha256Hex(randomImage(megs, 2)), g.to); len(got) > 0 {
 		t.Errorf("of another digest: %v", got)
 	}
-	if got := g.s.Paths(sum(content), g.to); len(got) != 1 || filepath.Dir(got[0]) != g.to.Host {
+	if got := g.s.Paths(sha256Hex(content), g.to); len(got) != 1 || filepath.Dir(got[0]) != g.to.Host {
 		t.Errorf("Paths = %v, want one in %s", got, g.to.Host)
 	}
 	for range 2 {
-		if err := g.s.Remove(sum(content), g.to); err != nil {
+		if err := g.s.Remove(sha256Hex(content), g.to); err != nil {
 			t.Fatal(err)
 		}
 	}
-	g.clean()
+	g.wantNoPartialFiles()
 }
 
 // What a power cut leaves is what was synced before the sidecar was written.
 func TestFetchResumesAfterACrash(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
 	goOn := make(chan struct{})
 	s.Gate = func(offset int64, _ <-chan struct{}) {
 		if offset == megs/2 {
@@ -507,7 +507,7 @@ func TestFetchResumesAfterACrash(t *testing.T) {
 	after := newGround(t)
 	var done int64
 	for done == 0 { // as the disk has it
-		if p := g.again().s.Parts([]image.Folder{g.to}); len(p) == 1 {
+		if p := g.afterRestart().s.Parts([]image.Folder{g.to}); len(p) == 1 {
 			done = p[0].GetDoneBytes()
 		}
 	}
@@ -544,12 +544,12 @@ func TestFetchResumesAfterACrash(t *testing.T) {
 }
 
 func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
-	content := noise(megs, 1)
+	content := randomImage(megs, 1)
 	g := newGround(t)
 	s := wan.New(content)
-	src := from(serve(t, s))
-	src.Sha256 = sum(content)
-	g.cutOff(src, s)
+	src := sourceFrom(serve(t, s))
+	src.Sha256 = sha256Hex(content)
+	g.interruptHalfway(src, s)
 
 	parts, _ := filepath.Glob(filepath.Join(g.to.Local, ".*.part"))
 	if len(parts) != 1 {
@@ -562,7 +562,7 @@ func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
 	_, _ = f.WriteAt([]byte("damage"), megs/4)
 	_ = f.Close()
 
-	if _, err := g.again().fetch(src); err != nil {
+	if _, err := g.afterRestart().fetch(src); err != nil {
 		t.Fatal(err)
 	}
 	g.wantStored(src, content)
@@ -574,13 +574,13 @@ func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
 func TestCheckRefusesBeforeTheBodyIsRead(t *testing.T) {
 	g := newGround(t)
 	s := wan.Of(wan.Synthetic{Seed: 1, Size: 1 << 30}, 1<<30)
-	src := from(serve(t, s))
+	src := sourceFrom(serve(t, s))
 	var seen image.FileInfo
 	_, _, _, err := g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Check: func(s image.FileInfo) (int64, error) {
 		seen = s
 		return 0, errdefs.Errorf(errdefs.ErrRefused, "no room for it")
 	}})
-	g.refused(err, "no room for it")
+	g.wantRefused(err, "no room for it")
 	expect.Equal(t, "bytes", seen.Bytes, 1<<30)
 	expect.Equal(t, "format", seen.Format, "raw")
 	expect.Equal(t, "virtual bytes", seen.VirtualBytes, 1<<30)

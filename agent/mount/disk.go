@@ -46,8 +46,8 @@ func parseDisk(slot, folder, out string) disk {
 	}
 }
 
-// empty reports whether the disk provably has no data.
-func (d disk) empty() bool {
+// isEmpty reports whether the disk provably has no data.
+func (d disk) isEmpty() bool {
 	return d.blkid == blkidNothing && d.zeroEnds && d.fileSystem+d.partitions == ""
 }
 
@@ -60,7 +60,7 @@ func (d disk) diskRefusal(guest string) remediation.Text {
 	switch {
 	case d.device == "":
 		return remediation.Textf("the guest has no %s\n%v", diskslot.Device(d.slot), remediation.Restart.To("remove the disk's options serial and wwn, or", guest))
-	case d.empty():
+	case d.isEmpty():
 	case d.partitions != "":
 		return remediation.Textf("the disk has a partition table%s", byHand)
 	case d.blkid == blkidNothing:
@@ -104,7 +104,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 
 	switch at := g.deviceAt(d.folder); {
 	case at == d.device:
-	case elsewhere >= 0 && g.table.of(d.slot).folder == "":
+	case elsewhere >= 0 && g.table.entryForSlot(d.slot).folder == "":
 		return remediation.Textf("the disk is already mounted at %q\nset that folder in the Spec, or unmount the disk and remove its line from /etc/fstab", g.now[elsewhere].folder)
 	case other.folder != "":
 		return remediation.Textf("/etc/fstab mounts %q at %q\nremove that line in the guest", other.device, other.folder)
@@ -113,7 +113,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 		return remediation.Textf("%q is mounted there\nunmount it, or choose another folder", at)
 	case d.realFolder != d.folder:
 		return remediation.Textf("the folder is a link to %q\nset that path in the Spec", d.realFolder)
-	case d.hasContent && g.table.of(d.slot).folder != "":
+	case d.hasContent && g.table.entryForSlot(d.slot).folder != "":
 		return bothHaveFiles(g.name, d)
 	case d.hasContent:
 		return remediation.Textf("the folder has files, which the disk would hide\nthe next plan moves them onto the disk; if it does not, upgrade the controller")
@@ -125,7 +125,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 // removal of k3s deletes them.
 func bothHaveFiles(guest string, d disk) remediation.Text {
 	aside := d.folder + ".old"
-	if within(d.folder, "/var/lib/rancher") {
+	if isWithin(d.folder, "/var/lib/rancher") {
 		aside = "/var/lib/k3s-storage.old"
 	}
 	return remediation.Textf("both the folder and the disk have files\n"+

@@ -28,9 +28,9 @@ func (e entry) slot() string {
 	return ""
 }
 
-// ownOptions returns the options that a person has chosen for the file system, such as noatime. Those that say when it
+// userOptions returns the options that a person has chosen for the file system, such as noatime. Those that say when it
 // is mounted are left out, because they could contradict bootOptions.
-func (e entry) ownOptions() string {
+func (e entry) userOptions() string {
 	return strings.Join(slices.Insert(slices.DeleteFunc(slices.Clone(e.options), func(o string) bool {
 		return strings.HasPrefix(o, "x-") || strings.HasPrefix(o, "comment=") || slices.Contains([]string{"defaults", "nofail", "noauto", "_netdev"}, o)
 	}), 0, "defaults"), ",")
@@ -73,22 +73,24 @@ func (t fstab) find(match func(entry) bool) entry {
 	return entry{}
 }
 
-// of returns the agent's line for a slot, or the zero entry.
-func (t fstab) of(slot string) entry { return t.find(func(e entry) bool { return e.slot() == slot }) }
+// entryForSlot returns the agent's line for a slot, or the zero entry.
+func (t fstab) entryForSlot(slot string) entry {
+	return t.find(func(e entry) bool { return e.slot() == slot })
+}
 
-// with returns the table with the disk's line in place of other lines for its slot or its folder.
-func (t fstab) with(d disk, options string) fstab {
-	return append(slices.DeleteFunc(t.without(d.slot), func(e entry) bool { return e.folder == d.folder }),
+// withDisk returns the table with the disk's line in place of other lines for its slot or its folder.
+func (t fstab) withDisk(d disk, options string) fstab {
+	return append(slices.DeleteFunc(t.withoutSlot(d.slot), func(e entry) bool { return e.folder == d.folder }),
 		parseFstab(fmt.Sprintf("%s %s %s %s,%s 0 2", diskslot.Device(d.slot), d.folder, d.fileSystem, options, bootOptions))...)
 }
 
-func (t fstab) without(slot string) fstab {
+func (t fstab) withoutSlot(slot string) fstab {
 	return slices.DeleteFunc(slices.Clone(t), func(e entry) bool { return e.slot() == slot })
 }
 
-// guard returns a drop-in for k3s's unit that fails its start while a disk is not mounted, or "" without disks. systemd
+// k3sGuardDropIn returns a drop-in for k3s's unit that fails its start while a disk is not mounted, or "" without disks. systemd
 // tries again every few seconds. A dependency on the mount would not, and would stop k3s at every unmount.
-func (t fstab) guard() string {
+func (t fstab) k3sGuardDropIn() string {
 	var b strings.Builder
 	for _, e := range t {
 		if e.slot() != "" && diskslot.MountPath.MatchString(e.folder) {

@@ -42,7 +42,7 @@ type Inspection struct {
 
 // Inspect checks folders at which disks are to be mounted. It changes nothing.
 func Inspect(ctx context.Context, shell Shell, folders []string) (Inspection, error) {
-	records, withFiles, err := (&job{shell: shell}).look(ctx, folders)
+	records, withFiles, err := (&job{shell: shell}).inspectFolders(ctx, folders)
 	seen := Inspection{WithFiles: withFiles, Moving: map[string]string{}}
 	for slot, r := range records {
 		seen.Moving[slot] = r.Folder
@@ -50,7 +50,7 @@ func Inspect(ctx context.Context, shell Shell, folders []string) (Inspection, er
 	return seen, err
 }
 
-func (j *job) look(ctx context.Context, folders []string) (records map[string]record, withFiles []string, err error) {
+func (j *job) inspectFolders(ctx context.Context, folders []string) (records map[string]record, withFiles []string, err error) {
 	out, err := j.run(ctx, "inspect the folders", sh.WithArgs(lookScript, append([]string{recordsDir}, folders...)...), nil)
 	if err != nil {
 		return nil, nil, err
@@ -71,8 +71,8 @@ func (j *job) look(ctx context.Context, folders []string) (records map[string]re
 
 func recordPath(slot string) string { return recordsDir + "/" + slot + ".json" }
 
-// save stores a record, so that it survives a power cut.
-func (j *job) save(ctx context.Context, r record) error {
+// saveRecord stores a record, so that it survives a power cut.
+func (j *job) saveRecord(ctx context.Context, r record) error {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (j *job) save(ctx context.Context, r record) error {
 	return err
 }
 
-func (j *job) forget(ctx context.Context, r record) error {
+func (j *job) removeRecord(ctx context.Context, r record) error {
 	_, err := j.run(ctx, "remove "+recordPath(r.Slot), "rm -f "+recordPath(r.Slot), nil)
 	return err
 }

@@ -70,11 +70,11 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	if len(req.Folders) == 0 {
 		return Result{}, nil
 	}
-	if err := j.endMoves(ctx); err != nil {
+	if err := j.endInterruptedMoves(ctx); err != nil {
 		return Result{}, err
 	}
 
-	disks, err := j.inspect(ctx)
+	disks, err := j.inspectDisks(ctx)
 	if err != nil {
 		return Result{}, err
 	}
@@ -84,29 +84,29 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 
 	table := j.table
 	for slot := range req.Folders {
-		table = table.without(slot)
+		table = table.withoutSlot(slot)
 	}
 	for _, d := range disks {
 		options := j.optionsFor(d)
 		if d, err = j.mount(ctx, d, options); err != nil {
 			return Result{}, err
 		}
-		table = table.with(d, options)
+		table = table.withDisk(d, options)
 	}
-	err = j.writeTable(ctx, table)
+	err = j.writeFstab(ctx, table)
 	return j.result, err
 }
 
-// endMoves ends the interrupted moves onto the request's disks, and reads the guest's state after that.
-func (j *job) endMoves(ctx context.Context) error {
+// endInterruptedMoves ends the interrupted moves onto the request's disks, and reads the guest's state after that.
+func (j *job) endInterruptedMoves(ctx context.Context) error {
 	for _, slot := range slices.Sorted(maps.Keys(j.req.Folders)) {
-		r, found, err := j.load(ctx, slot)
+		r, found, err := j.loadRecord(ctx, slot)
 		switch {
 		case !found || err != nil:
-		case j.switched(r) && r.Folder == j.req.Folders[slot]:
-			err = j.finish(ctx, &r)
+		case j.hasSwitched(r) && r.Folder == j.req.Folders[slot]:
+			err = j.finishMove(ctx, &r)
 		default:
-			err = errors.Join(j.end(ctx, r), j.readState(ctx))
+			err = errors.Join(j.cancelMove(ctx, r), j.readState(ctx))
 		}
 		if err != nil {
 			return err
@@ -117,12 +117,12 @@ func (j *job) endMoves(ctx context.Context) error {
 
 // optionsFor returns the options of a disk's mount. People's options stay, also those of a line that cloud-init wrote.
 func (j *job) optionsFor(d disk) string {
-	return j.table.find(func(e entry) bool { return e.slot() == d.slot || (e.slot() == "" && e.folder == d.folder) }).ownOptions()
+	return j.table.find(func(e entry) bool { return e.slot() == d.slot || (e.slot() == "" && e.folder == d.folder) }).userOptions()
 }
 
-func (j *job) writeTable(ctx context.Context, table fstab) error {
+func (j *job) writeFstab(ctx context.Context, table fstab) error {
 	text := table.String()
-	_, err := j.run(ctx, "write /etc/fstab", sh.WithArgs(k3s.FindUnits+writeScript, strconv.Itoa(len(text)), table.guard()), strings.NewReader(text))
+	_, err := j.run(ctx, "write /etc/fstab", sh.WithArgs(k3s.FindUnits+writeScript, strconv.Itoa(len(text)), table.k3sGuardDropIn()), strings.NewReader(text))
 	if err == nil {
 		j.table = table
 	}
@@ -145,7 +145,7 @@ func (j *job) run(ctx context.Context, what, script string, stdin io.Reader) (st
 	return string(res.Stdout), err
 }
 
-func (j *job) did(format string, args ...any) {
+func (j *job) reportDone(format string, args ...any) {
 	j.result.Done = append(j.result.Done, fmt.Sprintf(format, args...))
 }
 
@@ -164,16 +164,16 @@ func (j *job) readState(ctx context.Context) error {
 	return err
 }
 
-// outgoing returns the agent's lines whose folders are given up.
-func (j *job) outgoing() fstab {
+// entriesToUnmount returns the agent's lines whose folders are given up.
+func (j *job) entriesToUnmount() fstab {
 	return slices.DeleteFunc(slices.Clone(j.table), func(e entry) bool {
 		folder, named := j.req.Folders[e.slot()]
 		return !named || folder == e.folder
 	})
 }
 
-// inspect returns the disks to mount, or the reasons against all of them.
-func (j *job) inspect(ctx context.Context) (disks []disk, refusals error) {
+// inspectDisks returns the disks to mount, or the reasons against all of them.
+func (j *job) inspectDisks(ctx context.Context) (disks []disk, refusals error) {
 	for _, slot := range slices.Sorted(maps.Keys(j.req.Folders)) {
 		folder := j.req.Folders[slot]
 		if folder == "" {
@@ -183,19 +183,19 @@ func (j *job) inspect(ctx context.Context) (disks []disk, refusals error) {
 		if err != nil {
 			return nil, err
 		}
-		if folder == k3s.StorageDir && j.table.of(slot).folder == "" && !d.hasContent { // its files may wait beside it
-			_, withFiles, err := j.look(ctx, []string{folder})
+		if folder == k3s.StorageDir && j.table.entryForSlot(slot).folder == "" && !d.hasContent { // its files may wait beside it
+			_, withFiles, err := j.inspectFolders(ctx, []string{folder})
 			d.hasContent = len(withFiles) > 0
 			if err != nil {
 				return nil, err
 			}
 		}
 
-		vacated := slices.ContainsFunc(j.outgoing(), func(e entry) bool {
+		vacated := slices.ContainsFunc(j.entriesToUnmount(), func(e entry) bool {
 			return diskslot.Overlap(e.folder, folder) && j.deviceAt(e.folder) != ""
 		})
 		if why := j.refusal(d, vacated); why.Exists() {
-			refusals = errors.Join(refusals, notMounted(d, why))
+			refusals = errors.Join(refusals, notMountedError(d, why))
 		}
 		disks = append(disks, d)
 	}
@@ -214,13 +214,13 @@ func (j *job) refusal(d disk, vacated bool) remediation.Text {
 	return j.folderRefusal(d, vacated)
 }
 
-func notMounted(d disk, why remediation.Text) error {
+func notMountedError(d disk, why remediation.Text) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\n%v", d.slot, d.folder, why, remediation.Apply.To("then"))
 }
 
 // format gives a disk that is provably empty a file system, and returns it with that.
 func (j *job) format(ctx context.Context, d disk) (disk, error) {
-	if !d.empty() {
+	if !d.isEmpty() {
 		return d, nil
 	}
 	_, err := j.run(ctx, "format "+d.slot, "mkfs.ext4 -q "+diskslot.Device(d.slot), nil)
@@ -231,12 +231,12 @@ func (j *job) format(ctx context.Context, d disk) (disk, error) {
 // unmount frees the folders that are given up. One that is in use stays mounted until the next boot, unless a disk
 // needs it now.
 func (j *job) unmount(ctx context.Context) error {
-	for _, e := range j.outgoing() {
+	for _, e := range j.entriesToUnmount() {
 		overlaps := func(folder string) bool { return folder != "" && diskslot.Overlap(folder, e.folder) }
 		needed := slices.ContainsFunc(slices.Collect(maps.Values(j.req.Folders)), overlaps)
 		mustUnmount := needed || slices.Contains(j.req.Staying, e.slot())
 		if j.deviceAt(e.folder) == "" || !mustUnmount {
-			j.did("%s is no longer in /etc/fstab", e.folder)
+			j.reportDone("%s is no longer in /etc/fstab", e.folder)
 			continue
 		}
 
@@ -246,11 +246,11 @@ func (j *job) unmount(ctx context.Context) error {
 			return err
 		case res.Exit == 0:
 			j.now = slices.DeleteFunc(j.now, func(m mounted) bool { return m.folder == e.folder })
-			j.did("unmounted %s", e.folder)
+			j.reportDone("unmounted %s", e.folder)
 		case needed:
 			return errdefs.Errorf(errdefs.ErrRefused, "%w\n%v", res.Check("unmount "+e.folder), remediation.Apply.To("stop the programs that use it, then"))
 		default:
-			j.did("%s is in use and remains mounted; %v", e.folder, remediation.Restart.To("to unmount it with a restart", j.name))
+			j.reportDone("%s is in use and remains mounted; %v", e.folder, remediation.Restart.To("to unmount it with a restart", j.name))
 		}
 	}
 	return nil
@@ -259,13 +259,13 @@ func (j *job) unmount(ctx context.Context) error {
 // mount mounts a disk, and returns it with its file system. /etc/fstab follows later, so that it never names a disk
 // that could not be mounted.
 func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
-	if j.deviceAt(d.folder) == d.device && !d.empty() {
-		j.did("%s is mounted at %s", d.slot, d.folder)
+	if j.deviceAt(d.folder) == d.device && !d.isEmpty() {
+		j.reportDone("%s is mounted at %s", d.slot, d.folder)
 		return d, nil
 	}
 
 	device := diskslot.Device(d.slot)
-	formats := d.empty()
+	formats := d.isEmpty()
 	d, err := j.format(ctx, d)
 	if err != nil {
 		return d, err
@@ -278,9 +278,9 @@ func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
 	}
 
 	if formats {
-		j.did("formatted the empty %s with ext4, and mounted it at %s", d.slot, d.folder)
+		j.reportDone("formatted the empty %s with ext4, and mounted it at %s", d.slot, d.folder)
 	} else {
-		j.did("mounted %s at %s, with its data", d.slot, d.folder)
+		j.reportDone("mounted %s at %s, with its data", d.slot, d.folder)
 		j.result.Reused = append(j.result.Reused, d.slot)
 	}
 	return d, nil

@@ -22,7 +22,7 @@ const (
 
 var scsi1 = diskslot.Device("scsi1")
 
-func line(folder, fileSystem, options string) string {
+func fstabLine(folder, fileSystem, options string) string {
 	return scsi1 + " " + folder + " " + fileSystem + " " + options + "," + bootOptions + " 0 2\n"
 }
 
@@ -55,7 +55,7 @@ func (g *fakeGuest) Run(_ context.Context, script string, stdin io.Reader) (res 
 	return res, nil
 }
 
-func TestAnythingUnclearIsRefusedBeforeAChange(t *testing.T) {
+func TestUnclearStateIsRefusedBeforeAnyChange(t *testing.T) {
 	with := func(old, now string) fakeGuest { return fakeGuest{disk: strings.Replace(filled, old, now, 1)} }
 	for want, g := range map[string]fakeGuest{
 		"the guest has no " + scsi1:      {},
@@ -75,7 +75,7 @@ func TestAnythingUnclearIsRefusedBeforeAChange(t *testing.T) {
 		`is already mounted at "/mnt"`:   {disk: filled, mounts: "/dev/sdb /mnt xfs\n"},
 		`mounts "UUID=1" at "/srv/data"`: {disk: blank, fstab: "UUID=1 /srv/data/ ext4 nofail 0 0\n"},
 		`at "/mnt"`:                      {disk: filled, fstab: scsi1 + " /mnt xfs noauto 0 0\n"},
-		"stop the programs that use it":  {disk: filled, fstab: line("/srv", "xfs", "defaults"), mounts: "/dev/sdb /srv xfs\n", busy: true},
+		"stop the programs that use it":  {disk: filled, fstab: fstabLine("/srv", "xfs", "defaults"), mounts: "/dev/sdb /srv xfs\n", busy: true},
 	} {
 		_, err := Apply(t.Context(), &g, Request{Guest: "db", Folders: map[string]string{"scsi1": "/srv/data"}})
 		expect.ErrorOf(t, "Apply", err, errdefs.ErrRefused, want)
@@ -86,8 +86,8 @@ func TestAnythingUnclearIsRefusedBeforeAChange(t *testing.T) {
 }
 
 func TestMountsChange(t *testing.T) {
-	ours := line("/srv/data", "xfs", "defaults")
-	old := line("/old", "xfs", "defaults,noatime")
+	ours := fstabLine("/srv/data", "xfs", "defaults")
+	old := fstabLine("/old", "xfs", "defaults,noatime")
 	const here, there = "/dev/sdb /srv/data xfs\n", "/dev/sdb /old xfs\n"
 	for name, c := range map[string]struct {
 		fakeGuest
@@ -97,7 +97,7 @@ func TestMountsChange(t *testing.T) {
 	}{
 		"an empty disk is formatted": {
 			fakeGuest: fakeGuest{disk: blank}, to: "/srv/data", leaves: false,
-			want: []string{"mkfs.ext4", "mount", line("/srv/data", "ext4", "defaults")},
+			want: []string{"mkfs.ext4", "mount", fstabLine("/srv/data", "ext4", "defaults")},
 		},
 		"a file system stays": {fakeGuest: fakeGuest{disk: filled}, to: "/srv/data", leaves: false, want: []string{"mount", ours}},
 		"a second time": {
@@ -107,11 +107,11 @@ func TestMountsChange(t *testing.T) {
 		"a mount failed at the boot": {fakeGuest: fakeGuest{disk: filled, fstab: ours}, to: "/srv/data", leaves: false, want: []string{"mount", ours}},
 		"another folder": {
 			fakeGuest: fakeGuest{disk: filled, fstab: old, mounts: there}, to: "/srv/data", leaves: false,
-			want: []string{"umount", "mount", line("/srv/data", "xfs", "defaults,noatime")},
+			want: []string{"umount", "mount", fstabLine("/srv/data", "xfs", "defaults,noatime")},
 		},
 		"the old folder is in use": {
 			fakeGuest: fakeGuest{disk: filled, fstab: old, mounts: there, busy: true}, to: "/srv/data",
-			leaves: false, want: []string{"mount", line("/srv/data", "xfs", "defaults,noatime")},
+			leaves: false, want: []string{"mount", fstabLine("/srv/data", "xfs", "defaults,noatime")},
 		},
 		"no folder":                   {fakeGuest: fakeGuest{fstab: ours, mounts: here}, to: "", leaves: false, want: []string{"umount", ""}},
 		"pods use a disk that leaves": {fakeGuest: fakeGuest{fstab: ours, mounts: here}, to: "", leaves: true, want: []string{""}},

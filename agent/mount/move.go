@@ -35,58 +35,58 @@ var moveScript string
 // Prepare checks that the files of the request's folders can move onto their disks, and formats those that are empty.
 // It stops nothing. It returns ErrRefused with the fix.
 func Prepare(ctx context.Context, shell Shell, req Request) (Result, error) {
-	return eachMove(ctx, shell, req, func(j *job, ctx context.Context, r *record) error {
-		_, err := j.prepare(ctx, r)
+	return forEachMove(ctx, shell, req, func(j *job, ctx context.Context, r *record) error {
+		_, err := j.prepareDisk(ctx, r)
 		return err
 	})
 }
 
 // Move moves the files of the request's folders onto their disks, and mounts those. It is safe to repeat.
 func Move(ctx context.Context, shell Shell, req Request) (Result, error) {
-	return eachMove(ctx, shell, req, (*job).move)
+	return forEachMove(ctx, shell, req, (*job).moveFiles)
 }
 
-// resumeLimit is how long the services of a move that has failed get to start again.
-const resumeLimit = 5 * time.Minute
+// resumeTimeout is how long the services of a move that has failed get to start again.
+const resumeTimeout = 5 * time.Minute
 
-func eachMove(ctx context.Context, shell Shell, req Request, do func(*job, context.Context, *record) error) (Result, error) {
+func forEachMove(ctx context.Context, shell Shell, req Request, do func(*job, context.Context, *record) error) (Result, error) {
 	j := &job{shell: shell, req: req}
 	for _, slot := range slices.Sorted(maps.Keys(req.Folders)) {
-		r, err := j.begin(ctx, slot, req.Folders[slot])
+		r, err := j.beginMove(ctx, slot, req.Folders[slot])
 		if err != nil {
 			return j.result, err
 		}
 		if err := do(j, ctx, &r); err != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeLimit)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 			defer cancel()
-			return j.result, errors.Join(err, j.giveUp(ctx, r.Slot))
+			return j.result, errors.Join(err, j.abortMove(ctx, r.Slot))
 		}
 	}
 	return j.result, nil
 }
 
-// begin returns the record of a slot's move to a folder. It ends an interrupted move to another folder.
-func (j *job) begin(ctx context.Context, slot, folder string) (record, error) {
-	r, found, err := j.load(ctx, slot)
+// beginMove returns the record of a slot's move to a folder. It ends an interrupted move to another folder.
+func (j *job) beginMove(ctx context.Context, slot, folder string) (record, error) {
+	r, found, err := j.loadRecord(ctx, slot)
 	if err != nil || (found && r.Folder == folder) {
 		return r, err
 	}
 	if found {
-		if err := j.end(ctx, r); err != nil {
+		if err := j.cancelMove(ctx, r); err != nil {
 			return r, err
 		}
 	}
 	r = record{Slot: slot, Folder: folder}
-	return r, errors.Join(j.save(ctx, r), j.readState(ctx))
+	return r, errors.Join(j.saveRecord(ctx, r), j.readState(ctx))
 }
 
-// load returns a slot's record. If there is one, it first waits for the script of an interrupted attempt, which outlives
+// loadRecord returns a slot's record. If there is one, it first waits for the script of an interrupted attempt, which outlives
 // its connection.
-func (j *job) load(ctx context.Context, slot string) (r record, found bool, err error) {
-	records, _, err := j.look(ctx, nil)
+func (j *job) loadRecord(ctx context.Context, slot string) (r record, found bool, err error) {
+	records, _, err := j.inspectFolders(ctx, nil)
 	r, found = records[slot]
 	if err == nil && found {
-		_, err = j.onDisk(ctx, "detach", disk{}, r)
+		_, err = j.runMoveScript(ctx, "detach", disk{}, r)
 	}
 	if err != nil {
 		return r, false, err
@@ -94,52 +94,52 @@ func (j *job) load(ctx context.Context, slot string) (r record, found bool, err 
 	return r, found, j.readState(ctx)
 }
 
-// switched reports whether the disk has taken the folder's place.
-func (j *job) switched(r record) bool {
-	return r.Listing != "" && j.table.of(r.Slot).folder == r.Folder
+// hasSwitched reports whether the disk has taken the folder's place.
+func (j *job) hasSwitched(r record) bool {
+	return r.Listing != "" && j.table.entryForSlot(r.Slot).folder == r.Folder
 }
 
-// giveUp lets the folder's users work on after a failure, unless the disk has taken the folder's place.
-func (j *job) giveUp(ctx context.Context, slot string) error {
-	r, found, err := j.load(ctx, slot)
-	if err != nil || !found || j.switched(r) {
+// abortMove lets the folder's users work on after a failure, unless the disk has taken the folder's place.
+func (j *job) abortMove(ctx context.Context, slot string) error {
+	r, found, err := j.loadRecord(ctx, slot)
+	if err != nil || !found || j.hasSwitched(r) {
 		return err
 	}
-	return j.end(ctx, r)
+	return j.cancelMove(ctx, r)
 }
 
-// end ends a move that is no longer wanted. The originals stay, unless their removal has begun.
-func (j *job) end(ctx context.Context, r record) error {
-	if j.switched(r) && r.Removing {
-		return j.finish(ctx, &r)
+// cancelMove ends a move that is no longer wanted. The originals stay, unless their removal has begun.
+func (j *job) cancelMove(ctx context.Context, r record) error {
+	if j.hasSwitched(r) && r.Removing {
+		return j.finishMove(ctx, &r)
 	}
 
 	if err := j.startUsers(ctx, &r); err != nil {
 		return err
 	}
-	if r.Copying && !j.switched(r) {
+	if r.Copying && !j.hasSwitched(r) {
 		d, err := j.inspectDisk(ctx, r.Slot, r.Folder)
 		if err == nil && d.device != "" {
-			err = j.discard(ctx, d, &r)
+			err = j.discardCopy(ctx, d, &r)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return j.forget(ctx, r)
+	return j.removeRecord(ctx, r)
 }
 
-func (j *job) discard(ctx context.Context, d disk, r *record) error {
-	if _, err := j.onDisk(ctx, "discard", d, *r); err != nil {
+func (j *job) discardCopy(ctx context.Context, d disk, r *record) error {
+	if _, err := j.runMoveScript(ctx, "discard", d, *r); err != nil {
 		return err
 	}
 	r.Copying = false
 	r.Listing = ""
-	return j.save(ctx, *r)
+	return j.saveRecord(ctx, *r)
 }
 
-// onDisk runs a verb of move.sh, after any other has ended.
-func (j *job) onDisk(ctx context.Context, verb string, d disk, r record, more ...string) (map[string]string, error) {
+// runMoveScript runs a verb of move.sh, after any other has ended.
+func (j *job) runMoveScript(ctx context.Context, verb string, d disk, r record, more ...string) (map[string]string, error) {
 	args := slices.Concat([]string{verb, diskslot.Device(r.Slot), d.fileSystem, r.Folder, r.Listing}, more)
 	res, err := j.shell.Run(ctx, "flock /run/hl-move.lock sh -c "+sh.Quote(sh.WithArgs(moveScript, args...))+" 2>&1", nil)
 	if err != nil {
@@ -163,26 +163,26 @@ func (j *job) onDisk(ctx context.Context, verb string, d disk, r record, more ..
 	return values, nil
 }
 
-func notMoved(r record, why remediation.Text) error {
+func notMovedError(r record, why remediation.Text) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "cannot move the files of %s onto %s: %s\n%v", r.Folder, r.Slot, why, remediation.Apply.To("then"))
 }
 
 // putVolumesBack returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
 const putVolumesBack = `[ -e "$1" ] || [ ! -d /var/lib/rancher/hl-storage ] || { mkdir -p /var/lib/rancher/k3s && mv -T /var/lib/rancher/hl-storage "$1"; }`
 
-// prepare returns the disk, with a file system that has room and no files.
-func (j *job) prepare(ctx context.Context, r *record) (disk, error) {
+// prepareDisk returns the disk, with a file system that has room and no files.
+func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 	d, err := j.inspectDisk(ctx, r.Slot, r.Folder)
-	if err != nil || j.switched(*r) {
+	if err != nil || j.hasSwitched(*r) {
 		return d, err
 	}
 
 	d.hasContent = false // that is what a move is for
 	if why := j.refusal(d, false); why.Exists() {
-		return d, notMoved(*r, why)
+		return d, notMovedError(*r, why)
 	}
-	if j.deviceAt(r.Folder) != "" || j.table.of(r.Slot).folder != "" {
-		return d, notMoved(*r, remediation.Text{Words: "the disk has been mounted since the plan was made"})
+	if j.deviceAt(r.Folder) != "" || j.table.entryForSlot(r.Slot).folder != "" {
+		return d, notMovedError(*r, remediation.Text{Words: "the disk has been mounted since the plan was made"})
 	}
 
 	if r.Folder == k3s.StorageDir {
@@ -195,24 +195,24 @@ func (j *job) prepare(ctx context.Context, r *record) (disk, error) {
 		return d, err
 	}
 	if len(u.obstacles) > 0 {
-		return d, notMoved(*r, remediation.Text{Words: inUse(u.obstacles)})
+		return d, notMovedError(*r, remediation.Text{Words: inUseText(u.obstacles)})
 	}
 
 	if d, err = j.format(ctx, d); err != nil {
 		return d, err
 	}
 	if r.Copying {
-		if err := j.discard(ctx, d, r); err != nil {
+		if err := j.discardCopy(ctx, d, r); err != nil {
 			return d, err
 		}
 	}
 
-	measured, err := j.onDisk(ctx, "measure", d, *r)
+	measured, err := j.runMoveScript(ctx, "measure", d, *r)
 	if err != nil {
 		return d, err
 	}
 	if why := j.roomRefusal(d, measured); why.Exists() {
-		return d, notMoved(*r, why)
+		return d, notMovedError(*r, why)
 	}
 	return d, nil
 }
@@ -253,44 +253,44 @@ func (j *job) roomRefusal(d disk, measured map[string]string) remediation.Text {
 	return remediation.Text{}
 }
 
-func (j *job) move(ctx context.Context, r *record) error {
-	d, err := j.prepare(ctx, r)
+func (j *job) moveFiles(ctx context.Context, r *record) error {
+	d, err := j.prepareDisk(ctx, r)
 	if err != nil {
 		return err
 	}
 
-	if !j.switched(*r) {
+	if !j.hasSwitched(*r) {
 		if err := j.stopUsers(ctx, r); err != nil {
 			return err
 		}
-		if err := j.copy(ctx, d, r); err != nil {
+		if err := j.copyFiles(ctx, d, r); err != nil {
 			return err
 		}
 		if err := j.checkUnused(ctx, *r); err != nil {
 			return err
 		}
-		if err := j.writeTable(ctx, j.table.with(d, j.optionsFor(d))); err != nil {
+		if err := j.writeFstab(ctx, j.table.withDisk(d, j.optionsFor(d))); err != nil {
 			return err
 		}
 	}
-	return j.finish(ctx, r)
+	return j.finishMove(ctx, r)
 }
 
-// copy leaves a verified copy of the folder at the root of the disk.
-func (j *job) copy(ctx context.Context, d disk, r *record) error {
-	differs := notMoved(*r, remediation.Text{Words: "the copy differs from the original files, which remain in place\nstop anything that writes to the folder, such as a timer or a cron job"})
+// copyFiles leaves a verified copy of the folder at the root of the disk.
+func (j *job) copyFiles(ctx context.Context, d disk, r *record) error {
+	differs := notMovedError(*r, remediation.Text{Words: "the copy differs from the original files, which remain in place\nstop anything that writes to the folder, such as a timer or a cron job"})
 
 	r.Copying = true
-	if err := j.save(ctx, *r); err != nil {
+	if err := j.saveRecord(ctx, *r); err != nil {
 		return err
 	}
 	j.req.Progress(fmt.Sprintf("copying %s onto %s", r.Folder, r.Slot))
-	if _, err := j.onDisk(ctx, "copy", d, *r); err != nil {
+	if _, err := j.runMoveScript(ctx, "copy", d, *r); err != nil {
 		return err
 	}
 
 	j.req.Progress("comparing the copy with " + r.Folder)
-	sums, err := j.onDisk(ctx, "verify", d, *r)
+	sums, err := j.runMoveScript(ctx, "verify", d, *r)
 	if err != nil {
 		return err
 	}
@@ -300,10 +300,10 @@ func (j *job) copy(ctx context.Context, d disk, r *record) error {
 	}
 
 	r.Listing = sums["original"]
-	if err := j.save(ctx, *r); err != nil {
+	if err := j.saveRecord(ctx, *r); err != nil {
 		return err
 	}
-	if sums, err = j.onDisk(ctx, "lift", d, *r); err != nil {
+	if sums, err = j.runMoveScript(ctx, "lift", d, *r); err != nil {
 		return err
 	}
 	if !same("original", "copy") || sums["original"] != r.Listing {
@@ -312,14 +312,14 @@ func (j *job) copy(ctx context.Context, d disk, r *record) error {
 	return nil
 }
 
-// finish mounts the disk that has taken the folder's place, starts the folder's users, and removes the originals.
-func (j *job) finish(ctx context.Context, r *record) error {
+// finishMove mounts the disk that has taken the folder's place, starts the folder's users, and removes the originals.
+func (j *job) finishMove(ctx context.Context, r *record) error {
 	d, err := j.inspectDisk(ctx, r.Slot, r.Folder)
 	if err != nil {
 		return err
 	}
 	if why := d.diskRefusal(j.name); why.Exists() {
-		return notMounted(d, why)
+		return notMountedError(d, why)
 	}
 
 	if j.deviceAt(r.Folder) != d.device {
@@ -335,8 +335,8 @@ func (j *job) finish(ctx context.Context, r *record) error {
 	if err := j.removeOriginals(ctx, r); err != nil {
 		return err
 	}
-	j.did("moved the files of %s onto %s, and mounted it there", r.Folder, r.Slot)
-	return j.forget(ctx, *r)
+	j.reportDone("moved the files of %s onto %s, and mounted it there", r.Folder, r.Slot)
+	return j.removeRecord(ctx, *r)
 }
 
 // removeOriginals removes the files below the mounted disk. If they have changed since they were verified, it moves
@@ -346,27 +346,27 @@ func (j *job) removeOriginals(ctx context.Context, r *record) error {
 	if err != nil {
 		return err
 	}
-	top := all.above(r.Folder).target
+	top := all.containing(r.Folder).target
 
 	if !r.Removing {
-		sums, err := j.onDisk(ctx, "originals", disk{}, *r, top)
+		sums, err := j.runMoveScript(ctx, "originals", disk{}, *r, top)
 		if err != nil || sums["original"] == "" {
 			return err
 		}
 		if sums["original"] != r.Listing {
 			aside := fmt.Sprintf("hl-originals-%s-%.8s", r.Slot, r.Listing)
 			j.result.Warnings = append(j.result.Warnings, fmt.Sprintf("files of %s changed after they were copied, so the originals are kept in %s", r.Folder, path.Join(top, aside)))
-			_, err := j.onDisk(ctx, "keep", disk{}, *r, top, aside)
+			_, err := j.runMoveScript(ctx, "keep", disk{}, *r, top, aside)
 			return err
 		}
 
 		r.Removing = true
-		if err := j.save(ctx, *r); err != nil {
+		if err := j.saveRecord(ctx, *r); err != nil {
 			return err
 		}
 	}
 
 	j.req.Progress("removing the originals of " + r.Folder)
-	_, err = j.onDisk(ctx, "remove", disk{}, *r, top)
+	_, err = j.runMoveScript(ctx, "remove", disk{}, *r, top)
 	return err
 }

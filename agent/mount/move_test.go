@@ -82,12 +82,12 @@ truncate -s 2M sparse; chown -hR 1234:5678 .; chmod 4750 same.jpg; chmod 2770 .;
 
 func newRealGuest(t *testing.T) *realGuest {
 	g := &realGuest{t: t, dir: t.TempDir()}
-	g.do(setUp)
-	t.Cleanup(func() { g.do(`losetup -d "$(readlink scsi1)"; umount -R /var/lib/system`) })
+	g.runScript(setUp)
+	t.Cleanup(func() { g.runScript(`losetup -d "$(readlink scsi1)"; umount -R /var/lib/system`) })
 	return g
 }
 
-func (g *realGuest) do(script string) string {
+func (g *realGuest) runScript(script string) string {
 	g.t.Helper()
 	cmd := exec.CommandContext(context.WithoutCancel(g.t.Context()), "sh", "-c", script)
 	cmd.Dir = g.dir
@@ -99,7 +99,7 @@ func (g *realGuest) do(script string) string {
 }
 
 func (g *realGuest) fill() string {
-	g.do(fill)
+	g.runScript(fill)
 	for _, name := range []string{"", "/same.jpg"} {
 		if err := unix.Setxattr(photos+name, "user.album", []byte("summer"), 0); err != nil {
 			g.t.Fatal(err)
@@ -110,7 +110,7 @@ func (g *realGuest) fill() string {
 
 // files describes all that a user can see of the folder.
 func (g *realGuest) files() string {
-	text := g.do("cd " + photos + `; find . -type d -printf '%p %m %U %G\n' -o -printf '%p %y %m %U %G %n %s %b %T@ %l\n' | sort; cat same.jpg .hidden`)
+	text := g.runScript("cd " + photos + `; find . -type d -printf '%p %m %U %G\n' -o -printf '%p %y %m %U %G %n %s %b %T@ %l\n' | sort; cat same.jpg .hidden`)
 	for _, name := range []string{"", "/same.jpg"} {
 		value := make([]byte, 6)
 		_, err := unix.Getxattr(photos+name, "user.album", value)
@@ -124,7 +124,7 @@ func (g *realGuest) Run(ctx context.Context, script string, stdin io.Reader) (gu
 		return guest.Result{}, errdefs.ErrUnavailable
 	}
 	if g.before[0] != "" && strings.Contains(script, g.before[0]) {
-		g.do(g.before[1])
+		g.runScript(g.before[1])
 		g.before[0] = ""
 	}
 	var out, errs bytes.Buffer
@@ -152,7 +152,7 @@ func (g *realGuest) move() (Result, error) { return Move(g.t.Context(), g, g.req
 
 // reboot mounts what /etc/fstab names, and nothing else.
 func (g *realGuest) reboot() {
-	g.do("umount /run/hl-move " + photos + "; ! grep -q " + photos + " /etc/fstab || mount scsi1 " + photos)
+	g.runScript("umount /run/hl-move " + photos + "; ! grep -q " + photos + " /etc/fstab || mount scsi1 " + photos)
 }
 
 func TestFilesMoveOntoARealDisk(t *testing.T) {
@@ -169,12 +169,12 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 
 	for point := 0; ; point += *stride {
 		want := g.fill()
-		g.do(fmt.Sprintf("echo %d >left", point))
+		g.runScript(fmt.Sprintf("echo %d >left", point))
 		_, err := g.move()
 		killed := g.dead
 		g.dead = false
 		if killed {
-			g.do("echo -1 >left")
+			g.runScript("echo -1 >left")
 			if point%2 == 0 {
 				g.reboot()
 				same(fmt.Sprint("after a boot at point ", point), want)
@@ -188,9 +188,9 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 			t.Fatalf("point %d: %v", point, err)
 		}
 
-		g.do("echo -1 >left; mountpoint -q " + photos)
+		g.runScript("echo -1 >left; mountpoint -q " + photos)
 		same(fmt.Sprint("after point ", point), want)
-		if left := g.do("umount " + photos + "; find /var/lib/system /var/lib/hl/moves -mindepth 1 ! -name lost+found; tail -n 1 systemctl"); left != photos+"\nstart --no-block k3s.service\n" {
+		if left := g.runScript("umount " + photos + "; find /var/lib/system /var/lib/hl/moves -mindepth 1 ! -name lost+found; tail -n 1 systemctl"); left != photos+"\nstart --no-block k3s.service\n" {
 			t.Fatalf("point %d: left:\n%s", point, left)
 		}
 		if !killed {
@@ -206,17 +206,17 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 		`("sleep")`:                               "exec 3<" + photos + "/same.jpg; sleep 60 >/dev/null 2>&1 & echo $! >pid; until grep -q sleep /proc/$!/comm; do :; done",
 	} {
 		g.fill()
-		g.do(spoil)
+		g.runScript(spoil)
 		want := g.files()
 		_, err := Prepare(t.Context(), g, g.request(photos))
 		expect.ErrorOf(t, "Prepare", err, errdefs.ErrRefused, says)
 		same(says, want)
-		g.do(`! grep stop systemctl && { umount /run/shown; [ ! -e pid ] || kill "$(cat pid)"; rm -f pid; }`)
+		g.runScript(`! grep stop systemctl && { umount /run/shown; [ ! -e pid ] || kill "$(cat pid)"; rm -f pid; }`)
 	}
 
 	// A container has a part of the folder, and no file open.
 	want := g.fill()
-	g.do(`mkdir -p /run/in /var/lib/kubelet/pv; mount --bind ` + photos + `/2024 /var/lib/kubelet/pv
+	g.runScript(`mkdir -p /run/in /var/lib/kubelet/pv; mount --bind ` + photos + `/2024 /var/lib/kubelet/pv
 		unshare -m sh -c 'mount --bind /var/lib/kubelet/pv /run/in; exec sleep 60' >/dev/null 2>&1 &
 		echo $! >pid; until grep -q sleep /proc/$!/comm; do :; done`)
 	g.cgroup = "/kubepods.slice/pod.scope"
@@ -224,13 +224,13 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 		t.Errorf("with a pod: %v", err)
 	}
 	same("with a pod", want)
-	g.do(`! mountpoint -q /var/lib/kubelet/pv && ! grep -qs 'State:.*S' "/proc/$(cat pid)/status"`)
+	g.runScript(`! mountpoint -q /var/lib/kubelet/pv && ! grep -qs 'State:.*S' "/proc/$(cat pid)/status"`)
 
 	g.fill()
 	g.before = [2]string{`''verify'`, "echo bleach | dd of=" + photos + "/.hidden status=none; touch -d 2020-02-02 " + photos + "/.hidden"}
 	_, err := g.move()
 	expect.ErrorText(t, "a file that changes during the copy", err, "the copy differs")
-	if got, want := g.do("cat systemctl /etc/fstab"), "start --no-block k3s.service\n"; !strings.HasSuffix(got, want) {
+	if got, want := g.runScript("cat systemctl /etc/fstab"), "start --no-block k3s.service\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("a file that changes during the copy: calls of systemctl, and fstab = %q, want the suffix %q", got, want)
 	}
 
@@ -242,7 +242,7 @@ func TestFilesMoveOntoARealDisk(t *testing.T) {
 	if len(result.Warnings) != 1 {
 		t.Errorf("a file that comes after the copy: warnings = %v, want 1", result.Warnings)
 	}
-	if got, want := g.do("cat /var/lib/system/hl-originals-*/late"), "late\n"; got != want {
+	if got, want := g.runScript("cat /var/lib/system/hl-originals-*/late"), "late\n"; got != want {
 		t.Errorf("a file that comes after the copy: original = %q, want %q", got, want)
 	}
 }

@@ -48,14 +48,14 @@ func unescape(text string) string {
 	return text
 }
 
-func within(name, folder string) bool {
+func isWithin(name, folder string) bool {
 	return strings.HasPrefix(name+"/", strings.TrimSuffix(folder, "/")+"/")
 }
 
-// above returns the mount that has the folder itself, whatever is mounted on top of it.
-func (all mountPoints) above(folder string) (top mountPoint) {
+// containing returns the mount that has the folder itself, whatever is mounted on top of it.
+func (all mountPoints) containing(folder string) (top mountPoint) {
 	for _, m := range all {
-		if within(path.Dir(folder), m.target) && len(m.target) >= len(top.target) {
+		if isWithin(path.Dir(folder), m.target) && len(m.target) >= len(top.target) {
 			top = m
 		}
 	}
@@ -86,13 +86,13 @@ func (j *job) findUsers(ctx context.Context, folder string) (u users, err error)
 		return u, err
 	}
 
-	top := all.above(folder)
+	top := all.containing(folder)
 	inner := path.Join(top.root, strings.TrimPrefix(folder, top.target))
 	for _, m := range slices.Backward(all) {
-		switch shows := m.device == top.device && within(m.root, inner); {
-		case within(m.target, folder):
+		switch shows := m.device == top.device && isWithin(m.root, inner); {
+		case isWithin(m.target, folder):
 			u.obstacles = append(u.obstacles, "a mount at "+m.target)
-		case shows && within(m.target, "/var/lib/kubelet"):
+		case shows && isWithin(m.target, "/var/lib/kubelet"):
 			u.podBinds = append(u.podBinds, m.target)
 		case shows:
 			u.obstacles = append(u.obstacles, "a bind mount at "+m.target)
@@ -132,7 +132,7 @@ func (u *users) addProcesses(out string) {
 	}
 }
 
-func inUse(by []string) string {
+func inUseText(by []string) string {
 	const shown = 5
 	return "the folder is in use by " + strings.Join(by[:min(len(by), shown)], ", ") + "\nstop or unmount these first; only services and pods are stopped automatically"
 }
@@ -164,43 +164,43 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 	stopped := slices.Concat(u.services, r.Stopped)
 	slices.Sort(stopped)
 	r.Stopped = slices.Compact(stopped)
-	if err := j.save(ctx, *r); err != nil {
+	if err := j.saveRecord(ctx, *r); err != nil {
 		return err
 	}
 
-	j.member().NotePriorities(ctx)
+	j.node().NotePriorities(ctx)
 	if len(r.Stopped) > 0 {
 		j.req.Progress("stopping " + strings.Join(r.Stopped, ", "))
 		if _, err := j.run(ctx, "stop the folder's users", "systemctl stop -- "+sh.Line(r.Stopped), nil); err != nil {
 			return err
 		}
 	}
-	if err := j.endPods(ctx, r.Folder); err != nil {
+	if err := j.stopPods(ctx, r.Folder); err != nil {
 		return err
 	}
 	return j.checkUnused(ctx, *r)
 }
 
-func (j *job) member() pods.Member {
+func (j *job) node() pods.Member {
 	return pods.Member{Shell: j.shell, Progress: j.req.Progress, Warn: func(text string) { j.result.Warnings = append(j.result.Warnings, text) }}
 }
 
-// endPods ends the pods that still use the folder, and their mounts. Pods outlive k3s, which starts them again.
-func (j *job) endPods(ctx context.Context, folder string) error {
+// stopPods ends the pods that still use the folder, and their mounts. Pods outlive k3s, which starts them again.
+func (j *job) stopPods(ctx context.Context, folder string) error {
 	u, err := j.findUsers(ctx, folder)
 	if err != nil {
 		return err
 	}
 
 	if len(u.pods) > 0 {
-		if err := j.member().End(ctx, u.podUIDs); err != nil {
+		if err := j.node().End(ctx, u.podUIDs); err != nil {
 			return err
 		}
 		left, err := j.findUsers(ctx, folder)
 		if err != nil {
 			return err
 		}
-		if err := j.member().Signal(ctx, left.pods); err != nil {
+		if err := j.node().Signal(ctx, left.pods); err != nil {
 			return err
 		}
 	}
@@ -218,7 +218,7 @@ func (j *job) checkUnused(ctx context.Context, r record) error {
 	}
 	by := slices.Concat(u.obstacles, u.services, u.podBinds)
 	if err == nil && len(by) > 0 {
-		return notMoved(r, remediation.Text{Words: inUse(by)})
+		return notMovedError(r, remediation.Text{Words: inUseText(by)})
 	}
 	return err
 }
@@ -245,5 +245,5 @@ func (j *job) startUsers(ctx context.Context, r *record) error {
 	}
 
 	r.Stopped = nil
-	return j.save(ctx, *r)
+	return j.saveRecord(ctx, *r)
 }

@@ -13,18 +13,18 @@ import (
 
 // AddPackages installs packages in a running guest. It first finishes an interrupted installation, and removes no package.
 func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error {
-	m := u.guest(want)
+	m := u.guestMachine(want)
 	defer m.shell.close()
 	defer u.cache.occupy(m.key)()
 
-	if _, err := m.await(ctx, e); err != nil {
+	if _, err := m.awaitJob(ctx, e); err != nil {
 		return err
 	}
-	if _, err := u.readUnlocked(ctx, m, false, e); err != nil {
+	if _, err := u.readWhenUnlocked(ctx, m, false, e); err != nil {
 		return err
 	}
 
-	lists, err := u.refresh(ctx, m)
+	lists, err := u.refreshLists(ctx, m)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ type entry struct {
 	repositories string
 }
 
-func (c *cache) with(key string, f func(*entry)) {
+func (c *cache) withEntry(key string, f func(*entry)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.of == nil {
@@ -56,7 +56,7 @@ func (c *cache) with(key string, f func(*entry)) {
 
 // get returns the packages for an observation, or nil. If they are due to be read, the caller must do so, and then release the machine.
 func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Packages, due bool) {
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		if e.packages != nil && e.bootID != bootID {
 			e.packages = nil
 			e.rested = time.Time{}
@@ -78,13 +78,13 @@ func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Pack
 
 // occupy keeps background readings away from a machine, until the returned function is called.
 func (c *cache) occupy(key string) (release func()) {
-	c.with(key, func(e *entry) { e.users++ })
+	c.withEntry(key, func(e *entry) { e.users++ })
 	return func() { c.release(key, time.Time{}) }
 }
 
 // release allows the next background reading from the given time on.
 func (c *cache) release(key string, from time.Time) {
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		e.users--
 		e.rested = from
 	})
@@ -95,7 +95,7 @@ func (c *cache) put(key string, r packages.Reading, stamp string, began time.Tim
 	p := proto.CloneOf(r.Packages)
 	p.Names = nil
 	p.Versions = nil
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		if !began.Before(e.since) {
 			e.packages = p
 			e.bootID = r.BootID
@@ -107,7 +107,7 @@ func (c *cache) put(key string, r packages.Reading, stamp string, began time.Tim
 
 // forget drops the readings up to now, also one that is under way.
 func (c *cache) forget(key string, now time.Time) {
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		e.packages = nil
 		e.since = now
 	})
@@ -115,7 +115,7 @@ func (c *cache) forget(key string, now time.Time) {
 
 // recentRefresh returns the digest of the repositories whose lists are new, or "".
 func (c *cache) recentRefresh(key string, now time.Time) (repositories string) {
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		if now.Sub(e.refreshed) < refreshLife {
 			repositories = e.repositories
 		}
@@ -124,7 +124,7 @@ func (c *cache) recentRefresh(key string, now time.Time) (repositories string) {
 }
 
 func (c *cache) setRefresh(key, repositories string, now time.Time) {
-	c.with(key, func(e *entry) {
+	c.withEntry(key, func(e *entry) {
 		e.repositories = repositories
 		e.refreshed = now
 	})

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// scriptLimit is the timeout of a script that downloads nothing.
-	scriptLimit  = 2 * time.Minute
-	refreshLimit = 10 * time.Minute
-	// lockLimit is how long a step waits for another program to release dpkg's lock.
-	lockLimit = 10 * time.Minute
+	// scriptTimeout is the timeout of a script that downloads nothing.
+	scriptTimeout  = 2 * time.Minute
+	refreshTimeout = 10 * time.Minute
+	// lockTimeout is how long a step waits for another program to release dpkg's lock.
+	lockTimeout = 10 * time.Minute
 	// answerMargin is how long before the caller's deadline an inspection ends, so that one slow machine does not hide the others.
 	answerMargin = time.Second
 )
@@ -45,12 +45,12 @@ func (u *Updater) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*ag
 		err    error
 	)
 	for i, want := range req.GetGuests() {
-		all.Go(func() { guests[i] = u.inspectPackages(ctx, u.guest(want), req.GetRefresh()) })
+		all.Go(func() { guests[i] = u.inspectPackages(ctx, u.guestMachine(want), req.GetRefresh()) })
 	}
 	if req.GetHost() {
 		resp.Host, _, err = u.inspectHost(ctx)
 		if err == nil && req.GetHostPackages() {
-			resp.Host.Packages = u.inspectPackages(ctx, u.thisHost(), req.GetRefresh())
+			resp.Host.Packages = u.inspectPackages(ctx, u.hostMachine(), req.GetRefresh())
 		}
 	}
 	all.Wait()
@@ -72,10 +72,10 @@ func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool)
 		err   error
 	)
 	if refresh {
-		lists, err = u.refresh(ctx, m)
+		lists, err = u.refreshLists(ctx, m)
 	}
 	if err == nil {
-		r, err = u.read(ctx, m, false)
+		r, err = u.readPackages(ctx, m, false)
 	}
 	if err != nil {
 		known := fact.Unknown(human.FirstLine(err.Error()))
@@ -92,11 +92,11 @@ func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool)
 	return r.Packages
 }
 
-// refresh downloads a machine's lists of packages, unless they are new. It waits for the refresh of another program.
-func (u *Updater) refresh(ctx context.Context, m *machine) (lists packages.Refresh, err error) {
+// refreshLists downloads a machine's lists of packages, unless they are new. It waits for the refresh of another program.
+func (u *Updater) refreshLists(ctx context.Context, m *machine) (lists packages.Refresh, err error) {
 	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
 		var out []byte
-		out, err = m.run(ctx, refreshLimit, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
+		out, err = m.run(ctx, refreshTimeout, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
 		if err != nil {
 			return true
 		}
@@ -110,11 +110,11 @@ func (u *Updater) refresh(ctx context.Context, m *machine) (lists packages.Refre
 	return lists, err
 }
 
-// read simulates an update, and stores the result for observations.
-func (u *Updater) read(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
+// readPackages simulates an update, and stores the result for observations.
+func (u *Updater) readPackages(ctx context.Context, m *machine, withSpace bool) (packages.Reading, error) {
 	began := time.Now()
 	stamp := m.stamp()
-	out, err := m.run(ctx, scriptLimit, packages.ReadScript(withSpace))
+	out, err := m.run(ctx, scriptTimeout, packages.ReadScript(withSpace))
 	if err != nil {
 		return packages.Reading{}, err
 	}
@@ -127,17 +127,17 @@ func (u *Updater) read(ctx context.Context, m *machine, withSpace bool) (package
 	return r, nil
 }
 
-// readUnlocked reads a machine until no other program holds dpkg's lock.
-func (u *Updater) readUnlocked(ctx context.Context, m *machine, withSpace bool, e step.Emit) (r packages.Reading, err error) {
+// readWhenUnlocked reads a machine until no other program holds dpkg's lock.
+func (u *Updater) readWhenUnlocked(ctx context.Context, m *machine, withSpace bool, e step.Emit) (r packages.Reading, err error) {
 	err = e.Wait(ctx, step.Waiting{
-		Phase: "waiting", Limit: lockLimit, Pause: 5 * time.Second,
+		Phase: "waiting", Limit: lockTimeout, Pause: 5 * time.Second,
 		Check: func(ctx context.Context) (bool, string, error) {
-			r, err = u.read(ctx, m, withSpace)
+			r, err = u.readPackages(ctx, m, withSpace)
 			program := r.Packages.GetLockedBy()
 			return err == nil && program == "", lockText(program, m.name), err
 		},
 		Overdue: func(text string) error {
-			return fmt.Errorf("timed out after %s: %s; when that program has finished, run the command again", human.Span(lockLimit), text)
+			return fmt.Errorf("timed out after %s: %s; when that program has finished, run the command again", human.Span(lockTimeout), text)
 		},
 	})
 	return r, err
@@ -146,7 +146,7 @@ func (u *Updater) readUnlocked(ctx context.Context, m *machine, withSpace bool, 
 func lockText(program, machine string) string { return program + " holds the dpkg lock on " + machine }
 
 func (u *Updater) readHost(ctx context.Context) (packages.Host, error) {
-	out, err := u.thisHost().run(ctx, scriptLimit, packages.HostScript())
+	out, err := u.hostMachine().run(ctx, scriptTimeout, packages.HostScript())
 	if err != nil {
 		return packages.Host{}, err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// pollLimit is the timeout of one wait on the machine, which takes a few seconds.
-const pollLimit = time.Minute
+// pollTimeout is the timeout of one wait on the machine, which takes a few seconds.
+const pollTimeout = time.Minute
 
 var phases = map[packages.Task]string{packages.Download: "downloading", packages.Install: "installing", packages.Add: "installing", packages.Remove: "removing"}
 
@@ -30,7 +30,7 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 	what := "kernels"
 	if task != packages.Remove {
 		what = "updates"
-		e.Progress(phases[task], updates(int(p.GetUpdates())))
+		e.Progress(phases[task], formatUpdateCount(int(p.GetUpdates())))
 	}
 	return m.startJob(ctx, task, what, packages.StartScript(task, p, m.proxy), e)
 }
@@ -39,9 +39,9 @@ func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.P
 func (m *machine) startJob(ctx context.Context, task packages.Task, what, script string, e step.Emit) error {
 	var job packages.Job
 	err := e.Call(m.program, []string{string(task), what}, func() (int, error) {
-		_, err := m.run(ctx, scriptLimit, script)
+		_, err := m.run(ctx, scriptTimeout, script)
 		if err == nil {
-			job, err = m.follow(ctx, packages.Job{State: packages.Running, Task: task}, e)
+			job, err = m.followJob(ctx, packages.Job{State: packages.Running, Task: task}, e)
 		}
 		return job.Exit, err
 	})
@@ -57,20 +57,20 @@ func (m *machine) startJob(ctx context.Context, task packages.Task, what, script
 	return fmt.Errorf("the package manager was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", errInterrupted, m.name)
 }
 
-// await waits for the job that the machine may have, and returns it.
-func (m *machine) await(ctx context.Context, e step.Emit) (packages.Job, error) {
-	return m.follow(ctx, packages.Job{}, e)
+// awaitJob waits for the job that the machine may have, and returns it.
+func (m *machine) awaitJob(ctx context.Context, e step.Emit) (packages.Job, error) {
+	return m.followJob(ctx, packages.Job{}, e)
 }
 
-// follow reports the progress of a job until it has ended. job is what is known of it.
-func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
+// followJob reports the progress of a job until it has ended. job is what is known of it.
+func (m *machine) followJob(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
 	var err error
 	ended := wait.Until(ctx, step.FirstPoll, wait.Forever, func() bool {
-		if job, err = m.poll(ctx, job, e); err != nil || job.State != packages.Running {
+		if job, err = m.pollJob(ctx, job, e); err != nil || job.State != packages.Running {
 			return true
 		}
 		if job.Task == packages.Download || job.Task == packages.Install {
-			e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, updates(job.Total)))
+			e.Progress(phases[job.Task], fmt.Sprintf("%d of %s", job.Done, formatUpdateCount(job.Total)))
 		}
 		return false
 	})
@@ -82,12 +82,12 @@ func (m *machine) follow(ctx context.Context, job packages.Job, e step.Emit) (pa
 	return job, err
 }
 
-// poll returns the next state of a job. A running job may restart sshd or the network, so poll then waits for an answer.
-func (m *machine) poll(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
+// pollJob returns the next state of a job. A running job may restart sshd or the network, so poll then waits for an answer.
+func (m *machine) pollJob(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
 	var out []byte
 	var err error
 	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
-		out, err = m.run(ctx, pollLimit, packages.AwaitScript())
+		out, err = m.run(ctx, pollTimeout, packages.AwaitScript())
 		mayAnswerAgain := job.State == packages.Running && errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() == nil
 		if mayAnswerAgain {
 			e.Progress(phases[job.Task], "waiting for the machine to respond again")

@@ -13,10 +13,10 @@ import (
 
 // removeKernels removes those of the plan's kernels that the machine does not need now, and no other package.
 func (u *Updater) removeKernels(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
-	if _, err := m.await(ctx, e); err != nil {
+	if _, err := m.awaitJob(ctx, e); err != nil {
 		return nil, err
 	}
-	found, err := m.unneeded(ctx, confirmed.GetUnneededKernels(), nil)
+	found, err := m.readUnneeded(ctx, confirmed.GetUnneededKernels(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (u *Updater) removeKernels(ctx context.Context, m *machine, confirmed *home
 		return step.Done(false, "the installed kernels are still needed"), nil
 	}
 
-	simulated, err := m.unneeded(ctx, found.Kernels, found.Packages)
+	simulated, err := m.readUnneeded(ctx, found.Kernels, found.Packages)
 	switch {
 	case err != nil:
 		return nil, err
@@ -35,15 +35,15 @@ func (u *Updater) removeKernels(ctx context.Context, m *machine, confirmed *home
 	}
 
 	failure := m.runJob(ctx, packages.Remove, &homelabv1.Packages{Manager: "apt", Removals: found.Packages}, e)
-	_, _ = u.read(ctx, m, false) // only for observations
+	_, _ = u.readPackages(ctx, m, false) // only for observations
 	if failure != nil {
 		return nil, failure
 	}
 	return step.Done(true, "removed kernel %s", human.Enumerate(found.Kernels)), nil
 }
 
-func (m *machine) unneeded(ctx context.Context, kernels, simulate []string) (packages.Unneeded, error) {
-	out, err := m.run(ctx, scriptLimit, packages.UnneededScript(simulate...))
+func (m *machine) readUnneeded(ctx context.Context, kernels, simulate []string) (packages.Unneeded, error) {
+	out, err := m.run(ctx, scriptTimeout, packages.UnneededScript(simulate...))
 	if err != nil {
 		return packages.Unneeded{}, err
 	}

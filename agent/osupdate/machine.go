@@ -38,14 +38,14 @@ type shell interface {
 	close()
 }
 
-func (u *Updater) thisHost() *machine {
+func (u *Updater) hostMachine() *machine {
 	return &machine{
 		name: u.name, key: "host", program: step.CallHost, shell: hostShell(u.host.Path("bin/sh")),
 		stamp: u.host.PackageStamp, ready: func() error { return host.Ready(u.host.Observe(u.now())) },
 	}
 }
 
-func (u *Updater) guest(want *homelabv1.GuestWant) *machine {
+func (u *Updater) guestMachine(want *homelabv1.GuestWant) *machine {
 	id := want.GetIdentity()
 	return &machine{
 		name: id.GetGuest(), key: fmt.Sprint(id.GetUuid(), "/", id.GetGeneration()), program: step.CallGuest, proxy: want.GetProxy(),

@@ -40,16 +40,16 @@ func (u *Updater) Handlers() map[homelabv1.Action]step.Handler {
 			return do(ctx, m, req.GetStep().GetPackages(), e)
 		}
 	}
-	thisHost := func(*homelabv1.GuestWant) *machine { return u.thisHost() }
+	thisHost := func(*homelabv1.GuestWant) *machine { return u.hostMachine() }
 
 	return map[homelabv1.Action]step.Handler{
-		homelabv1.Action_ACTION_DOWNLOAD:      on(u.guest, u.download),
-		homelabv1.Action_ACTION_INSTALL:       on(u.guest, u.install),
+		homelabv1.Action_ACTION_DOWNLOAD:      on(u.guestMachine, u.download),
+		homelabv1.Action_ACTION_INSTALL:       on(u.guestMachine, u.install),
 		homelabv1.Action_ACTION_HOST_DOWNLOAD: on(thisHost, u.download),
 		homelabv1.Action_ACTION_HOST_INSTALL:  on(thisHost, u.install),
 		homelabv1.Action_ACTION_REBOOT:        u.reboot,
 
-		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(u.guest, u.removeKernels),
+		homelabv1.Action_ACTION_REMOVE_KERNELS:      on(u.guestMachine, u.removeKernels),
 		homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: on(thisHost, u.removeKernels),
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/packages"
 )
 
-func TestAMachineIsReadAgainOnlyAfterAChange(t *testing.T) {
+func TestMachineIsReadAgainOnlyAfterChange(t *testing.T) {
 	var c cache
 	start := time.Unix(1000, 0)
 	read := func(updates int32, stamp string, at time.Duration) {
@@ -46,7 +46,7 @@ func TestAMachineIsReadAgainOnlyAfterAChange(t *testing.T) {
 	expect("after a reboot", "second", "c", 6*time.Hour, 0, true)
 }
 
-func TestAQuorumMattersOnlyWithHA(t *testing.T) {
+func TestQuorumMattersOnlyWithHA(t *testing.T) {
 	ha := []*homelabv1.HaResource{{Id: "vm:100"}}
 	votes := func(total, needed int32) *homelabv1.Votes {
 		return &homelabv1.Votes{Known: fact.Yes(""), Own: 1, Total: total, Needed: needed}
@@ -77,7 +77,7 @@ func TestAQuorumMattersOnlyWithHA(t *testing.T) {
 	}
 }
 
-func TestAReadingDuringAnInstallationIsReplacedSoon(t *testing.T) {
+func TestReadingDuringInstallIsReplacedSoon(t *testing.T) {
 	for _, p := range []*homelabv1.Packages{{LockedBy: "apt (process 812)"}, {Unfinished: true}} {
 		var c cache
 		now := time.Now()

@@ -46,7 +46,7 @@ func (u *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 
 	err = e.Call(step.CallHost, []string{"reboot"}, func() (int, error) {
-		_, err := u.thisHost().run(ctx, scriptLimit, packages.RebootScript())
+		_, err := u.hostMachine().run(ctx, scriptTimeout, packages.RebootScript())
 		return 0, err
 	})
 	if err != nil {

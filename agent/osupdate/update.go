@@ -20,11 +20,11 @@ import (
 // prepare waits for the job of an earlier attempt, and returns it. It then reads the machine, and refuses an update
 // that goes beyond what the plan has named. If the earlier job has failed, the next one reports the cause.
 func (u *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (packages.Reading, packages.Job, error) {
-	earlier, err := m.await(ctx, e)
+	earlier, err := m.awaitJob(ctx, e)
 	if err != nil {
 		return packages.Reading{}, earlier, err
 	}
-	r, err := u.readUnlocked(ctx, m, true, e)
+	r, err := u.readWhenUnlocked(ctx, m, true, e)
 	if err != nil {
 		return r, earlier, err
 	}
@@ -50,7 +50,7 @@ func (u *Updater) download(ctx context.Context, m *machine, confirmed *homelabv1
 		u.cache.setRefresh(m.key, "", time.Now()) // the lists may name files that are gone
 		return nil, err
 	}
-	return step.Done(true, "downloaded %s", updates(int(r.Packages.GetUpdates()))), nil
+	return step.Done(true, "downloaded %s", formatUpdateCount(int(r.Packages.GetUpdates()))), nil
 }
 
 func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.Packages, e step.Emit) (*agentv1.StepResult, error) {
@@ -61,7 +61,7 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 
 	result := step.Done(false, "no updates are available")
 	if earlier.Task == packages.Install && earlier.State == packages.Succeeded {
-		result = step.Done(true, "installed %s", updates(earlier.Total))
+		result = step.Done(true, "installed %s", formatUpdateCount(earlier.Total))
 	}
 
 	if r.Pending() {
@@ -70,10 +70,10 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 		err := m.runJob(ctx, packages.Install, before, e)
 		u.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile
 		if err != nil {
-			return nil, u.explain(ctx, m, err)
+			return nil, u.explainInstallFailure(ctx, m, err)
 		}
 
-		if r, err = u.readUnlocked(ctx, m, false, e); err != nil {
+		if r, err = u.readWhenUnlocked(ctx, m, false, e); err != nil {
 			return nil, err
 		}
 		if r.Packages.GetUnfinished() && fact.IsNo(r.Packages.GetKnown()) {
@@ -85,7 +85,7 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 		if lacking := r.Lacks(before); len(lacking) > 0 {
 			return nil, fmt.Errorf("%s reported success, but has not installed %s; see /var/log/hl-update.log on %s", before.GetManager(), human.Abbreviate(lacking, 3), m.name)
 		}
-		result = step.Done(true, "%s", installed(before))
+		result = step.Done(true, "%s", describeInstalled(before))
 	}
 	return m.decideReboot(result, r.Packages)
 }
@@ -97,7 +97,7 @@ func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Pack
 		return nil, remediation.Errorf("the updates are installed, but %s; %v", why, remediation.Update.To("then", m.name))
 	}
 	if after.GetUpdates() > 0 {
-		result.Text += "; still pending: " + updates(int(after.GetUpdates()))
+		result.Text += "; still pending: " + formatUpdateCount(int(after.GetUpdates()))
 	}
 	if after.GetRebootNeeded() != "" {
 		result.Text += "; reboot required: " + after.GetRebootNeeded()
@@ -108,12 +108,12 @@ func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Pack
 	return result, nil
 }
 
-// explain adds to the failure of an installation what modules have to do with it.
-func (u *Updater) explain(ctx context.Context, m *machine, failure error) error {
+// explainInstallFailure adds to the failure of an installation what modules have to do with it.
+func (u *Updater) explainInstallFailure(ctx context.Context, m *machine, failure error) error {
 	if errdefs.KindOf(failure) != "" || errors.Is(failure, errInterrupted) || ctx.Err() != nil {
 		return failure
 	}
-	r, err := u.read(ctx, m, false)
+	r, err := u.readPackages(ctx, m, false)
 	advice := cmp.Or(r.FailedBuild, r.Packages.GetBootObstacle())
 	if err != nil || advice == "" {
 		return failure
@@ -121,9 +121,9 @@ func (u *Updater) explain(ctx context.Context, m *machine, failure error) error 
 	return fmt.Errorf("%s\n%w", advice, failure)
 }
 
-// installed describes an installation by the reading before it.
-func installed(before *homelabv1.Packages) string {
-	text := "installed " + updates(int(before.GetUpdates()))
+// describeInstalled describes an installation by the reading before it.
+func describeInstalled(before *homelabv1.Packages) string {
+	text := "installed " + formatUpdateCount(int(before.GetUpdates()))
 	switch n := len(before.GetRemovals()); {
 	case n == 1:
 		return text + ", and removed " + before.GetRemovals()[0]
@@ -135,7 +135,7 @@ func installed(before *homelabv1.Packages) string {
 	return text
 }
 
-func updates(n int) string {
+func formatUpdateCount(n int) string {
 	if n == 1 {
 		return "1 update"
 	}

@@ -78,7 +78,7 @@ func installOn(t *testing.T, m *machine) (*agentv1.StepResult, error) {
 	return New("pve1", nil, nil, time.Now).install(t.Context(), m, &homelabv1.Packages{}, ignoreEvents)
 }
 
-func TestAnInstallationIsJudgedByThePackagesNotByItsExitCode(t *testing.T) {
+func TestInstallIsJudgedByPackagesNotExitCode(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
 	result, err := installOn(t, apt.machine())
 	if err != nil {
@@ -93,13 +93,13 @@ func TestAnInstallationIsJudgedByThePackagesNotByItsExitCode(t *testing.T) {
 	expect.ErrorText(t, "libc6 is only unpacked", err, "not set up")
 }
 
-func TestAnInterruptedInstallationIsNoSuccess(t *testing.T) {
+func TestInterruptedInstallIsNoSuccess(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate, job: endedJob(""), after: noUpdates}
 	_, err := installOn(t, apt.machine())
 	expect.ErrorText(t, "installOn", err, "was interrupted")
 }
 
-func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
+func TestInstallDoesNotStartOnUnreadyMachine(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
 	shutsDown := errors.New("it is shutting down")
 	m := apt.machine()
@@ -113,21 +113,21 @@ func TestNoInstallationStartsOnAMachineThatIsNotReady(t *testing.T) {
 	}
 }
 
-func TestAnInstallationFailsIfTheNextKernelLacksAModule(t *testing.T) {
+func TestInstallFailsIfNextKernelLacksModule(t *testing.T) {
 	lacks := section("running", "6.8.0-1") + section("files", "1 1 /boot/vmlinuz-6.8.0-2") + section("dkms", "nvidia/550, 6.8.0-1, x86_64: installed")
 	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates + lacks}
 	_, err := installOn(t, apt.machine())
 	expect.ErrorText(t, "installOn", err, "has not built nvidia")
 }
 
-func TestNoDownloadStartsAfterAnInterruptedDpkg(t *testing.T) {
+func TestDownloadDoesNotStartAfterInterruptedDpkg(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate + section("unfinished", "/var/lib/dpkg/updates/0000"), job: endedJob("100")}
 	if _, err := New("pve1", nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAnInstallationWaitsForTheLockAndReadsAgain(t *testing.T) {
+func TestInstallWaitsForLockAndReadsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		apt := &fakeApt{before: noUpdates, lockedUntil: time.Now().Add(5 * time.Minute)}
 		result, err := installOn(t, apt.machine())
@@ -137,7 +137,7 @@ func TestAnInstallationWaitsForTheLockAndReadsAgain(t *testing.T) {
 	})
 }
 
-func TestALockThatIsNeverReleasedFailsTheInstallation(t *testing.T) {
+func TestInstallFailsIfLockIsNeverReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		apt := &fakeApt{before: oneUpdate, lockedUntil: time.Now().Add(time.Hour)}
 		_, err := installOn(t, apt.machine())
@@ -148,7 +148,7 @@ func TestALockThatIsNeverReleasedFailsTheInstallation(t *testing.T) {
 	})
 }
 
-func TestAnInstallationWaitsForAProgramThatTakesTheLockNext(t *testing.T) {
+func TestInstallWaitsForNextLockHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates, lockedAfterJob: time.Minute}
 		if _, err := installOn(t, apt.machine()); err != nil {
@@ -167,7 +167,7 @@ func (stalledShell) run(ctx context.Context, _ string) (guest.Result, error) {
 
 func (stalledShell) close() {}
 
-func TestAStalledMachineIsUnknown(t *testing.T) {
+func TestStalledMachineIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := new(fakeApt).machine()
 		m.shell = stalledShell{}
@@ -177,7 +177,7 @@ func TestAStalledMachineIsUnknown(t *testing.T) {
 		}
 
 		began := time.Now()
-		_, err := m.follow(t.Context(), packages.Job{State: packages.Running}, ignoreEvents)
+		_, err := m.followJob(t.Context(), packages.Job{State: packages.Running}, ignoreEvents)
 		if took := time.Since(began); !errdefs.IsUnknown(err) || took < wait.Patience {
 			t.Errorf("follow: got %v after %v, want an unknown error after %v", err, took, wait.Patience)
 		}

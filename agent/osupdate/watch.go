@@ -10,17 +10,17 @@ import (
 
 // OfHost returns the host's packages for an observation, or nil. It starts no process, and does not wait.
 func (u *Updater) OfHost(bootID string) *homelabv1.Packages {
-	return u.cached(u.thisHost(), bootID)
+	return u.cachedPackages(u.hostMachine(), bootID)
 }
 
 // OfGuest is OfHost for a guest. Watch reads it over sh, the SSH connection of the observation.
 func (u *Updater) OfGuest(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
-	m := u.guest(want)
+	m := u.guestMachine(want)
 	m.shell = borrowedShell{sh}
-	return u.cached(m, bootID)
+	return u.cachedPackages(m, bootID)
 }
 
-func (u *Updater) cached(m *machine, bootID string) *homelabv1.Packages {
+func (u *Updater) cachedPackages(m *machine, bootID string) *homelabv1.Packages {
 	if bootID == "" {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (u *Updater) Watch(ctx context.Context) error {
 			return nil
 		case m := <-u.due:
 			began := time.Now()
-			_, err := u.read(ctx, m, false)
+			_, err := u.readPackages(ctx, m, false)
 			pause := restFactor * time.Since(began)
 			if err != nil {
 				pause = retryPause // an Inspect reports the cause

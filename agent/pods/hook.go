@@ -27,36 +27,36 @@ type httpHook struct {
 	HTTPHeaders        []struct{ Name, Value string }
 }
 
-func (c container) hook() (h hook) {
+func (c container) preStopHook() (h hook) {
 	_ = json.Unmarshal([]byte(c.Annotations.PreStop), &h) // most containers have none
 	return h
 }
 
 // hookCommand returns the command that runs a container's hook from the guest, or nil.
 func (c container) hookCommand(p *pod) []string {
-	switch h := c.hook(); {
+	switch h := c.preStopHook(); {
 	case h.Exec != nil:
 		return append([]string{"k3s", "crictl", "exec", "--sync", c.ID}, h.Exec.Command...)
 	case h.Sleep != nil:
 		return []string{"sleep", strconv.Itoa(h.Sleep.Seconds)}
 	case h.HTTPGet != nil:
-		return c.request(h.HTTPGet, p.address)
+		return c.httpHookCommand(h.HTTPGet, p.address)
 	}
 	return nil
 }
 
-// request returns the command for an HTTP hook. Like the kubelet, it verifies no certificate.
-func (c container) request(get *httpHook, podAddress string) []string {
+// httpHookCommand returns the command for an HTTP hook. Like the kubelet, it verifies no certificate.
+func (c container) httpHookCommand(get *httpHook, podAddress string) []string {
 	command := []string{"curl", "--silent", "--insecure", "--globoff", "--noproxy", "*"}
 	for _, header := range get.HTTPHeaders {
 		command = append(command, "--header", header.Name+": "+header.Value)
 	}
 	host := cmp.Or(get.Host, podAddress, "127.0.0.1") // a pod in the guest's network has no address of its own
 	scheme := strings.ToLower(cmp.Or(get.Scheme, "HTTP"))
-	return append(command, scheme+"://"+net.JoinHostPort(host, c.port(get.Port))+"/"+strings.TrimPrefix(get.Path, "/"))
+	return append(command, scheme+"://"+net.JoinHostPort(host, c.resolvePort(get.Port))+"/"+strings.TrimPrefix(get.Path, "/"))
 }
 
-func (c container) port(numberOrName json.RawMessage) string {
+func (c container) resolvePort(numberOrName json.RawMessage) string {
 	var ports []struct {
 		Name          string
 		ContainerPort int
@@ -73,7 +73,7 @@ func (c container) port(numberOrName json.RawMessage) string {
 
 // findAddress reads the address of a pod that has an HTTP hook.
 func (m Member) findAddress(ctx context.Context, p *pod) error {
-	hasHTTPHook := func(c container) bool { return c.hook().HTTPGet != nil }
+	hasHTTPHook := func(c container) bool { return c.preStopHook().HTTPGet != nil }
 	if !slices.ContainsFunc(slices.Concat(p.containers, p.sidecars), hasHTTPHook) {
 		return nil
 	}

@@ -72,8 +72,8 @@ type notedPod struct {
 	}
 }
 
-// list returns the pods that have a running container. The result is nil only if containerd was not needed for that.
-func (m Member) list(ctx context.Context, mode listMode) ([]*pod, error) {
+// listPods returns the pods that have a running container. The result is nil only if containerd was not needed for that.
+func (m Member) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
 	listed, err := m.Shell.Run(ctx, guest.LocalPath+sh.WithArgs(listScript, tasksDir, string(mode), k3s.RuntimeUnit), nil)
 	switch {
 	case err != nil:

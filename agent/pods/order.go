@@ -53,12 +53,12 @@ func groupByVolumes(namespace string, hasClaim bool) group {
 	return storage
 }
 
-func only(pods []*pod, keep func(*pod) bool) []*pod {
+func filterPods(pods []*pod, keep func(*pod) bool) []*pod {
 	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool { return !keep(p) })
 }
 
-func applications(running []*pod) []*pod {
-	return only(running, func(p *pod) bool { return p.group == application })
+func applicationPods(running []*pod) []*pod {
+	return filterPods(running, func(p *pod) bool { return p.group == application })
 }
 
 // withDependants returns the pods with those uids, and all pods of earlier groups that have a claim.
@@ -69,7 +69,7 @@ func withDependants(running []*pod, uids []string) []*pod {
 			last = max(last, p.group)
 		}
 	}
-	return only(running, func(p *pod) bool { return slices.Contains(uids, p.uid) || (p.hasClaim && p.group < last) })
+	return filterPods(running, func(p *pod) bool { return slices.Contains(uids, p.uid) || (p.hasClaim && p.group < last) })
 }
 
 // firstGroup returns the pods that end next, the longest grace period first.
@@ -78,7 +78,7 @@ func firstGroup(pods []*pod) []*pod {
 	for _, p := range pods {
 		first = min(first, p.group)
 	}
-	next := only(pods, func(p *pod) bool { return p.group == first })
+	next := filterPods(pods, func(p *pod) bool { return p.group == first })
 	slices.SortFunc(next, func(a, b *pod) int { return cmp.Or(cmp.Compare(b.grace, a.grace), cmp.Compare(a.name, b.name)) })
 	return next
 }

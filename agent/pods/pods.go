@@ -54,7 +54,7 @@ func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
 	defer cancel()
 	m.NotePriorities(ctx)
-	running, _ := m.list(ctx, ifUp) // without containerd, there is no kubelet either
+	running, _ := m.listPods(ctx, ifUp) // without containerd, there is no kubelet either
 	for _, p := range running {
 		if p.group == application && p.grace > k3s.ApplicationShutdownTime {
 			return true
@@ -65,7 +65,7 @@ func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 
 // EndApplications stops the applications only. Those of other nodes may still need this node's storage.
 func (m Member) EndApplications(ctx context.Context) error {
-	err := m.end(ctx, applications)
+	err := m.stopByGroup(ctx, applicationPods)
 	if errors.Is(err, errNoRuntime) {
 		return nil // EndAll follows
 	}
@@ -74,7 +74,7 @@ func (m Member) EndApplications(ctx context.Context) error {
 
 // EndAll ends all pods.
 func (m Member) EndAll(ctx context.Context) error {
-	err := m.end(ctx, func(running []*pod) []*pod { return running })
+	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return running })
 	if !errors.Is(err, errNoRuntime) {
 		return err
 	}
@@ -85,7 +85,7 @@ func (m Member) EndAll(ctx context.Context) error {
 
 // End ends the pods with those uids, and the applications whose volumes they may serve. The caller checks what is left.
 func (m Member) End(ctx context.Context, uids []string) error {
-	err := m.end(ctx, func(running []*pod) []*pod { return withDependants(running, uids) })
+	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return withDependants(running, uids) })
 	if errors.Is(err, errNoRuntime) {
 		m.warnOfSignals(err)
 		return nil
@@ -106,9 +106,9 @@ func (m Member) warnOfSignals(cause error) {
 // attempts is how often a group is stopped. The containerd of a k3s that has just stopped may end during the first attempt.
 const attempts = 2
 
-// end ends the pods that pick chooses, one group after the other.
-func (m Member) end(ctx context.Context, pick func(running []*pod) []*pod) error {
-	running, err := m.list(ctx, startIfDown)
+// stopByGroup ends the pods that pick chooses, one group after the other.
+func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*pod) error {
+	running, err := m.listPods(ctx, startIfDown)
 	if running == nil && err == nil {
 		return nil
 	}
@@ -124,16 +124,16 @@ func (m Member) end(ctx context.Context, pick func(running []*pod) []*pod) error
 		if tried[next[0].group] > attempts {
 			return fmt.Errorf("%w: %s is still running", errNoRuntime, next[0].name)
 		}
-		if err := m.stop(ctx, next); err != nil {
+		if err := m.stopGroup(ctx, next); err != nil {
 			return err
 		}
-		running, err = m.list(ctx, startIfDown)
+		running, err = m.listPods(ctx, startIfDown)
 	}
 	return err
 }
 
-// stop ends the pods of one group, which are sorted by their grace periods.
-func (m Member) stop(ctx context.Context, pods []*pod) error {
+// stopGroup ends the pods of one group, which are sorted by their grace periods.
+func (m Member) stopGroup(ctx context.Context, pods []*pod) error {
 	slowest := pods[0]
 	m.Progress(fmt.Sprintf("stopping %s (%d); %s may take %s", slowest.group, len(pods), slowest.name, human.Span(slowest.grace)))
 	for _, p := range pods {

@@ -41,7 +41,7 @@ func (g *fakeGuest) add(namespace, pod, name string, grace int) {
 "labels":{"io.kubernetes.pod.uid":%q,"io.kubernetes.pod.name":%[3]q,"io.kubernetes.pod.namespace":%q}}`, name, grace, pod, namespace)
 }
 
-func (g *fakeGuest) member() Member {
+func (g *fakeGuest) node() Member {
 	return Member{Shell: g, Progress: func(string) {}, Warn: func(text string) { g.warnings = append(g.warnings, text) }}
 }
 
@@ -71,7 +71,7 @@ func (g *fakeGuest) stop(script string) {
 	maps.DeleteFunc(g.running, func(id, _ string) bool { return !g.stubborn && slices.Contains(asked, id) })
 }
 
-func TestApplicationsEndBeforeTheirStorage(t *testing.T) {
+func TestApplicationsStopBeforeTheirStorage(t *testing.T) {
 	one := func(uid string) func(Member, context.Context) error {
 		return func(m Member, ctx context.Context) error { return m.End(ctx, []string{uid}) }
 	}
@@ -87,7 +87,7 @@ func TestApplicationsEndBeforeTheirStorage(t *testing.T) {
 		"one storage pod":   {priorities, one("longhorn"), "db proxy, longhorn"},
 	} {
 		g := newGuest(c.note)
-		err := c.end(g.member(), t.Context())
+		err := c.end(g.node(), t.Context())
 		got := strings.Join(g.rounds, ", ")
 		if err != nil {
 			t.Fatalf("%s: end: %v", name, err)
@@ -101,10 +101,10 @@ func TestApplicationsEndBeforeTheirStorage(t *testing.T) {
 	}
 }
 
-func TestASidecarEndsLastWithinALimitedGracePeriod(t *testing.T) {
+func TestSidecarStopsLastWithinLimitedGracePeriod(t *testing.T) {
 	g := newGuest(priorities)
 	const want = "begin_pod 300\nstop 'db' 'container db of apps/db' &\nwait\nstop 'proxy' "
-	err := g.member().EndAll(t.Context())
+	err := g.node().EndAll(t.Context())
 	if err != nil {
 		t.Fatalf("EndAll: %v", err)
 	}
@@ -118,7 +118,7 @@ func TestSignalsAreTheLastResort(t *testing.T) {
 		g := newGuest(priorities)
 		g.broken = broken
 		g.stubborn = true
-		err := g.member().EndAll(t.Context())
+		err := g.node().EndAll(t.Context())
 		got := strings.Join(g.rounds, ", ")
 		if err != nil {
 			t.Fatalf("EndAll: %v", err)
@@ -132,14 +132,14 @@ func TestSignalsAreTheLastResort(t *testing.T) {
 	}
 }
 
-func TestOnlyASlowApplicationOutlastsAShutdown(t *testing.T) {
+func TestShutdownIsOutlastedOnlyBySlowApplication(t *testing.T) {
 	g := newGuest(priorities)
-	if !g.member().ExceedsShutdownGrace(t.Context()) {
+	if !g.node().ExceedsShutdownGrace(t.Context()) {
 		t.Error("the database asks for half an hour")
 	}
 	delete(g.running, "db")
 	delete(g.running, "proxy")
-	if g.member().ExceedsShutdownGrace(t.Context()) {
+	if g.node().ExceedsShutdownGrace(t.Context()) {
 		t.Error("only a critical pod asks for more than the default")
 	}
 }

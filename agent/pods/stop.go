@@ -24,15 +24,15 @@ func stopScript(pods []*pod) string {
 		for i := lane; i < len(pods); i += lanes {
 			p := pods[i]
 			fmt.Fprintf(&script, "begin_pod %.0f\n", p.grace.Seconds())
-			script.WriteString(stopTogether(p, p.containers))
-			script.WriteString(stopTogether(p, p.sidecars))
+			script.WriteString(stopContainersScript(p, p.containers))
+			script.WriteString(stopContainersScript(p, p.sidecars))
 		}
 		script.WriteString(") &\n")
 	}
 	return script.String() + "wait\ntimeout -k 1 120 sync >/dev/null 2>&1\n"
 }
 
-func stopTogether(p *pod, containers []container) string {
+func stopContainersScript(p *pod, containers []container) string {
 	var lines strings.Builder
 	for _, c := range containers {
 		args := append([]string{c.ID, "container " + c.Metadata.Name + " of " + p.name}, c.hookCommand(p)...)

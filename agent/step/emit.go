@@ -34,7 +34,7 @@ var mutatingCalls = map[Program][]string{
 	CallNode:    {"cordon", "evict", "release", "isolate", "reconnect", "refresh", "restore", "delete", "delete-password"},
 }
 
-func mutating(p Program, verb string) bool { return slices.Contains(mutatingCalls[p], verb) }
+func isMutating(p Program, verb string) bool { return slices.Contains(mutatingCalls[p], verb) }
 
 // Emit sends an event of one step, and fills in its run, step, guest and host.
 type Emit func(*homelabv1.Event)
@@ -46,7 +46,7 @@ func (e Emit) Call(p Program, args []string, do func() (exit int, err error)) er
 	exit, err := do()
 	c := &homelabv1.Call{
 		Program: string(p), Args: args, Exit: int32(exit), Took: durationpb.New(time.Since(began)),
-		Mutating: len(args) > 0 && mutating(p, args[0]),
+		Mutating: len(args) > 0 && isMutating(p, args[0]),
 	}
 	if err != nil {
 		c.Error = err.Error()

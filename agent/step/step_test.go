@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestAWaitIsEagerAtFirstAndSaysWhatItWaitsFor(t *testing.T) {
+func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var looks []time.Duration
@@ -65,7 +65,7 @@ func TestAWaitIsEagerAtFirstAndSaysWhatItWaitsFor(t *testing.T) {
 	})
 }
 
-func TestAWaitEndsAtItsLimitWithWhatItWaitedFor(t *testing.T) {
+func TestWaitTimesOutWithReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		late := errdefs.Errorf(errdefs.ErrUnavailable, "late")
@@ -115,7 +115,7 @@ func TestAWaitEndsAtItsLimitWithWhatItWaitedFor(t *testing.T) {
 	})
 }
 
-func TestAWaitIsWokenAtOnce(t *testing.T) {
+func TestWaitIsWokenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		wake := make(chan struct{})

@@ -76,7 +76,7 @@ func (e Emit) Wait(ctx context.Context, w Waiting) error {
 	})
 
 	if !ended {
-		return w.end(ctx, began, said)
+		return w.timeoutOrCancelError(ctx, began, said)
 	}
 	return result
 }
@@ -88,8 +88,8 @@ func (w Waiting) nextPause(last time.Duration) time.Duration {
 	return min(last*3/2, cmp.Or(w.Pause, LastPoll))
 }
 
-// end returns the error for a wait that timed out or was canceled.
-func (w Waiting) end(ctx context.Context, began time.Time, said string) error {
+// timeoutOrCancelError returns the error for a wait that timed out or was canceled.
+func (w Waiting) timeoutOrCancelError(ctx context.Context, began time.Time, said string) error {
 	if time.Since(began) < w.Limit {
 		return ctx.Err()
 	}

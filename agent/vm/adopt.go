@@ -41,7 +41,7 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 
 	r := step.Done(changed || action.VariantOf(req.GetStep()) == action.TakeBack, "VM %d (%s) is guest %s", id.GetVmid(), vm.GetName(), id.GetGuest())
-	text, locked := s.learn(ctx, vm, want, r.GetLearned(), e)
+	text, locked := s.inspectAndGainAccess(ctx, vm, want, r.GetLearned(), e)
 	// The snippet comes after the reading, because a wrong hostname or instance-id in it would change the guest.
 	if err := s.restoreSnippets(ctx, vm, guest.Corrected(want, r.GetLearned()), e); err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before
 		return nil, false, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) already has an ownership marker, so it is not changed", id.GetVmid(), vm.GetName())
 	}
 
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, false, err
 	}
 	// The digest makes the driver refuse if the configuration has changed since the checks above.
@@ -88,9 +88,9 @@ func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before
 	return vm, true, err
 }
 
-// learn collects what it can from the VM and its guest agent, and gives this agent access to the guest. It returns a
+// inspectAndGainAccess collects what it can from the VM and its guest agent, and gives this agent access to the guest. It returns a
 // sentence for people, or why the agent cannot log in to a running guest.
-func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
+func (s *adoption) inspectAndGainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
 	id := want.GetIdentity()
 	l.Macs = vm.GetMacs()
 	l.Volumes = vm.GetVolumes()

@@ -12,7 +12,7 @@ import (
 
 // allowSnippets lets a storage hold snippets. Proxmox's installer gives no storage that content.
 func (s *site) allowSnippets(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 	storage := req.GetStep().GetStorage()

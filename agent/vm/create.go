@@ -61,7 +61,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}
 
 	vm, err := step.ChangeVM(ctx, s.driver.Create, &driverv1.CreateRequest{
-		Identity: id, Hardware: hw, ImagePath: from.path, UserData: snip.volume, MetaData: snip.meta().volume, NetworkData: network,
+		Identity: id, Hardware: hw, ImagePath: from.path, UserData: snip.volume, MetaData: snip.metaDataFile().volume, NetworkData: network,
 		User: want.GetUser(), Deadline: step.Remaining(ctx),
 		Template: from.template, Linked: want.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED, Cdrom: from.cdrom,
 	}, e)
@@ -70,7 +70,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 			// ErrRefused promises that nothing was changed, so undo our own preparations too.
 			return nil, errors.Join(err, s.cancelCreate(ctx, intent, snip, e))
 		}
-		return nil, s.createFailed(ctx, id, err)
+		return nil, s.recordCreateFailure(ctx, id, err)
 	}
 
 	if err := guest.CheckIdentity(vm, id); err != nil {
@@ -126,7 +126,7 @@ func (s *creation) sourceOf(
 		if !isTemplate(id) || id.GetFleet() != s.fleet {
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "guest %s cannot be cloned from VM %d, which is not a template of fleet %s", want.GetIdentity().GetGuest(), id.GetVmid(), s.fleet)
 		}
-		if templateOf(seen, id) == nil && !onOtherNode(o, seen, id) {
+		if templateOf(seen, id) == nil && !isOnOtherNode(o, seen, id) {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "template %d of image %s is not on this host; it must be created first", id.GetVmid(), want.GetImage().GetName())
 		}
 		from.template = id
@@ -141,7 +141,7 @@ func (s *creation) sourceOf(
 	from.sha256 = img.Record.SHA256
 	from.path = img.Path
 	if !there {
-		from.path, from.release, err = s.images.importable(ctx, o, img, want.GetImagesStorage())
+		from.path, from.release, err = s.images.prepareImport(ctx, o, img, want.GetImagesStorage())
 	}
 	return from, err
 }

@@ -68,9 +68,9 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 		return nil, err
 	}
 
-	moved := slots(req.GetDataDisks())
+	moved := slotsOf(req.GetDataDisks())
 	if kept := req.GetStep().GetKept(); kept != nil {
-		if err := s.keepSystemDisk(ctx, req, e); err != nil {
+		if err := s.retainSystemDisk(ctx, req, e); err != nil {
 			return nil, err
 		}
 		moved = append(moved, kept.GetSlot())
@@ -100,8 +100,8 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 	return step.Done(true, "destroyed VM %d", id.GetVmid()), s.intents.Close(id.GetVmid())
 }
 
-// keepSystemDisk moves the system disk to a placeholder VM before the guest's VM is destroyed.
-func (s *destruction) keepSystemDisk(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
+// retainSystemDisk moves the system disk to a placeholder VM before the guest's VM is destroyed.
+func (s *destruction) retainSystemDisk(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	kept := req.GetStep().GetKept()
 	_, err := (&placeholders{s.intentKeeper}).detach(ctx, &agentv1.RunRequest{
 		Step: req.GetStep(), Want: req.GetWant(), Holder: req.GetHolder(),
@@ -127,7 +127,7 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 	}
 
 	for _, d := range req.GetDataDisks() {
-		if volid := slotOf(vm, d.GetSlot()); volid != "" {
+		if volid := volumeInSlot(vm, d.GetSlot()); volid != "" {
 			return errdefs.Errorf(errdefs.ErrRefused, "data disk %s (%s) is still in VM %d; it must be moved first", d.GetSlot(), volid, vm.GetVmid())
 		}
 	}
@@ -153,7 +153,7 @@ func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.
 	if err := host.Ready(o); err != nil {
 		return err
 	}
-	if err := volumesUsable(o, vm); err != nil {
+	if err := checkVolumesUsable(o, vm); err != nil {
 		return err
 	}
 	if req.GetPurge() {
@@ -180,7 +180,7 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return err
 	}
-	staying := append(slots(req.GetDataDisks()), req.GetStep().GetKept().GetSlot())
+	staying := append(slotsOf(req.GetDataDisks()), req.GetStep().GetKept().GetSlot())
 	if err := checkLoss(vm, req.GetStep().GetLoss(), staying...); err != nil {
 		return err
 	}
@@ -200,11 +200,11 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 		check.Template = want.GetTemplate()
 	}
 	for _, d := range slices.Concat(req.GetDataDisks(), want.GetHardware().GetDataDisks()) {
-		if slotOf(vm, d.GetSlot()) != "" && !slices.Contains(check.GetMoveSlots(), d.GetSlot()) {
+		if volumeInSlot(vm, d.GetSlot()) != "" && !slices.Contains(check.GetMoveSlots(), d.GetSlot()) {
 			check.MoveSlots = append(check.MoveSlots, d.GetSlot())
 		}
 	}
-	if kept := req.GetStep().GetKept(); kept != nil && slotOf(vm, kept.GetSlot()) != "" {
+	if kept := req.GetStep().GetKept(); kept != nil && volumeInSlot(vm, kept.GetSlot()) != "" {
 		check.MoveSlots = append(check.MoveSlots, kept.GetSlot())
 	}
 	if err := s.driver.CheckDestroy(ctx, check); err != nil && !errors.Is(err, errdefs.ErrUnsupported) {
@@ -217,9 +217,9 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 	return s.tryStorages(ctx, id, storagesToTry(o, vm, want.GetHardware()), e)
 }
 
-// volumesUsable returns an error if one of the VM's volumes is on an unavailable storage, where its
+// checkVolumesUsable returns an error if one of the VM's volumes is on an unavailable storage, where its
 // deletion could not be verified.
-func volumesUsable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine) error {
+func checkVolumesUsable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine) error {
 	for _, v := range vm.GetVolumes() {
 		if !strings.Contains(v.GetVolid(), ":") {
 			continue // none, cdrom or a path, which a destroy does not delete
@@ -247,7 +247,7 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 // checkNewVMNeeds returns an error if this host lacks something for the VM that replaces vm.
 func (s *destruction) checkNewVMNeeds(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
 	want := req.GetWant()
-	if err := resources(o, want.GetHardware()); err != nil {
+	if err := checkResources(o, want.GetHardware()); err != nil {
 		return err
 	}
 	for _, d := range req.GetDataDisks() {
@@ -275,15 +275,15 @@ func (s *destruction) checkNewVMNeeds(o *homelabv1.Observation, seen *driverv1.O
 	// image.
 	img, err := s.images.find(o, want.GetImage(), want.GetImagesStorage())
 	t := want.GetTemplate()
-	hasTemplate := t != nil && (templateOf(seen, t) != nil || onOtherNode(o, seen, t))
+	hasTemplate := t != nil && (templateOf(seen, t) != nil || isOnOtherNode(o, seen, t))
 	if err != nil && !hasTemplate {
 		return err
 	}
 
-	if err := spaceFor(o, vm, req, img.Record.Virtual); err != nil {
+	if err := checkSpaceForNewVM(o, vm, req, img.Record.Virtual); err != nil {
 		return err
 	}
-	return fitsHost(o, want.GetHardware())
+	return checkFitsHost(o, want.GetHardware())
 }
 
 // checkHookScript checks that a hook script exists and is executable. Otherwise Proxmox refuses to
@@ -296,7 +296,7 @@ func (s *destruction) checkHookScript(o *homelabv1.Observation, volid string) er
 	if err != nil {
 		return fmt.Errorf("hook script %s: %w", volid, err)
 	}
-	path := filepath.Join(snippetsIn(st), filepath.Base(volid))
+	path := filepath.Join(snippetsDir(st), filepath.Base(volid))
 	if info, err := os.Stat(s.host.Path(path)); err != nil || info.Mode()&0o111 == 0 {
 		return errdefs.Errorf(errdefs.ErrRefused, "hook script %s does not exist or is not executable (ls -l %s)", volid, path)
 	}

@@ -32,11 +32,11 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err != nil {
 		return nil, err
 	}
-	if img, ok := image.Find(src, folder); ok && !refresh(req) {
-		if err := fits(img.Record.Virtual, req); err != nil {
+	if img, ok := image.Find(src, folder); ok && !needsRefresh(req) {
+		if err := checkImageFitsDisk(img.Record.Virtual, req); err != nil {
 			return nil, fmt.Errorf("image %s: %w", src.GetName(), err)
 		}
-		return fetched(img, folder.Storage, step.Done(false, "image %s is already there", src.GetName())), nil
+		return withFetchedImage(img, folder.Storage, step.Done(false, "image %s is already there", src.GetName())), nil
 	}
 
 	if err := host.Ready(o); err != nil {
@@ -59,7 +59,7 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if img.Record.Compression != "" {
 		format += "." + img.Record.Compression
 	}
-	return fetched(img, folder.Storage, step.Done(true, text, src.GetName(), human.Size(img.Record.Bytes), format, from)), nil
+	return withFetchedImage(img, folder.Storage, step.Done(true, text, src.GetName(), human.Size(img.Record.Bytes), format, from)), nil
 }
 
 // transfer brings the step's file into a folder, and returns it with the names of its senders.
@@ -135,7 +135,7 @@ func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err := s.Releases.Use(version); err != nil {
 		e.Warn(fmt.Sprintf("%s cannot remove its old releases of k3s: %v", s.Name, err))
 	}
-	return fetched(img, folder.Storage, step.Done(!there, "has %s of k3s %s", src.GetName(), version)), nil
+	return withFetchedImage(img, folder.Storage, step.Done(!there, "has %s of k3s %s", src.GetName(), version)), nil
 }
 
 // roomForK3s returns the maximum size of a file of k3s. The file must not fill the root file system, which Proxmox needs.
@@ -144,20 +144,20 @@ func (s *Images) roomForK3s(seen image.FileInfo) (int64, error) {
 	if !ok || !s.Host.OnRoot(string(s.Releases)) {
 		return -1, nil
 	}
-	room := unpackRoom(-1, used, all)
+	room := maxUnpackedSize(-1, used, all)
 	if seen.Bytes-seen.Done > room {
 		return 0, errdefs.Errorf(errdefs.ErrRefused, "the download (%s) would fill the root file system of %s; to see what uses the space: du -xh -d2 /", human.Size(seen.Bytes), s.Name)
 	}
 	return seen.Done + room, nil
 }
 
-// refresh reports whether the image must be downloaded again even if a copy exists.
-func refresh(req *agentv1.RunRequest) bool {
+// needsRefresh reports whether the image must be downloaded again even if a copy exists.
+func needsRefresh(req *agentv1.RunRequest) bool {
 	again := req.GetStep().GetNewest() || req.GetStep().GetTemplateDisk() != nil
 	return again && req.GetImage().GetSha256() == "" && req.GetImage().GetSha512() == ""
 }
 
-func fetched(img image.Image, storage string, r *agentv1.StepResult) *agentv1.StepResult {
+func withFetchedImage(img image.Image, storage string, r *agentv1.StepResult) *agentv1.StepResult {
 	r.Learned.ImageSha256 = img.Record.SHA256
 	r.Learned.Image = img.Record.Copy(storage)
 	return r
@@ -217,7 +217,7 @@ func (m *meter) rate() float64 {
 
 // text formats the progress, such as "212 MiB of 512 MiB, 48 MiB/s, 0:06 left, from pve2".
 func (m *meter) text(t image.Progress) string {
-	out := human.Size(t.Done) + " of " + totalSize(t.Total)
+	out := human.Size(t.Done) + " of " + formatTotalSize(t.Total)
 	if r := m.rate(); r > 0 {
 		out += ", " + human.Size(int64(r)) + "/s"
 		if t.Total > 0 {

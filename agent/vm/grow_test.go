@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-func TestARootInABtrfsSubvolumeGrows(t *testing.T) {
+func TestRootInBtrfsSubvolumeGrows(t *testing.T) {
 	const guest = `readlink() { echo /dev/sda; }
 test() { :; }
 findmnt() { case $1 in *v*) echo /dev/sda3 / btrfs ;; *) echo '/dev/sda3[/root] / btrfs' ;; esac; }
@@ -25,7 +25,7 @@ btrfs() { echo btrfs "$@" >&2; }
 	}
 }
 
-func TestARootOnLVMIsReportedAsNotGrown(t *testing.T) {
+func TestRootOnLVMIsReportedAsNotGrown(t *testing.T) {
 	const guest = `readlink() { echo /dev/sda; }
 test() { :; }
 findmnt() { echo /dev/sda2 /boot ext4; echo /dev/mapper/vg-root / ext4; }

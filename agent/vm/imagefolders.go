@@ -24,7 +24,7 @@ func (s *Images) AddTo(o *homelabv1.Observation) {
 			continue
 		}
 		folder := []image.Folder{s.folderOn(st)}
-		parts := s.parts(folder[0].Local, folder)
+		parts := s.listParts(folder[0].Local, folder)
 		images, err := stall.Call(s.Host.Path(st.GetPath()), stall.ShortTimeout, func() ([]*homelabv1.ImageCopy, error) { return image.List(folder), nil })
 		if err != nil {
 			st.Hangs = true
@@ -36,18 +36,18 @@ func (s *Images) AddTo(o *homelabv1.Observation) {
 	}
 
 	releases := s.Releases.Folders()
-	o.K3SCache = &homelabv1.K3SCache{Parts: s.parts(string(s.Releases), releases), Files: image.List(releases)}
+	o.K3SCache = &homelabv1.K3SCache{Parts: s.listParts(string(s.Releases), releases), Files: image.List(releases)}
 }
 
-// parts lists the partial downloads below a path, or none if that takes long. It says nothing about the storage, because
+// listParts lists the partial downloads below a path, or none if that takes long. It says nothing about the storage, because
 // it needs a lock that a step on another storage may hold.
-func (s *Images) parts(path string, folders []image.Folder) []*homelabv1.ImagePart {
+func (s *Images) listParts(path string, folders []image.Folder) []*homelabv1.ImagePart {
 	parts, _ := stall.Call(path, stall.ShortTimeout/2, func() ([]*homelabv1.ImagePart, error) { return s.Store.Parts(folders), nil })
 	return parts
 }
 
-// hungFetchLimit is how long a folder may be unreachable during a fetch, as long as a sender may be.
-const hungFetchLimit = time.Minute
+// hungFetchTimeout is how long a folder may be unreachable during a fetch, as long as a sender may be.
+const hungFetchTimeout = time.Minute
 
 // fetchUnlessHung gives a fetch up when its storage or its source file stops answering. A fetch has no other timeout.
 // It ends by itself when the folder is back, and until then no other fetch begins there.
@@ -71,7 +71,7 @@ func (s *Images) fetchUnlessHung(ctx context.Context, req *agentv1.RunRequest, e
 	}()
 
 	go func() {
-		for sleep.For(ctx, hungFetchLimit/4) {
+		for sleep.For(ctx, hungFetchTimeout/4) {
 			if folder := s.hungFolder(req); folder != "" {
 				ended <- outcome{err: fmt.Errorf("%s has not responded for a minute; when it is available, run the same command again", folder)}
 				return
@@ -86,11 +86,11 @@ func (s *Images) fetchUnlessHung(ctx context.Context, req *agentv1.RunRequest, e
 // hungFolder returns a folder that a fetch needs and that hangs, or "".
 func (s *Images) hungFolder(req *agentv1.RunRequest) string {
 	for _, st := range s.Host.Observe(s.Now()).GetStorages() {
-		if st.GetName() == req.GetImagesStorage() && st.GetHangs() && stall.Hangs(s.Host.Path(st.GetPath()), hungFetchLimit) {
+		if st.GetName() == req.GetImagesStorage() && st.GetHangs() && stall.Hangs(s.Host.Path(st.GetPath()), hungFetchTimeout) {
 			return st.GetPath()
 		}
 	}
-	if file, ok := image.LocalPath(req.GetImage().GetUrl()); ok && req.GetWan() && stall.Hangs(filepath.Dir(file), hungFetchLimit) {
+	if file, ok := image.LocalPath(req.GetImage().GetUrl()); ok && req.GetWan() && stall.Hangs(filepath.Dir(file), hungFetchTimeout) {
 		return filepath.Dir(file)
 	}
 	return ""

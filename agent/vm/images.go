@@ -121,23 +121,23 @@ func (s *Images) find(o *homelabv1.Observation, src *homelabv1.ImageSource, stor
 	return img, nil
 }
 
-// importable returns the file from which a disk is imported. The file exists until release is
+// prepareImport returns the file from which a disk is imported. The file exists until release is
 // called.
-func (s *Images) importable(ctx context.Context, o *homelabv1.Observation, img image.Image, storage string) (path string, release func(), err error) {
+func (s *Images) prepareImport(ctx context.Context, o *homelabv1.Observation, img image.Image, storage string) (path string, release func(), err error) {
 	_, free, err := s.folder(o, storage)
 	if err != nil {
 		return "", nil, err
 	}
 	if used, all, ok := s.Host.RootSpace(); ok && s.Host.OnRoot(img.Path) {
-		free = unpackRoom(free, used, all)
+		free = maxUnpackedSize(free, used, all)
 	}
 	return s.Store.Importable(ctx, img, free)
 }
 
-// unpackRoom returns the maximum size of an unpacked copy on the root file system, because the real
+// maxUnpackedSize returns the maximum size of an unpacked copy on the root file system, because the real
 // size is often unknown in advance. used and all are that file system's bytes. free is the
 // storage's free space, or negative if unknown.
-func unpackRoom(free, used, all int64) int64 {
+func maxUnpackedSize(free, used, all int64) int64 {
 	room := max(0, all/100*host.FullRoot-used)
 	if free < 0 {
 		return room

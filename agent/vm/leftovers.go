@@ -135,7 +135,7 @@ func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Inte
 		}
 	}
 
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 	changed := vm != nil
@@ -224,5 +224,5 @@ func checkRemovable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, id *
 	if err := host.Ready(o); err != nil {
 		return err
 	}
-	return volumesUsable(o, vm)
+	return checkVolumesUsable(o, vm)
 }

@@ -35,7 +35,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 	if stopped && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s, but must be stopped for this move", id.GetVmid(), guest.PowerText(vm))
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 
@@ -47,7 +47,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 	}
 
 	for _, volid := range vm.GetSnippets() {
-		if _, err := s.removeLeftSnippet(ctx, req.GetWant(), volid, e); err != nil { // the controller tries again later
+		if _, err := s.removeSnippetOfMovedVM(ctx, req.GetWant(), volid, e); err != nil { // the controller tries again later
 			e.Progress("migrating", "the cloud-init snippet could not be removed from this host yet: "+err.Error())
 		}
 	}

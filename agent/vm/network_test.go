@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-func TestAGuestWithAStaticAddressAlwaysGetsAResolver(t *testing.T) {
+func TestGuestWithStaticAddressAlwaysGetsResolver(t *testing.T) {
 	static := &homelabv1.Nic{Address: "192.0.2.20/24", Gateway: "192.0.2.1"}
 	for _, c := range []struct {
 		nic                  *homelabv1.Nic
@@ -33,7 +33,7 @@ func TestAGuestWithAStaticAddressAlwaysGetsAResolver(t *testing.T) {
 	}
 }
 
-func TestOnlyAWantedInterfaceGetsDHCP(t *testing.T) {
+func TestDHCPIsOnlyForWantedInterfaces(t *testing.T) {
 	have := []*homelabv1.Nic{{Mac: "ipv6", Address6: "2001:db8::20/64"}, {Mac: "dhcp"}, {Mac: "by hand"}, {Mac: "static", Address: "192.0.2.9/24"}}
 	var got string
 	for _, n := range configuredNics(have, []*homelabv1.Nic{{Network: "lan", Address: "2001:db8::20/64"}, {Network: "dmz"}}) {
@@ -44,7 +44,7 @@ func TestOnlyAWantedInterfaceGetsDHCP(t *testing.T) {
 	}
 }
 
-func TestASystemDiskKeepsItsDHCPClientID(t *testing.T) {
+func TestSystemDiskKeepsItsDHCPClientID(t *testing.T) {
 	const earlier = "5f0c1d52-7a3e-4b8a-9c11-0d2e3f4a5b6c"
 	byMAC := mark.WithDHCPByMAC(earlier)
 	for _, c := range []struct {

@@ -25,8 +25,8 @@ import (
 // pair is the current state of a guest's VM and its placeholder VM. Either is nil if it does not exist.
 type pair struct{ vm, placeholder *homelabv1.VirtualMachine }
 
-// seePair reads both VMs. It returns an error if another VM has one of their VMIDs.
-func (s *placeholders) seePair(ctx context.Context, req *agentv1.RunRequest) (pair, *driverv1.ObserveResponse, error) {
+// readPair reads both VMs. It returns an error if another VM has one of their VMIDs.
+func (s *placeholders) readPair(ctx context.Context, req *agentv1.RunRequest) (pair, *driverv1.ObserveResponse, error) {
 	id := req.GetWant().GetIdentity()
 	placeholder := req.GetHolder()
 	var p pair
@@ -54,8 +54,8 @@ func (s *placeholders) seePair(ctx context.Context, req *agentv1.RunRequest) (pa
 	return p, seen, nil
 }
 
-// slotOf returns the id of the VM's own volume in a slot, or "" if there is none.
-func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
+// volumeInSlot returns the id of the VM's own volume in a slot, or "" if there is none.
+func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
 		if v.GetSlot() == slot && !parse.Foreign(v.GetVolid(), vm.GetVmid()) {
 			return v.GetVolid()
@@ -68,19 +68,19 @@ func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
 func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string {
 	var there []*homelabv1.Disk
 	for _, d := range disks {
-		if volid := slotOf(vm, d.GetSlot()); volid != "" {
+		if volid := volumeInSlot(vm, d.GetSlot()); volid != "" {
 			there = append(there, &homelabv1.Disk{Storage: storageOf(volid)})
 		}
 	}
 	return storagesOf(there...)
 }
 
-// toMove returns the data disks that still have to move from one VM to the other. It refuses the
+// disksToMove returns the data disks that still have to move from one VM to the other. It refuses the
 // whole move if a disk is in both VMs or in neither.
-func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
+func (p pair) disksToMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
 	for _, d := range disks {
-		here := slotOf(from, d.GetSlot()) != ""
-		there := slotOf(to, d.GetSlot()) != ""
+		here := volumeInSlot(from, d.GetSlot()) != ""
+		there := volumeInSlot(to, d.GetSlot()) != ""
 		switch {
 		case parse.Unused(d.GetSlot()): // a detached disk moves to any free unusedN slot
 			if here {
@@ -107,7 +107,7 @@ func (p pair) checkMovable(o *homelabv1.Observation, from *homelabv1.VirtualMach
 		}
 	}
 	for _, d := range disks {
-		if _, err := host.UsableStorage(o, storageOf(slotOf(from, d.GetSlot())), ""); err != nil {
+		if _, err := host.UsableStorage(o, storageOf(volumeInSlot(from, d.GetSlot())), ""); err != nil {
 			return fmt.Errorf("data disk %s: %w", d.GetSlot(), err)
 		}
 	}
@@ -123,11 +123,11 @@ func storageOf(volid string) string {
 // detach moves the data disks to the guest's placeholder VM, and verifies that they arrived. Destroying
 // the guest's VM then cannot affect them.
 func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	p, seen, err := s.seePair(ctx, req)
+	p, seen, err := s.readPair(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	disks, err := p.toMove(req.GetDataDisks(), p.vm, p.placeholder)
+	disks, err := p.disksToMove(req.GetDataDisks(), p.vm, p.placeholder)
 	if err != nil {
 		return nil, err
 	}
@@ -140,15 +140,15 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if err := p.checkMovable(o, p.vm, disks); err != nil {
 			return nil, err
 		}
-		if err := s.makePlaceholder(ctx, req, p, seen, e); err != nil {
+		if err := s.ensurePlaceholder(ctx, req, p, seen, e); err != nil {
 			return nil, err
 		}
-		if err := s.move(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e); err != nil {
+		if err := s.moveDisks(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e); err != nil {
 			return nil, err
 		}
 	}
 
-	if p, _, err = s.seePair(ctx, req); err != nil {
+	if p, _, err = s.readPair(ctx, req); err != nil {
 		return nil, err
 	}
 	if p.placeholder != nil && !p.placeholder.GetHalfBuilt() {
@@ -157,7 +157,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 	}
 
-	r := step.Done(len(disks) > 0, "the data disks are in placeholder VM %d: %s", req.GetHolder().GetVmid(), strings.Join(slots(req.GetDataDisks()), ", "))
+	r := step.Done(len(disks) > 0, "the data disks are in placeholder VM %d: %s", req.GetHolder().GetVmid(), strings.Join(slotsOf(req.GetDataDisks()), ", "))
 	if action.VariantOf(req.GetStep()).OnRetainedDisk() {
 		r.Text = fmt.Sprintf("the system disk is retained in VM %d", req.GetHolder().GetVmid())
 		r.Text += s.setBackup(ctx, req.GetHolder(), p.placeholder, &homelabv1.Hardware{ExcludeFromBackup: true}, e)
@@ -166,7 +166,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if parse.Unused(d.GetSlot()) {
 			continue // the driver has already verified this move
 		}
-		volid := slotOf(p.placeholder, d.GetSlot())
+		volid := volumeInSlot(p.placeholder, d.GetSlot())
 		if volid == "" {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from placeholder VM %d; see: qm config %d", d.GetSlot(), req.GetHolder().GetVmid(), req.GetHolder().GetVmid())
 		}
@@ -190,7 +190,7 @@ func (s *placeholders) setBackup(ctx context.Context, id *homelabv1.Identity, vm
 	return ""
 }
 
-func slots(disks []*homelabv1.Disk) []string {
+func slotsOf(disks []*homelabv1.Disk) []string {
 	names := make([]string, 0, len(disks))
 	for _, d := range disks {
 		names = append(names, d.GetSlot())
@@ -208,9 +208,9 @@ func sizeOf(vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
 	return d.GetSizeBytes()
 }
 
-// move moves the disks one at a time; the driver verifies each move. If boots is set, it also adds
+// moveDisks moves the disks one at a time; the driver verifies each move. If boots is set, it also adds
 // them to the target VM's boot order.
-func (s *placeholders) move(ctx context.Context, from, to *homelabv1.Identity, disks []*homelabv1.Disk, boots bool, e step.Emit) error {
+func (s *placeholders) moveDisks(ctx context.Context, from, to *homelabv1.Identity, disks []*homelabv1.Disk, boots bool, e step.Emit) error {
 	for _, d := range disks {
 		e.Progress("moving disks", fmt.Sprintf("moving %s of VM %d to VM %d", d.GetSlot(), from.GetVmid(), to.GetVmid()))
 		_, err := step.ChangeVM(ctx, s.driver.MoveDisk, &driverv1.MoveDiskRequest{From: from, To: to, Slot: d.GetSlot(), Boots: boots, Deadline: step.Remaining(ctx)}, e)
@@ -221,9 +221,9 @@ func (s *placeholders) move(ctx context.Context, from, to *homelabv1.Identity, d
 	return nil
 }
 
-// makePlaceholder creates the placeholder VM if it is missing. It replaces a half-built placeholder if an intent
+// ensurePlaceholder creates the placeholder VM if it is missing. It replaces a half-built placeholder if an intent
 // proves that it is ours.
-func (s *placeholders) makePlaceholder(ctx context.Context, req *agentv1.RunRequest, p pair, seen *driverv1.ObserveResponse, e step.Emit) error {
+func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRequest, p pair, seen *driverv1.ObserveResponse, e step.Emit) error {
 	id := req.GetHolder()
 	there := p.placeholder
 	open := s.intents.Of(id.GetVmid())
@@ -293,20 +293,20 @@ func placeholderVMName(id *homelabv1.Identity, guest string) string {
 // attach moves the data disks back into the guest's VM, and verifies that they arrived. Then it
 // removes the placeholder VM if it is empty.
 func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	p, _, err := s.seePair(ctx, req)
+	p, _, err := s.readPair(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if p.vm == nil {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no VM %d on this host", req.GetWant().GetIdentity().GetVmid())
 	}
-	disks, err := p.toMove(req.GetDataDisks(), p.placeholder, p.vm)
+	disks, err := p.disksToMove(req.GetDataDisks(), p.placeholder, p.vm)
 	if err != nil {
 		return nil, err
 	}
 
 	if action.VariantOf(req.GetStep()).OnRetainedDisk() {
-		if err := s.writeKeptDiskMetaData(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
+		if err := s.writeRetainedDiskMetaData(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
 			return nil, err
 		}
 	}
@@ -318,16 +318,16 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 		if err := p.checkMovable(o, p.placeholder, disks); err != nil {
 			return nil, err
 		}
-		if err := s.move(ctx, req.GetHolder(), req.GetWant().GetIdentity(), disks, action.VariantOf(req.GetStep()).OnRetainedDisk(), e); err != nil {
+		if err := s.moveDisks(ctx, req.GetHolder(), req.GetWant().GetIdentity(), disks, action.VariantOf(req.GetStep()).OnRetainedDisk(), e); err != nil {
 			return nil, err
 		}
-		if p, _, err = s.seePair(ctx, req); err != nil {
+		if p, _, err = s.readPair(ctx, req); err != nil {
 			return nil, err
 		}
 	}
 
 	for _, d := range req.GetDataDisks() {
-		if slotOf(p.vm, d.GetSlot()) == "" {
+		if volumeInSlot(p.vm, d.GetSlot()) == "" {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from VM %d; see: qm config %d", d.GetSlot(), p.vm.GetVmid(), p.vm.GetVmid())
 		}
 	}
@@ -337,7 +337,7 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 		return nil, err
 	}
 
-	r := step.Done(len(disks) > 0 || removed, "attached the data disks to VM %d: %s%s", p.vm.GetVmid(), strings.Join(slots(req.GetDataDisks()), ", "), left)
+	r := step.Done(len(disks) > 0 || removed, "attached the data disks to VM %d: %s%s", p.vm.GetVmid(), strings.Join(slotsOf(req.GetDataDisks()), ", "), left)
 	if action.VariantOf(req.GetStep()).OnRetainedDisk() {
 		r.Text = fmt.Sprintf("attached the retained system disk to VM %d%s", p.vm.GetVmid(), left)
 		r.Text += s.setBackup(ctx, req.GetWant().GetIdentity(), p.vm, req.GetWant().GetHardware(), e)
@@ -383,7 +383,7 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 		return false, "", err
 	}
 	storages := storagesAt(p.vm, req.GetDataDisks())
-	if err := narrow(now, storages); err != nil {
+	if err := filterVolumesByStorage(now, storages); err != nil {
 		return false, fmt.Sprintf("; placeholder VM %d was not removed: %v", id.GetVmid(), err), nil
 	}
 
@@ -397,7 +397,7 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 		return false, fmt.Sprintf("; placeholder VM %d was not removed, because it has %s", id.GetVmid(), strings.Join(has, ", ")), nil
 	}
 
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return false, "", err
 	}
 	intent := &homelabv1.Intent{Identity: id, Step: req.GetStep().GetId(), At: timestamppb.New(s.now()), Destroying: true, Storages: storages}
@@ -407,7 +407,7 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 
 	// The empty Loss makes the driver refuse if a disk has arrived since the check above.
 	err = s.destroyVM(ctx, &driverv1.DestroyRequest{
-		Identity: id, KeepSlots: slots(req.GetDataDisks()), Loss: &homelabv1.Loss{},
+		Identity: id, KeepSlots: slotsOf(req.GetDataDisks()), Loss: &homelabv1.Loss{},
 		Purge: action.VariantOf(req.GetStep()).OnRetainedDisk(),
 	}, e)
 	if err != nil {

@@ -22,7 +22,7 @@ func (s *power) reset(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING && vm.GetPower() != homelabv1.Power_POWER_PAUSED {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s, so it cannot be reset", id.GetVmid(), guest.PowerText(vm))
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 
@@ -55,7 +55,7 @@ func (s *power) resume(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	case vm.GetPower() != homelabv1.Power_POWER_PAUSED:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s and not paused", id.GetVmid(), guest.PowerText(vm))
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 
@@ -84,7 +84,7 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := host.Ready(o); err != nil {
 		return nil, err
 	}
-	if err := networksReady(o, req.GetWant().GetHardware().GetNics()); err != nil {
+	if err := checkNetworks(o, req.GetWant().GetHardware().GetNics()); err != nil {
 		return nil, err
 	}
 	if err := s.restoreSnippets(ctx, vm, req.GetWant(), e); err != nil {

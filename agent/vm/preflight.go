@@ -26,24 +26,24 @@ func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want 
 	if err := host.Ready(o); err != nil {
 		return false, err
 	}
-	there, err = freeOrOurs(o, seen, want.GetIdentity())
+	there, err = checkVMIDFreeOrOurs(o, seen, want.GetIdentity())
 	if err != nil {
 		return there, err
 	}
 
 	hw := want.GetHardware()
-	if err := resources(o, hw); err != nil {
+	if err := checkResources(o, hw); err != nil {
 		return there, err
 	}
 	if there {
 		return there, nil
 	}
-	return there, fitsHost(o, hw)
+	return there, checkFitsHost(o, hw)
 }
 
-// resources checks the bridges, storages and devices that a VM needs.
-func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
-	if err := networksReady(o, hw.GetNics()); err != nil {
+// checkResources checks the bridges, storages and devices that a VM needs.
+func checkResources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
+	if err := checkNetworks(o, hw.GetNics()); err != nil {
 		return err
 	}
 	for _, d := range diskslot.AllDisks(hw) {
@@ -51,12 +51,12 @@ func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 			return err
 		}
 	}
-	return devicesThere(o, hw)
+	return checkDevices(o, hw)
 }
 
-// fitsHost checks that a VM is no larger than the host. Whether it fits beside the other guests is for the planner to say: a
+// checkFitsHost checks that a VM is no larger than the host. Whether it fits beside the other guests is for the planner to say: a
 // second account could refuse a guest whose predecessor was just destroyed.
-func fitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
+func checkFitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	switch {
 	case o.GetCpus() > 0 && hw.GetCpus() > o.GetCpus():
 		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", hw.GetCpus(), o.GetCpus())
@@ -68,9 +68,9 @@ func fitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	return nil
 }
 
-// spaceFor checks that there is space for the system disk of the VM that replaces vm. image is the
+// checkSpaceForNewVM checks that there is space for the system disk of the VM that replaces vm. image is the
 // virtual size of its image.
-func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest, image int64) error {
+func checkSpaceForNewVM(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest, image int64) error {
 	// Existing data disks come back from the placeholder VM, so only the system disk is certain to be
 	// new.
 	system := req.GetWant().GetHardware().GetSystemDisk()
@@ -94,9 +94,9 @@ func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agent
 	return nil
 }
 
-// freeOrOurs returns an error unless the VMID is free in the whole PVE cluster, or belongs to the
+// checkVMIDFreeOrOurs returns an error unless the VMID is free in the whole PVE cluster, or belongs to the
 // wanted VM. there is true in the second case.
-func freeOrOurs(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) (there bool, err error) {
+func checkVMIDFreeOrOurs(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) (there bool, err error) {
 	switch {
 	case !fact.IsYes(seen.GetVmsKnown()):
 		return false, errdefs.Errorf(errdefs.ErrUnavailable, "the VMs of this host cannot be listed: %s", seen.GetVmsKnown().GetReason())
@@ -122,8 +122,8 @@ func freeOrOurs(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *ho
 	return false, nil
 }
 
-// networksReady checks that each NIC's bridge exists, and that Proxmox will connect the NIC to it.
-func networksReady(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
+// checkNetworks checks that each NIC's bridge exists, and that Proxmox will connect the NIC to it.
+func checkNetworks(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 	if !fact.IsYes(o.GetBridgesKnown()) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the bridges of this host cannot be listed: %s", o.GetBridgesKnown().GetReason())
 	}
@@ -141,9 +141,9 @@ func networksReady(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 
 var pciAddress = regexp.MustCompile(`^(?:host=)?((?:[0-9a-fA-F]{4}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}(?:\.[0-7])?)$`)
 
-// devicesThere checks that the PCI devices named by address exist. It leaves mappings to Proxmox.
+// checkDevices checks that the PCI devices named by address exist. It leaves mappings to Proxmox.
 // A VM starts without its USB devices, and gets them when they are plugged in.
-func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
+func checkDevices(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	for _, d := range hw.GetPci() {
 		first, _, _ := strings.Cut(d, ",")
 		for one := range strings.SplitSeq(first, ";") {
@@ -166,7 +166,7 @@ func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	return nil
 }
 
-func totalSize(n int64) string {
+func formatTotalSize(n int64) string {
 	if n <= 0 {
 		return "?"
 	}

@@ -32,7 +32,7 @@ type room struct {
 // it uses pvestatd's latest figures.
 func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agentv1.RunRequest) (room, error) {
 	r := room{req: req, storages: o.GetStorages(), onRoot: make(map[string]bool)}
-	now, err := s.storagesNow(ctx)
+	now, err := s.readStorages(ctx)
 	switch {
 	case err == nil:
 		r.storages = now
@@ -63,19 +63,19 @@ func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agen
 	return r, nil
 }
 
-// storagesLimit is the timeout for querying the free space. Proxmox checks all of a host's
+// storagesTimeout is the timeout for querying the free space. Proxmox checks all of a host's
 // storages, and blocks if one storage's server is down. A fetch has no deadline of its own that
 // would end the wait.
-const storagesLimit = 2 * time.Minute
+const storagesTimeout = 2 * time.Minute
 
-// storagesNow returns the storages as Proxmox sees them now. A timeout is ErrRefused, because the
+// readStorages returns the storages as Proxmox sees them now. A timeout is ErrRefused, because the
 // problem is on this host, and neither a retry nor another source would fix it.
-func (s *Images) storagesNow(ctx context.Context) ([]*homelabv1.Storage, error) {
-	asking, cancel := context.WithTimeout(ctx, storagesLimit)
+func (s *Images) readStorages(ctx context.Context) ([]*homelabv1.Storage, error) {
+	asking, cancel := context.WithTimeout(ctx, storagesTimeout)
 	defer cancel()
 	now, err := s.Driver.Storages(asking)
 	if err != nil && errors.Is(asking.Err(), context.DeadlineExceeded) && ctx.Err() == nil {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "timed out after %s, so a storage may be hanging; to check, run on the host: pvesm status", storagesLimit)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "timed out after %s, so a storage may be hanging; to check, run on the host: pvesm status", storagesTimeout)
 	}
 	return now, err
 }
@@ -114,14 +114,14 @@ type need struct {
 
 func (n need) String() string { return n.what + " " + human.Size(n.bytes) }
 
-func sum(needs []need) (total int64) {
+func totalBytes(needs []need) (total int64) {
 	for _, n := range needs {
 		total += n.bytes
 	}
 	return total
 }
 
-func texts(needs []need) string {
+func describeNeeds(needs []need) string {
 	out := make([]string, 0, len(needs))
 	for _, n := range needs {
 		out = append(out, n.String())
@@ -132,7 +132,7 @@ func texts(needs []need) string {
 // check verifies that there is space for an image before it is fetched, and returns the image's
 // maximum size in bytes (negative if there is no known limit). It does no I/O.
 func (r room) check(seen image.FileInfo) (int64, error) {
-	if err := fits(seen.VirtualBytes, r.req); err != nil {
+	if err := checkImageFitsDisk(seen.VirtualBytes, r.req); err != nil {
 		return 0, err
 	}
 
@@ -153,7 +153,7 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 
 	allowed := int64(math.MaxInt64)
 	if st := r.storage(at); st != nil && fact.IsYes(st.GetSpaceKnown()) {
-		allowed = st.GetFreeBytes() - sum(on[at])
+		allowed = st.GetFreeBytes() - totalBytes(on[at])
 	}
 	image := need{max(0, seen.Bytes-seen.Done), theImage}
 	on[at] = append([]need{image}, on[at]...)
@@ -161,23 +161,23 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 	var root []need
 	for _, st := range r.storages {
 		needs := on[st.GetName()]
-		if fact.IsYes(st.GetSpaceKnown()) && sum(needs) > st.GetFreeBytes() {
+		if fact.IsYes(st.GetSpaceKnown()) && totalBytes(needs) > st.GetFreeBytes() {
 			return 0, errdefs.Errorf(errdefs.ErrRefused, "storage %s has %s free (%d bytes), and %s (%d bytes) are needed: %s", st.GetName(),
-				human.Size(st.GetFreeBytes()), st.GetFreeBytes(), human.Size(sum(needs)), sum(needs), texts(needs))
+				human.Size(st.GetFreeBytes()), st.GetFreeBytes(), human.Size(totalBytes(needs)), totalBytes(needs), describeNeeds(needs))
 		}
 		if r.onRoot[st.GetName()] {
-			root = append(root, written(needs, at == st.GetName(), max(seen.Bytes, seen.UnpackedBytes, seen.VirtualBytes))...)
+			root = append(root, immediateNeeds(needs, at == st.GetName(), max(seen.Bytes, seen.UnpackedBytes, seen.VirtualBytes))...)
 		}
 	}
 
 	if r.rootAll > 0 && len(root) > 0 {
 		limit := r.rootAll / 100 * host.FullRoot
-		if after := r.rootUsed + sum(root); after > limit {
+		if after := r.rootUsed + totalBytes(root); after > limit {
 			return 0, errdefs.Errorf(errdefs.ErrRefused, "the root file system would be %.0f %% full (the limit is %d %%), because %s are needed: %s",
-				100*float64(after)/float64(r.rootAll), host.FullRoot, human.Size(sum(root)), texts(root))
+				100*float64(after)/float64(r.rootAll), host.FullRoot, human.Size(totalBytes(root)), describeNeeds(root))
 		}
 		if r.onRoot[at] {
-			allowed = min(allowed, limit-r.rootUsed-sum(root)+image.bytes)
+			allowed = min(allowed, limit-r.rootUsed-totalBytes(root)+image.bytes)
 		}
 	}
 
@@ -187,10 +187,10 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 	return max(0, allowed) + seen.Done, nil
 }
 
-// written returns the space that the needs take up right away. Disks are sparse files, so each
+// immediateNeeds returns the space that the needs take up right away. Disks are sparse files, so each
 // takes at most content bytes. content covers the image's virtual size, because a qcow2, VMDK or
 // compressed file expands on import. The image's own files count in full.
-func written(needs []need, images bool, content int64) []need {
+func immediateNeeds(needs []need, images bool, content int64) []need {
 	var out []need
 	for _, n := range needs {
 		if own := images && (n.what == theImage || n.what == itsUnpacked); !own {
@@ -201,9 +201,9 @@ func written(needs []need, images bool, content int64) []need {
 	return out
 }
 
-// fits refuses an image whose virtual size exceeds the guest's disk, because the image would be
+// checkImageFitsDisk refuses an image whose virtual size exceeds the guest's disk, because the image would be
 // truncated.
-func fits(virtual int64, req *agentv1.RunRequest) error {
+func checkImageFitsDisk(virtual int64, req *agentv1.RunRequest) error {
 	disk := req.GetDiskBytes()
 	if disk == 0 || virtual <= disk || req.GetImage().GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO {
 		return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestTheRoomForAnImageAndWhatIsMadeOfIt(t *testing.T) {
+func TestSpaceCheckCoversImageAndItsDisks(t *testing.T) {
 	const gib = 1 << 30
 	space := func(name string, free int64) *homelabv1.Storage {
 		return &homelabv1.Storage{Name: name, Content: []string{"images", "snippets"}, FreeBytes: free, SpaceKnown: fact.Yes("")}
@@ -72,7 +72,7 @@ func TestTheRoomForAnImageAndWhatIsMadeOfIt(t *testing.T) {
 	}
 }
 
-func TestAnUnpackedCopyLeavesTheRootFileSystemItsRoom(t *testing.T) {
+func TestUnpackedCopyLeavesRoomOnRootFileSystem(t *testing.T) {
 	for name, tc := range map[string]struct{ free, used, want int64 }{
 		"the storage has less":                 {3, 50, 3},
 		"the storage has more":                 {10, 90, 5},
@@ -80,7 +80,7 @@ func TestAnUnpackedCopyLeavesTheRootFileSystemItsRoom(t *testing.T) {
 		"the root file system is full already": {2, 98, 0},
 	} {
 		const gib = 1 << 30
-		if got := unpackRoom(tc.free*gib, tc.used*gib, 100*gib); got/gib != tc.want {
+		if got := maxUnpackedSize(tc.free*gib, tc.used*gib, 100*gib); got/gib != tc.want {
 			t.Errorf("%s: %d bytes are allowed, want %d GiB", name, got, tc.want)
 		}
 	}
@@ -94,15 +94,15 @@ func (stuck) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "pvesm status is still at work: %w", ctx.Err())
 }
 
-func TestAStorageThatHangsEndsAFetchOfThatHostAlone(t *testing.T) {
+func TestHungStorageFailsFetchOnlyOnThatHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Images{Driver: stuck{}}
-		_, err := s.storagesNow(t.Context())
+		_, err := s.readStorages(t.Context())
 		expect.ErrorOf(t, "storagesNow", err, errdefs.ErrRefused, "pvesm status")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		if _, err := s.storagesNow(ctx); !errors.Is(err, errdefs.ErrUnavailable) {
+		if _, err := s.readStorages(ctx); !errors.Is(err, errdefs.ErrUnavailable) {
 			t.Errorf("ended from outside: %v", err)
 		}
 	})

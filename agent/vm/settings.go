@@ -36,7 +36,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return nil, err
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 
@@ -181,8 +181,8 @@ func addressSettings(changes []*homelabv1.Change, h *homelabv1.Hardware) []strin
 	return settings
 }
 
-// insideLimit is the timeout for changing settings inside a guest.
-const insideLimit = time.Minute
+// changeInsideTimeout is the timeout for changing settings inside a guest.
+const changeInsideTimeout = time.Minute
 
 // changeInside applies the named settings inside the guest: SSH keys, addresses and DNS.
 func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, settings map[string]bool, removed []string, e step.Emit) error {
@@ -190,7 +190,7 @@ func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, 
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, insideLimit)
+	ctx, cancel := context.WithTimeout(ctx, changeInsideTimeout)
 	defer cancel()
 	return e.Call(step.CallGuest, append([]string{"change"}, slices.Sorted(maps.Keys(settings))...), func() (int, error) {
 		sh, err := s.guests.Open(ctx, want)
@@ -212,8 +212,8 @@ func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, 
 	})
 }
 
-// growLimit is the timeout for growing a guest's file systems.
-const growLimit = time.Minute
+// growTimeout is the timeout for growing a guest's file systems.
+const growTimeout = time.Minute
 
 // grownDisks returns the slots of the disks that a step has enlarged in a running VM.
 func grownDisks(s *homelabv1.Step, vm *homelabv1.VirtualMachine) (slots []string) {
@@ -232,7 +232,7 @@ func (s *settings) growFileSystems(ctx context.Context, want *homelabv1.GuestWan
 		return ""
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, growLimit)
+	ctx, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
 	err := e.Call(step.CallGuest, append([]string{"grow"}, grown...), func() (int, error) {
 		shell, err := s.guests.Open(ctx, want)

@@ -30,8 +30,8 @@ type site struct {
 // observe reads the host's current facts from its files.
 func (s *site) observe() *homelabv1.Observation { return s.host.Observe(s.now()) }
 
-// ready returns an error if the host must not be changed now (see host.Ready).
-func (s *site) ready() error { return host.Ready(s.observe()) }
+// checkHostReady returns an error if the host must not be changed now (see host.Ready).
+func (s *site) checkHostReady() error { return host.Ready(s.observe()) }
 
 // inspect returns a VMID's VM and its volumes on the given storages (all, if none are given). Other
 // storages may be down or belong to another host, because the whole PVE cluster shares storage.cfg.
@@ -40,12 +40,12 @@ func (s *site) inspect(ctx context.Context, vmid int32, storages []string) (*dri
 	if err != nil {
 		return nil, err
 	}
-	return now, narrow(now, storages)
+	return now, filterVolumesByStorage(now, storages)
 }
 
-// narrow keeps only the volumes on the given storages (all, if none are given). It returns an error
+// filterVolumesByStorage keeps only the volumes on the given storages (all, if none are given). It returns an error
 // if one of those storages could not be listed.
-func narrow(now *driverv1.InspectResponse, storages []string) error {
+func filterVolumesByStorage(now *driverv1.InspectResponse, storages []string) error {
 	matters := func(storage string) bool { return len(storages) == 0 || slices.Contains(storages, storage) }
 	var why []string
 	for _, name := range slices.Sorted(maps.Keys(now.GetUnlisted())) {
@@ -103,5 +103,5 @@ func (s *site) inspectOwn(ctx context.Context, id *homelabv1.Identity) (now *dri
 		}
 	}
 	slices.Sort(storages)
-	return now, storages, narrow(now, storages)
+	return now, storages, filterVolumesByStorage(now, storages)
 }

@@ -22,7 +22,7 @@ import (
 func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	volid := req.GetStep().GetSnippet()
 	if req.GetStep().GetTarget() != "" {
-		removed, err := s.removeLeftSnippet(ctx, req.GetWant(), volid, e)
+		removed, err := s.removeSnippetOfMovedVM(ctx, req.GetWant(), volid, e)
 		if err != nil {
 			return nil, err
 		}
@@ -50,9 +50,9 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 	return step.Done(true, "wrote %s", volid), nil
 }
 
-// removeLeftSnippet removes the user-data and the private host key of a guest whose VM has left this host, and reports
+// removeSnippetOfMovedVM removes the user-data and the private host key of a guest whose VM has left this host, and reports
 // whether the snippet is gone. It keeps a snippet that is not the guest's, is on shared storage, or is still in use.
-func (s *site) removeLeftSnippet(ctx context.Context, want *homelabv1.GuestWant, volid string, e step.Emit) (gone bool, err error) {
+func (s *site) removeSnippetOfMovedVM(ctx context.Context, want *homelabv1.GuestWant, volid string, e step.Emit) (gone bool, err error) {
 	id := want.GetIdentity()
 	own := mark.OwnSnippet([]string{volid}, id.GetFleet(), id.GetGeneration())
 	if own.Volume == "" {
@@ -62,7 +62,7 @@ func (s *site) removeLeftSnippet(ctx context.Context, want *homelabv1.GuestWant,
 	if snip == nil {
 		return false, err
 	}
-	if _, err := os.Stat(snip.meta().local); err == nil && !snip.belongsTo(want) {
+	if _, err := os.Stat(snip.metaDataFile().local); err == nil && !snip.belongsTo(want) {
 		return false, nil
 	}
 

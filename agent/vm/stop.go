@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// reachLimit is the timeout for opening a shell in a guest before its VM is stopped.
-const reachLimit = 10 * time.Second
+// connectTimeout is the timeout for opening a shell in a guest before its VM is stopped.
+const connectTimeout = 10 * time.Second
 
 // stop shuts the VM down and verifies that it has stopped. It cuts the power, with a warning, if the guest does not shut down in
 // time, cannot because it is paused, or is known to hang.
@@ -48,7 +48,7 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s, so it is not changed", id.GetVmid(), guest.PowerText(vm))
 		}
 	}
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
 
@@ -122,7 +122,7 @@ func (s *power) cutPower(ctx context.Context, id *homelabv1.Identity, e step.Emi
 
 // prepareShutdown tries to stop k3s and to end the pods, unless the kubelet ends them at the shutdown, with enough time.
 func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
-	reach, cancel := context.WithTimeout(ctx, reachLimit)
+	reach, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	sh, err := s.guests.Open(reach, want)
 	if err != nil {

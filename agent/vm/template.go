@@ -36,7 +36,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 	if err != nil {
 		return nil, err
 	}
-	there, err := freeOrOurs(o, seen, id)
+	there, err := checkVMIDFreeOrOurs(o, seen, id)
 	if err != nil {
 		return nil, s.withLastFailure(id, err)
 	}
@@ -57,7 +57,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 	path := img.Path
 	if !there {
 		var release func()
-		if path, release, err = s.images.importable(ctx, o, img, req.GetImagesStorage()); err != nil {
+		if path, release, err = s.images.prepareImport(ctx, o, img, req.GetImagesStorage()); err != nil {
 			return nil, err
 		}
 		defer release()
@@ -75,7 +75,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 		if errors.Is(err, errdefs.ErrRefused) && !there {
 			return nil, errors.Join(err, s.cancelCreate(ctx, intent, snippet{}, e))
 		}
-		return nil, s.createFailed(ctx, id, err)
+		return nil, s.recordCreateFailure(ctx, id, err)
 	}
 
 	if err := guest.CheckIdentity(vm, id); err != nil {
@@ -118,9 +118,9 @@ func templateOf(seen *driverv1.ObserveResponse, id *homelabv1.Identity) *homelab
 	return nil
 }
 
-// onOtherNode reports whether another node of the PVE cluster has a template's VMID. The driver checks whether that VM is
+// isOnOtherNode reports whether another node of the PVE cluster has a template's VMID. The driver checks whether that VM is
 // the template.
-func onOtherNode(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) bool {
+func isOnOtherNode(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) bool {
 	return id != nil && slices.ContainsFunc(seen.GetClusterVmids(), func(c *homelabv1.ClusterVmid) bool {
 		return c.GetVmid() == id.GetVmid() && cmp.Or(c.GetNode(), o.GetNodeName()) != o.GetNodeName()
 	})

@@ -33,14 +33,14 @@ func (s *intentKeeper) beginCreate(ctx context.Context, id *homelabv1.Identity, 
 		if template != nil {
 			open.Template = template
 		}
-		return s.extend(ctx, open, storages)
+		return s.extendIntent(ctx, open, storages)
 	}
-	return s.extend(ctx, &homelabv1.Intent{Identity: id, Step: stepID, At: timestamppb.New(s.now()), Template: template}, storages)
+	return s.extendIntent(ctx, &homelabv1.Intent{Identity: id, Step: stepID, At: timestamppb.New(s.now()), Template: template}, storages)
 }
 
-// extend adds storages to an intent and writes it. It records the VMID's existing volumes on those
+// extendIntent adds storages to an intent and writes it. It records the VMID's existing volumes on those
 // storages as not ours.
-func (s *intentKeeper) extend(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
+func (s *intentKeeper) extendIntent(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
 	more := slices.DeleteFunc(slices.Clone(storages), func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
 	begun := s.intents.Of(intent.GetIdentity().GetVmid()) != nil
 	addsStorages := len(intent.GetStorages()) > 0 && len(more) > 0
@@ -73,10 +73,10 @@ func (s *intentKeeper) cancelCreate(ctx context.Context, intent *homelabv1.Inten
 	return s.intents.Close(vmid)
 }
 
-// createFailed records why a create failed. If the create left a half-built VM with no running
+// recordCreateFailure records why a create failed. If the create left a half-built VM with no running
 // task, the returned error has no kind, to prevent a retry. A retry would only find that VM and
 // hide the real cause.
-func (s *intentKeeper) createFailed(ctx context.Context, id *homelabv1.Identity, failed error) error {
+func (s *intentKeeper) recordCreateFailure(ctx context.Context, id *homelabv1.Identity, failed error) error {
 	if err := s.intents.Failed(id.GetVmid(), failed); err != nil {
 		return errors.Join(failed, err)
 	}
@@ -126,10 +126,10 @@ func (s *intentKeeper) rollback(ctx context.Context, req *agentv1.RunRequest, e 
 		return s.finishDestroy(ctx, intent, e)
 	}
 
-	if err := s.ready(); err != nil {
+	if err := s.checkHostReady(); err != nil {
 		return nil, err
 	}
-	left, gone, err := s.removedByHand(ctx, intent)
+	left, gone, err := s.wasRemovedByHand(ctx, intent)
 	switch {
 	case err != nil:
 		return nil, err
@@ -164,10 +164,10 @@ func (s *intentKeeper) rollback(ctx context.Context, req *agentv1.RunRequest, e 
 	return step.Done(true, "removed incomplete VM %d", id.GetVmid()), nil
 }
 
-// removedByHand reports whether the half-built VM disappeared without our rollback. A user then
+// wasRemovedByHand reports whether the half-built VM disappeared without our rollback. A user then
 // removed it, and may have reused the VMID. New volumes may therefore not be ours, so they are
 // kept, and left lists them.
-func (s *intentKeeper) removedByHand(ctx context.Context, intent *homelabv1.Intent) (left string, gone bool, err error) {
+func (s *intentKeeper) wasRemovedByHand(ctx context.Context, intent *homelabv1.Intent) (left string, gone bool, err error) {
 	if intent.GetStep() == rollingBack {
 		return "", false, nil
 	}
@@ -175,7 +175,7 @@ func (s *intentKeeper) removedByHand(ctx context.Context, intent *homelabv1.Inte
 	if err != nil || now.GetVm().GetPower() != homelabv1.Power_POWER_ABSENT {
 		return "", false, err
 	}
-	if err := narrow(now, intent.GetStorages()); err != nil {
+	if err := filterVolumesByStorage(now, intent.GetStorages()); err != nil {
 		return "", false, err
 	}
 

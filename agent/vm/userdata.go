@@ -31,17 +31,17 @@ type snippet struct {
 	written bool   // true if this step wrote the file
 }
 
-// meta returns the snippet's meta-data file.
-func (s snippet) meta() snippet { return s.beside(mark.MetaDataOf) }
+// metaDataFile returns the snippet's meta-data file.
+func (s snippet) metaDataFile() snippet { return s.siblingFile(mark.MetaDataOf) }
 
-// network returns the file with the snippet's network data. A VM need not have one.
-func (s snippet) network() snippet { return s.beside(mark.NetworkDataOf) }
+// networkDataFile returns the file with the snippet's network data. A VM need not have one.
+func (s snippet) networkDataFile() snippet { return s.siblingFile(mark.NetworkDataOf) }
 
-func (s snippet) beside(other func(string) string) snippet {
+func (s snippet) siblingFile(other func(string) string) snippet {
 	return snippet{volume: other(s.volume), local: other(s.local), host: other(s.host)}
 }
 
-func (s snippet) missing() bool {
+func (s snippet) isMissing() bool {
 	_, err := os.Stat(s.local)
 	return os.IsNotExist(err)
 }
@@ -64,12 +64,12 @@ func metaData(want *homelabv1.GuestWant) string {
 
 // belongsTo reports whether the meta-data proves that the snippet was written for this guest.
 func (s snippet) belongsTo(want *homelabv1.GuestWant) bool {
-	text, err := os.ReadFile(s.meta().local)
+	text, err := os.ReadFile(s.metaDataFile().local)
 	return err == nil && string(text) == metaData(want)
 }
 
-// snippetsIn returns a storage's snippets folder.
-func snippetsIn(st *homelabv1.Storage) string {
+// snippetsDir returns a storage's snippets folder.
+func snippetsDir(st *homelabv1.Storage) string {
 	return cmp.Or(st.GetFolders()["snippets"], filepath.Join(st.GetPath(), "snippets"))
 }
 
@@ -86,7 +86,7 @@ func (s *site) snippetOf(id *homelabv1.Identity, st *homelabv1.Storage) (snippet
 }
 
 func (s *site) snippetOn(st *homelabv1.Storage, name string) snippet {
-	host := filepath.Join(snippetsIn(st), name)
+	host := filepath.Join(snippetsDir(st), name)
 	return snippet{volume: st.GetName() + ":snippets/" + name, host: host, local: s.host.Path(host)}
 }
 
@@ -141,12 +141,12 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 
 	meta := metaData(want)
 	old, err := os.ReadFile(snip.local)
-	oldMeta, _ := os.ReadFile(snip.meta().local) // an unreadable file is rewritten
+	oldMeta, _ := os.ReadFile(snip.metaDataFile().local) // an unreadable file is rewritten
 	unchanged := string(old) == string(text) && string(oldMeta) == meta
 	stays := err == nil && (vmThere || unchanged)
 	switch {
 	case stays && network != nil:
-		return snip, snip.network().write(network, e)
+		return snip, snip.networkDataFile().write(network, e)
 	case stays:
 		return snip, nil
 	case err != nil && !os.IsNotExist(err):
@@ -157,11 +157,11 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 		if err := os.MkdirAll(filepath.Dir(snip.local), 0o755); err != nil {
 			return 0, err
 		}
-		if err := durable.Write(snip.meta().local, []byte(meta)); err != nil {
+		if err := durable.Write(snip.metaDataFile().local, []byte(meta)); err != nil {
 			return 0, err
 		}
 		if network != nil {
-			if err := durable.Write(snip.network().local, network); err != nil {
+			if err := durable.Write(snip.networkDataFile().local, network); err != nil {
 				return 0, err
 			}
 		}
@@ -171,10 +171,10 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	return snip, err
 }
 
-// writeKeptDiskMetaData writes the meta-data for a retained system disk that a VM gets back. It restores the
+// writeRetainedDiskMetaData writes the meta-data for a retained system disk that a VM gets back. It restores the
 // disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
 // node, it also keeps k3s from starting. It skips a VM without our meta-data.
-func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
+func (s *site) writeRetainedDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err
@@ -184,7 +184,7 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 		return err
 	}
 
-	meta := snip.meta()
+	meta := snip.metaDataFile()
 	text := metaData(want)
 	if old, err := os.ReadFile(meta.local); err != nil || string(old) == text {
 		return nil //nolint:nilerr // there is no meta-data file to update
@@ -201,7 +201,7 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 // in which other user-data would make cloud-init run again.
 func (s *site) holdRestoredK3s(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
 	snip, err := s.snippetInUse(ctx, s.observe(), want)
-	if snip == nil || !slices.Contains(vm.GetSnippets(), snip.meta().volume) {
+	if snip == nil || !slices.Contains(vm.GetSnippets(), snip.metaDataFile().volume) {
 		return err
 	}
 	return disableK3sAtBoot(*snip, fmt.Sprint(vm.GetLastStop().GetEnded().GetSeconds()), e)
@@ -228,10 +228,10 @@ func (s *site) restoreSnippets(ctx context.Context, vm *homelabv1.VirtualMachine
 	switch {
 	case snip == nil:
 		return err
-	case snip.missing():
+	case snip.isMissing():
 		err = s.restoreUserData(want, *snip, e)
-	case snip.meta().missing() && slices.Contains(vm.GetSnippets(), snip.meta().volume):
-		err = snip.meta().write([]byte(metaData(want)), e)
+	case snip.metaDataFile().isMissing() && slices.Contains(vm.GetSnippets(), snip.metaDataFile().volume):
+		err = snip.metaDataFile().write([]byte(metaData(want)), e)
 	}
 	if err != nil {
 		return err
@@ -250,11 +250,11 @@ func (s *site) restoreUserData(want *homelabv1.GuestWant, snip snippet, e step.E
 
 // remove deletes the snippet with its meta-data and network data.
 func (s snippet) remove(e step.Emit) error {
-	if s.missing() && s.meta().missing() && s.network().missing() {
+	if s.isMissing() && s.metaDataFile().isMissing() && s.networkDataFile().isMissing() {
 		return nil
 	}
 	return e.Call(step.CallSnippet, []string{"remove", s.host}, func() (int, error) {
-		return 0, errors.Join(durable.Remove(s.network().local), durable.Remove(s.meta().local), durable.Remove(s.local))
+		return 0, errors.Join(durable.Remove(s.networkDataFile().local), durable.Remove(s.metaDataFile().local), durable.Remove(s.local))
 	})
 }
 

@@ -74,8 +74,8 @@ func NewCA(t *testing.T) CA {
 	return p
 }
 
-// put writes the certificates and keys to a temporary folder.
-func (p CA) put(t *testing.T) (dir string) {
+// writeFiles writes the certificates and keys to a temporary folder.
+func (p CA) writeFiles(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for name, data := range p {
@@ -103,7 +103,7 @@ type Node struct {
 // Cluster starts an etcd cluster with members k3s-1, k3s-2, ... at the given addresses.
 func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	t.Helper()
-	dir := p.put(t)
+	dir := p.writeFiles(t)
 	free := func(scheme, host string) url.URL {
 		return url.URL{Scheme: scheme, Host: loopbacktest.AddressOn(t, host)}
 	}

@@ -38,10 +38,10 @@ func stopTwice(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
 	wantPower(c, "after the stop", c.must(c.stop(Identity(vmid))), homelabv1.Power_POWER_STOPPED)
-	c.reset()
+	c.clearEvents()
 	c.must(c.stop(Identity(vmid)))
 	wantPower(c, "of a VM that is gone", c.must(c.stop(Identity(another))), homelabv1.Power_POWER_ABSENT)
-	wantList(c, "changing calls", c.changes())
+	wantList(c, "changing calls", c.mutatingCalls())
 }
 
 func wrongIdentity(c *caller) {
@@ -99,9 +99,9 @@ func destroyTwice(c *caller) {
 	wantPower(c, "in an inspection", all.GetVm(), homelabv1.Power_POWER_ABSENT)
 	wantList(c, "volumes after the destroy", volids(all.GetVolumes()), kept)
 
-	c.reset()
+	c.clearEvents()
 	c.must(c.destroyVM(Identity(vmid)))
-	wantList(c, "changing calls", c.changes())
+	wantList(c, "changing calls", c.mutatingCalls())
 
 	seen, observed := c.observeOne()
 	wantEqual(c, "remaining VM", observed.GetVmid(), another)
@@ -117,7 +117,7 @@ func destroyRefused(c *caller) {
 	wantNoChange(c)
 
 	c.must(c.stop(Identity(vmid)))
-	c.reset()
+	c.clearEvents()
 	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), Keep: []string{vm.GetVolumes()[0].GetVolid()}})
 	wantRefused(c, err, vm.GetVolumes()[0].GetVolid())
 	wantNoChange(c)
@@ -134,7 +134,7 @@ func rollBack(c *caller) {
 	left := c.w.BreakOff(vmid)
 	_, observed := c.observeOne()
 	wantEqual(c, "half-built", observed.GetHalfBuilt(), true)
-	if got := inspect(c, vmid); !slices.Contains(got, left) || !slices.Contains(got, old) {
+	if got := volumeIDsAt(c, vmid); !slices.Contains(got, left) || !slices.Contains(got, old) {
 		c.t.Fatalf("volumes before the rollback = %v, want %s and %s among them", got, left, old)
 	}
 
@@ -144,15 +144,15 @@ func rollBack(c *caller) {
 
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	wantPower(c, "after the rollback", c.must(c.destroy(req)), homelabv1.Power_POWER_ABSENT)
-	wantList(c, "volumes after the rollback", inspect(c, vmid), old)
+	wantList(c, "volumes after the rollback", volumeIDsAt(c, vmid), old)
 
-	c.reset()
+	c.clearEvents()
 	c.must(c.destroy(req))
-	wantList(c, "changing calls", c.changes())
+	wantList(c, "changing calls", c.mutatingCalls())
 	c.must(c.create(vmid))
 }
 
-func inspect(c *caller, vmid int32) []string {
+func volumeIDsAt(c *caller, vmid int32) []string {
 	c.t.Helper()
 	all := c.inspection(vmid)
 	if known := all.GetVolumesKnown(); known.GetTruth() != homelabv1.Truth_TRUTH_YES {
@@ -161,7 +161,7 @@ func inspect(c *caller, vmid int32) []string {
 	return volids(all.GetVolumes())
 }
 
-func rollBackWhole(c *caller) {
+func rollBackCompleteVM(c *caller) {
 	c.must(c.create(vmid))
 	c.watch(vmid)
 	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true})
@@ -169,7 +169,7 @@ func rollBackWhole(c *caller) {
 	wantNoChange(c)
 }
 
-func blind(c *caller) {
+func unreadableHostIsUnknown(c *caller) {
 	c.must(c.create(vmid))
 	c.watch(vmid)
 	see := c.w.Blind()
@@ -192,9 +192,9 @@ func blind(c *caller) {
 	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.adopt(&driverv1.AdoptRequest{Identity: Identity(vmid)})
 	wantKind(c, err, errdefs.ErrUnavailable)
-	_, err = c.placeholder()
+	_, err = c.createPlaceholder()
 	wantKind(c, err, errdefs.ErrUnavailable)
-	_, err = c.move(Identity(vmid), Holder())
+	_, err = c.moveDisk(Identity(vmid), Holder())
 	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.w.Driver.Config(c.context(), Identity(vmid))
 	wantKind(c, err, errdefs.ErrUnavailable)
@@ -209,10 +209,10 @@ func blind(c *caller) {
 	wantNoChange(c)
 }
 
-func busy(c *caller) {
+func startWhileLocked(c *caller) {
 	c.must(c.create(vmid))
 	unlock := c.w.Lock(vmid)
-	c.reset()
+	c.clearEvents()
 	_, err := c.w.Driver.Start(c.context(), &driverv1.StartRequest{Identity: Identity(vmid), Deadline: durationpb.New(time.Second)}, c.report)
 	wantKind(c, err, errdefs.ErrBusy, "201")
 	if !slices.ContainsFunc(c.events, func(e *homelabv1.Event) bool {
@@ -231,7 +231,7 @@ func busy(c *caller) {
 	wantPower(c, "after the wait", c.must(vm, err), homelabv1.Power_POWER_RUNNING)
 }
 
-func cancelled(c *caller) {
+func cancelWhileLocked(c *caller) {
 	c.must(c.create(vmid))
 	unlock := c.w.Lock(vmid)
 	defer unlock()
@@ -248,7 +248,7 @@ func cancelled(c *caller) {
 	}
 }
 
-func updates(c *caller) {
+func updateHardware(c *caller) {
 	c.must(c.create(vmid))
 	req := &driverv1.UpdateRequest{Identity: Identity(vmid), Hardware: Request(c.w, vmid).GetHardware(), Deadline: deadline()}
 	c.watch(vmid)
@@ -278,7 +278,7 @@ func updates(c *caller) {
 	wantNoChange(c)
 }
 
-func execWrong(c *caller) {
+func execWrongIdentity(c *caller) {
 	c.must(c.create(vmid))
 	id := Identity(vmid)
 	id.Mark = "hl1:home:other:1:00"
@@ -288,7 +288,7 @@ func execWrong(c *caller) {
 	wantKind(c, err, errdefs.ErrNotFound)
 }
 
-func twoAtOnce(c *caller) {
+func createConcurrently(c *caller) {
 	var wait sync.WaitGroup
 	var mu sync.Mutex
 	var creates int

@@ -12,12 +12,12 @@ import (
 var aboutClones = []contract{
 	{"a template is made once, of an image that is there", templateTwice},
 	{"a template is made over nobody", templateRefused},
-	{"a clone has everything that a create gives, linked and full", clonesAreWhole},
+	{"a clone has everything that a create gives, linked and full", clonesAreComplete},
 	{"a VM is cloned only from the very template that is meant", cloneRefused},
 	{"a template goes only as one, and only when nothing stands on it", templateDestroyed},
 	{"a guest that is a linked clone goes, and its base stays", linkedCloneDestroyed},
 	{"an ISO file is in its drive and outlives the VM", cdromStays},
-	{"the storages tell their space", storagesTellSpace},
+	{"the storages tell their space", storagesReportSpace},
 }
 
 // templateID is the VMID of the test template.
@@ -47,7 +47,7 @@ func CloneRequest(w World, vmid int32, linked bool) *driverv1.CreateRequest {
 	return req
 }
 
-func (c *caller) template() (*homelabv1.VirtualMachine, error) {
+func (c *caller) createTemplate() (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.CreateTemplate(c.context(), TemplateRequest(c.w), c.report)
 }
 
@@ -56,7 +56,7 @@ func (c *caller) clone(vmid int32, linked bool) (*homelabv1.VirtualMachine, erro
 }
 
 func templateTwice(c *caller) {
-	vm := c.must(c.template())
+	vm := c.must(c.createTemplate())
 	wantIdentity(c, vm, Template(), "hl-template-noble")
 	wantEqual(c, "template", vm.GetTemplate(), true)
 	wantEqual(c, "number of volumes", len(vm.GetVolumes()), 1)
@@ -66,7 +66,7 @@ func templateTwice(c *caller) {
 	wantEqual(c, "half-built", vm.GetHalfBuilt(), false)
 
 	c.watch(templateID)
-	c.must(c.template())
+	c.must(c.createTemplate())
 	wantNoChange(c)
 
 	seen, observed := c.observeOne()
@@ -93,14 +93,14 @@ func templateRefused(c *caller) {
 	c.w.BreakOff(templateID)
 	try(errdefs.ErrRefused, "half-built", asIs)
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Template(), HalfBuilt: true, Template: true}))
-	wantList(c, "remaining volumes", inspect(c, templateID))
+	wantList(c, "remaining volumes", volumeIDsAt(c, templateID))
 
 	c.w.MakeForeign(templateID, "dns")
 	try(errdefs.ErrRefused, "dns", asIs)
 }
 
-func clonesAreWhole(c *caller) {
-	c.must(c.template())
+func clonesAreComplete(c *caller) {
+	c.must(c.createTemplate())
 	was := c.w.Digest(templateID)
 	for id, linked := range map[int32]bool{vmid: true, another: false} {
 		vm := c.must(c.clone(id, linked))
@@ -112,8 +112,8 @@ func clonesAreWhole(c *caller) {
 
 		wantEqual(c, "CPUs", vm.GetCpus(), 1)
 		wantEqual(c, "memory", vm.GetMemoryBytes(), 256<<20)
-		wantEqual(c, "size of scsi0", size(vm, "scsi0"), gib)
-		wantEqual(c, "size of scsi1", size(vm, "scsi1"), 2*gib)
+		wantEqual(c, "size of scsi0", diskSize(vm, "scsi0"), gib)
+		wantEqual(c, "size of scsi1", diskSize(vm, "scsi1"), 2*gib)
 		wantList(c, "MACs", vm.GetMacs(), want.GetHardware().GetNics()[0].GetMac())
 
 		c.watch(id)
@@ -148,16 +148,16 @@ func cloneRefused(c *caller) {
 }
 
 func templateDestroyed(c *caller) {
-	c.must(c.template())
+	c.must(c.createTemplate())
 	c.must(c.clone(vmid, true))
 	try := func(says string, req *driverv1.DestroyRequest) {
 		c.t.Helper()
-		volumes := inspect(c, templateID)
+		volumes := volumeIDsAt(c, templateID)
 		c.watch(templateID, vmid)
 		_, err := c.destroy(req)
 		wantRefused(c, err, says)
 		wantNoChange(c)
-		wantList(c, "volumes of the template", inspect(c, templateID), volumes...)
+		wantList(c, "volumes of the template", volumeIDsAt(c, templateID), volumes...)
 	}
 
 	try("201", &driverv1.DestroyRequest{Identity: Template(), Template: true})
@@ -173,32 +173,32 @@ func templateDestroyed(c *caller) {
 	for range 2 {
 		wantPower(c, "after the destroy", c.must(c.destroy(&driverv1.DestroyRequest{Identity: Template(), Template: true})), homelabv1.Power_POWER_ABSENT)
 	}
-	wantList(c, "remaining volumes", inspect(c, templateID))
+	wantList(c, "remaining volumes", volumeIDsAt(c, templateID))
 }
 
 func linkedCloneDestroyed(c *caller) {
-	c.must(c.template())
+	c.must(c.createTemplate())
 	was := c.w.Digest(templateID)
-	base := inspect(c, templateID)
+	base := volumeIDsAt(c, templateID)
 	c.must(c.clone(vmid, true))
 	c.must(c.clone(another, true))
 
 	c.must(c.destroyVM(Identity(vmid)))
-	wantList(c, "remaining volumes", inspect(c, vmid))
+	wantList(c, "remaining volumes", volumeIDsAt(c, vmid))
 	wantEqual(c, "digest of the template", c.w.Digest(templateID), was)
-	wantList(c, "volumes of the template", inspect(c, templateID), base...)
+	wantList(c, "volumes of the template", volumeIDsAt(c, templateID), base...)
 	wantPower(c, "of the other clone", c.must(c.start(Identity(another))), homelabv1.Power_POWER_RUNNING)
 	c.must(c.clone(vmid, true)) // clone again, as a recreation does
 }
 
 func cdromStays(c *caller) {
-	c.must(c.template())
+	c.must(c.createTemplate())
 	for id, req := range map[int32]*driverv1.CreateRequest{vmid: Request(c.w, vmid), another: CloneRequest(c.w, another, true)} {
 		req.Cdrom = strings.TrimSuffix(c.w.ISO, ".iso") + "-gone.iso"
-		c.reset()
+		c.clearEvents()
 		_, err := c.createFrom(req)
 		wantRefused(c, err, "-gone.iso", "is not there")
-		wantList(c, "changing calls", c.changes())
+		wantList(c, "changing calls", c.mutatingCalls())
 
 		req.Cdrom = c.w.ISO
 		vm := c.must(c.createFrom(req))
@@ -217,7 +217,7 @@ func cdromStays(c *caller) {
 	wantList(c, "orphans", c.orphans().GetOrphans())
 }
 
-func storagesTellSpace(c *caller) {
+func storagesReportSpace(c *caller) {
 	all, err := c.w.Driver.Storages(c.context())
 	if err != nil {
 		c.t.Fatal(err)

@@ -66,8 +66,8 @@ const (
 	gib     = int64(1) << 30
 )
 
-// limit is the timeout of one driver call.
-const limit = 60 * time.Second
+// callTimeout is the timeout of one driver call.
+const callTimeout = 60 * time.Second
 
 // deadline returns the deadline of a request that should not time out.
 func deadline() *durationpb.Duration { return durationpb.New(30 * time.Second) }
@@ -82,8 +82,8 @@ type caller struct {
 
 func (c *caller) report(e *homelabv1.Event) { c.events = append(c.events, e) }
 
-// changes returns the mutating calls reported since the last reset.
-func (c *caller) changes() []string {
+// mutatingCalls returns the mutating calls reported since the last reset.
+func (c *caller) mutatingCalls() []string {
 	var all []string
 	for _, e := range c.events {
 		if e.GetCall().GetMutating() {
@@ -93,10 +93,10 @@ func (c *caller) changes() []string {
 	return all
 }
 
-func (c *caller) reset() { c.events = nil }
+func (c *caller) clearEvents() { c.events = nil }
 
 func (c *caller) context() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), limit)
+	ctx, cancel := context.WithTimeout(c.t.Context(), callTimeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -206,7 +206,7 @@ func (c *caller) orphans() *driverv1.OrphansResponse {
 
 // watch forgets the events so far, and records the digests of the VMs for wantNoChange.
 func (c *caller) watch(vmids ...int32) {
-	c.reset()
+	c.clearEvents()
 	c.watched = map[int32]string{}
 	for _, id := range vmids {
 		c.watched[id] = c.w.Digest(id)
@@ -220,13 +220,13 @@ type contract struct {
 }
 
 var aboutVolumes = []contract{
-	{"a created VM has identity, disks and interfaces as asked for", createIsWhole},
+	{"a created VM has identity, disks and interfaces as asked for", createIsComplete},
 	{"too little space is refused before any change", createTooLarge},
 	{"a destroyed VM is gone with its volumes, also twice", destroyTwice},
 	{"a half-built VM is rolled back without the volumes that were there before", rollBack},
-	{"an update makes larger, never smaller", updates},
+	{"an update makes larger, never smaller", updateHardware},
 	{"a disk moves to another VM and back, also twice", moveDiskAndBack},
-	{"a destroy that was broken off is ended by name", destroyBrokenOff},
+	{"a destroy that was broken off is ended by name", destroyInterrupted},
 	{"orphans are volumes that nobody names", orphansAreUnnamed},
 }
 
@@ -242,12 +242,12 @@ var aboutTheRest = []contract{
 	{"a stopped VM is stopped, also twice and when it is gone", stopTwice},
 	{"another identity changes nothing", wrongIdentity},
 	{"a running or protected VM, or one that holds a volume to keep, is not destroyed", destroyRefused},
-	{"a whole VM is not rolled back", rollBackWhole},
-	{"what cannot be seen is unknown, and nothing is changed", blind},
-	{"a busy VM is waited for, and busy at the deadline", busy},
-	{"the end of the context ends the wait", cancelled},
-	{"exec compares the identity too", execWrong},
-	{"two calls for one VM come one after the other", twoAtOnce},
+	{"a whole VM is not rolled back", rollBackCompleteVM},
+	{"what cannot be seen is unknown, and nothing is changed", unreadableHostIsUnknown},
+	{"a busy VM is waited for, and busy at the deadline", startWhileLocked},
+	{"the end of the context ends the wait", cancelWhileLocked},
+	{"exec compares the identity too", execWrongIdentity},
+	{"two calls for one VM come one after the other", createConcurrently},
 }
 
 // Run tests a driver against the whole contract. newWorld returns a fresh host for each test, and
@@ -271,7 +271,7 @@ func run(t *testing.T, all []contract, newWorld func(t *testing.T) World) {
 	}
 }
 
-func createIsWhole(c *caller) {
+func createIsComplete(c *caller) {
 	vm := c.must(c.create(vmid))
 	id := Identity(vmid)
 	wantIdentity(c, vm, id, "g-201")
@@ -324,7 +324,7 @@ func volids(volumes []*homelabv1.Volume) []string {
 
 func createTwice(c *caller) {
 	c.must(c.create(vmid))
-	if got := c.changes(); len(got) == 0 {
+	if got := c.mutatingCalls(); len(got) == 0 {
 		c.t.Error("no changing call was reported for a create")
 	}
 	c.watch(vmid)

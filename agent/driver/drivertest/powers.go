@@ -14,10 +14,10 @@ import (
 )
 
 var aboutPowers = []contract{
-	{"a VM that is reset runs on, and a stopped one is refused", resets},
-	{"a paused VM goes on only when it is asked for", resumes},
+	{"a VM that is reset runs on, and a stopped one is refused", resetVM},
+	{"a paused VM goes on only when it is asked for", resumeVM},
 	{"a paused VM does not shut down, but its power can be cut", stopPaused},
-	{"an adopted VM bears the mark below what stood there, also twice", adopts},
+	{"an adopted VM bears the mark below what stood there, also twice", adoptVM},
 	{"a VM that is another one, or changed, or has another mark, is not adopted", adoptRefused},
 	{"a holder VM has neither disks nor network, and is made once", placeholderTwice},
 	{"a holder VM is made over nobody", placeholderRefused},
@@ -25,7 +25,7 @@ var aboutPowers = []contract{
 	{"a holder VM that holds a disk is not destroyed", placeholderKept},
 	{"a disk in a slot to keep is not destroyed", slotKept},
 	{"snapshots go along only when that is named", destroyNamed},
-	{"a configuration is read as it is", configs},
+	{"a configuration is read as it is", readConfig},
 	{"a VM of somebody else at a VMID of ours survives every call", foreignSurvives},
 }
 
@@ -40,12 +40,12 @@ func Holder() *homelabv1.Identity {
 	return id
 }
 
-func (c *caller) placeholder() (*homelabv1.VirtualMachine, error) {
+func (c *caller) createPlaceholder() (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.CreateHolder(c.context(), &driverv1.CreateHolderRequest{
 		Identity: Holder(), Name: "hl-holder-g-201", Deadline: deadline()}, c.report)
 }
 
-func (c *caller) move(from, to *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
+func (c *caller) moveDisk(from, to *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
 	return c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{
 		From: from, To: to, Slot: "scsi1", Deadline: deadline()}, c.report)
 }
@@ -55,8 +55,8 @@ func (c *caller) resume() (*homelabv1.VirtualMachine, error) {
 		Identity: Identity(vmid), Resume: true, Deadline: deadline()}, c.report)
 }
 
-// size returns the size of the disk in slot, or 0 if the slot is empty.
-func size(vm *homelabv1.VirtualMachine, slot string) int64 {
+// diskSize returns the size of the disk in slot, or 0 if the slot is empty.
+func diskSize(vm *homelabv1.VirtualMachine, slot string) int64 {
 	for _, d := range vm.GetDisks() {
 		if d.GetSlot() == slot {
 			return d.GetSizeBytes()
@@ -65,7 +65,7 @@ func size(vm *homelabv1.VirtualMachine, slot string) int64 {
 	return 0
 }
 
-func resets(c *caller) {
+func resetVM(c *caller) {
 	c.must(c.create(vmid))
 	req := &driverv1.ResetRequest{Identity: Identity(vmid), Deadline: deadline()}
 	c.watch(vmid)
@@ -87,7 +87,7 @@ func resets(c *caller) {
 	wantKind(c, err, errdefs.ErrNotFound)
 }
 
-func resumes(c *caller) {
+func resumeVM(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.start(Identity(vmid)))
 	c.w.Pause(vmid)
@@ -100,7 +100,7 @@ func resumes(c *caller) {
 	wantPower(c, "after the resume", resumed, homelabv1.Power_POWER_RUNNING)
 	wantEqual(c, "status of QEMU", resumed.GetQemuStatus(), "running")
 
-	c.reset()
+	c.clearEvents()
 	c.must(c.resume())
 	wantNoChange(c)
 
@@ -119,9 +119,9 @@ func stopPaused(c *caller) {
 	wantPower(c, "after the stop", c.must(c.stop(Identity(vmid))), homelabv1.Power_POWER_STOPPED)
 }
 
-// foreign creates a VM outside the fleet, and returns it with the identity that adoption would give
+// createForeignVM creates a VM outside the fleet, and returns it with the identity that adoption would give
 // it.
-func foreign(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
+func createForeignVM(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
 	c.t.Helper()
 	c.w.MakeForeign(vmid, "dns")
 	vm := c.inspection(vmid).GetVm()
@@ -132,8 +132,8 @@ func foreign(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
 	return id, vm
 }
 
-func adopts(c *caller) {
-	id, was := foreign(c)
+func adoptVM(c *caller) {
+	id, was := createForeignVM(c)
 	req := &driverv1.AdoptRequest{Identity: id, Digest: was.GetDigest(), Deadline: deadline()}
 	vm := c.must(c.adopt(req))
 	wantEqual(c, "mark", vm.GetMark(), id.GetMark())
@@ -150,7 +150,7 @@ func adopts(c *caller) {
 }
 
 func adoptRefused(c *caller) {
-	id, was := foreign(c)
+	id, was := createForeignVM(c)
 	c.watch(vmid)
 	adopt := func(id *homelabv1.Identity, digest string) error {
 		_, err := c.adopt(&driverv1.AdoptRequest{Identity: id, Digest: digest, Deadline: deadline()})
@@ -174,7 +174,7 @@ func adoptRefused(c *caller) {
 }
 
 func placeholderTwice(c *caller) {
-	vm := c.must(c.placeholder())
+	vm := c.must(c.createPlaceholder())
 	wantIdentity(c, vm, Holder(), "hl-holder-g-201")
 	wantList(c, "volumes", vm.GetVolumes())
 	wantList(c, "MACs", vm.GetMacs())
@@ -185,7 +185,7 @@ func placeholderTwice(c *caller) {
 	wantEqual(c, "observed mark", observed.GetMark(), Holder().GetMark())
 
 	c.watch(placeholderID)
-	c.must(c.placeholder())
+	c.must(c.createPlaceholder())
 	wantNoChange(c)
 	wantPower(c, "after destroying an empty placeholder", c.must(c.destroyVM(Holder())), homelabv1.Power_POWER_ABSENT)
 }
@@ -194,7 +194,7 @@ func placeholderRefused(c *caller) {
 	try := func(says string) {
 		c.t.Helper()
 		c.watch(placeholderID)
-		_, err := c.placeholder()
+		_, err := c.createPlaceholder()
 		wantRefused(c, err, says)
 		wantNoChange(c)
 	}
@@ -213,37 +213,37 @@ func placeholderRefused(c *caller) {
 
 func moveDiskAndBack(c *caller) {
 	c.must(c.create(vmid))
-	c.must(c.placeholder())
-	vm := c.must(c.move(Identity(vmid), Holder()))
+	c.must(c.createPlaceholder())
+	vm := c.must(c.moveDisk(Identity(vmid), Holder()))
 	wantEqual(c, "VMID of the target", vm.GetVmid(), placeholderID)
-	wantEqual(c, "size of the target's scsi1", size(vm, "scsi1"), 2*gib)
+	wantEqual(c, "size of the target's scsi1", diskSize(vm, "scsi1"), 2*gib)
 	source := c.inspection(vmid).GetVm()
-	wantEqual(c, "size of the source's scsi1", size(source, "scsi1"), 0)
-	wantEqual(c, "size of the source's scsi0", size(source, "scsi0"), gib)
+	wantEqual(c, "size of the source's scsi1", diskSize(source, "scsi1"), 0)
+	wantEqual(c, "size of the source's scsi0", diskSize(source, "scsi0"), gib)
 
 	c.watch(vmid, placeholderID)
-	c.must(c.move(Identity(vmid), Holder()))
+	c.must(c.moveDisk(Identity(vmid), Holder()))
 	wantNoChange(c)
 
 	// The guest is recreated while the placeholder keeps its data.
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), KeepSlots: []string{"scsi1"}}))
-	c.must(c.move(Identity(vmid), Holder())) // succeeds: the source is gone, and the placeholder has the disk
+	c.must(c.moveDisk(Identity(vmid), Holder())) // succeeds: the source is gone, and the placeholder has the disk
 	req := Request(c.w, vmid)
 	req.Hardware.DataDisks = nil
 	c.must(c.createFrom(req))
-	vm = c.must(c.move(Holder(), Identity(vmid)))
+	vm = c.must(c.moveDisk(Holder(), Identity(vmid)))
 	wantEqual(c, "VMID after the move back", vm.GetVmid(), vmid)
-	wantEqual(c, "size of scsi1 after the move back", size(vm, "scsi1"), 2*gib)
+	wantEqual(c, "size of scsi1 after the move back", diskSize(vm, "scsi1"), 2*gib)
 
 	c.must(c.destroyVM(Holder()))
-	c.must(c.move(Holder(), Identity(vmid)))
-	wantList(c, "remaining volumes", inspect(c, placeholderID))
+	c.must(c.moveDisk(Holder(), Identity(vmid)))
+	wantList(c, "remaining volumes", volumeIDsAt(c, placeholderID))
 }
 
 func moveRefused(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.create(another))
-	c.must(c.placeholder())
+	c.must(c.createPlaceholder())
 	wrong := Holder()
 	wrong.Uuid = Identity(another).GetUuid()
 	wrongFrom := Identity(vmid)
@@ -251,7 +251,7 @@ func moveRefused(c *caller) {
 	try := func(from, to *homelabv1.Identity, kind errdefs.Kind, says ...string) {
 		c.t.Helper()
 		c.watch(vmid, another, placeholderID)
-		_, err := c.move(from, to)
+		_, err := c.moveDisk(from, to)
 		wantKind(c, err, kind, says...)
 		wantNoChange(c)
 	}
@@ -266,7 +266,7 @@ func moveRefused(c *caller) {
 	c.must(c.start(Identity(vmid)))
 	try(Identity(vmid), Holder(), errdefs.ErrRefused, "runs")
 	c.must(c.stop(Identity(vmid)))
-	c.must(c.move(Identity(vmid), Holder()))
+	c.must(c.moveDisk(Identity(vmid), Holder()))
 	try(Holder(), Identity(another), errdefs.ErrRefused, "both")
 	c.must(c.destroyVM(Identity(another)))
 
@@ -280,16 +280,16 @@ func moveRefused(c *caller) {
 	wantBusy(Identity(vmid), Holder())
 	unlock()
 
-	c.must(c.move(Holder(), Identity(vmid)))
-	c.must(c.placeholder())
+	c.must(c.moveDisk(Holder(), Identity(vmid)))
+	c.must(c.createPlaceholder())
 	_, err := c.w.Driver.MoveDisk(c.context(), &driverv1.MoveDiskRequest{From: Identity(vmid), To: Holder(), Slot: "scsi7"}, c.report)
 	wantKind(c, err, errdefs.ErrNotFound, "scsi7")
 }
 
 func placeholderKept(c *caller) {
 	c.must(c.create(vmid))
-	c.must(c.placeholder())
-	c.must(c.move(Identity(vmid), Holder()))
+	c.must(c.createPlaceholder())
+	c.must(c.moveDisk(Identity(vmid), Holder()))
 	c.watch(placeholderID)
 	_, err := c.destroy(&driverv1.DestroyRequest{Identity: Holder(), Named: true})
 	wantRefused(c, err, "holds")
@@ -315,20 +315,20 @@ func destroyNamed(c *caller) {
 	wantRefused(c, err, "before")
 	wantNoChange(c)
 	wantPower(c, "after the destroy", c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), Named: true, Purge: true})), homelabv1.Power_POWER_ABSENT)
-	wantList(c, "remaining volumes", inspect(c, vmid))
+	wantList(c, "remaining volumes", volumeIDsAt(c, vmid))
 }
 
-// destroyBrokenOff tests the cleanup after a destroy that was interrupted when the VM was already
+// destroyInterrupted tests the cleanup after a destroy that was interrupted when the VM was already
 // gone.
-func destroyBrokenOff(c *caller) {
+func destroyInterrupted(c *caller) {
 	c.must(c.create(another))
-	before := inspect(c, another)
+	before := volumeIDsAt(c, another)
 	old := c.w.AddVolume(vmid)
 	left := c.w.AddVolume(vmid)
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	wantPower(c, "after the cleanup", c.must(c.destroy(req)), homelabv1.Power_POWER_ABSENT)
-	wantList(c, "volumes after freeing "+left, inspect(c, vmid), old)
-	wantList(c, "volumes of another VM", inspect(c, another), before...)
+	wantList(c, "volumes after freeing "+left, volumeIDsAt(c, vmid), old)
+	wantList(c, "volumes of another VM", volumeIDsAt(c, another), before...)
 
 	c.w.MakeForeign(vmid, "dns")
 	c.watch(vmid)
@@ -336,19 +336,19 @@ func destroyBrokenOff(c *caller) {
 	_, err := c.destroy(req)
 	wantRefused(c, err, "dns")
 	wantNoChange(c)
-	if got := inspect(c, vmid); !slices.Contains(got, kept) {
+	if got := volumeIDsAt(c, vmid); !slices.Contains(got, kept) {
 		c.t.Errorf("the new owner's volumes: %v", got)
 	}
 }
 
 func orphansAreUnnamed(c *caller) {
 	c.must(c.create(vmid))
-	c.must(c.placeholder())
-	c.must(c.move(Identity(vmid), Holder()))
+	c.must(c.createPlaceholder())
+	c.must(c.moveDisk(Identity(vmid), Holder()))
 	extra := c.w.AddVolume(vmid)
 	lone := c.w.AddVolume(300)
 	c.w.BreakOff(another) // a half-built VM's volume is rolled back, not listed as an orphan
-	c.reset()
+	c.clearEvents()
 
 	all := c.orphans()
 	wantEqual(c, "orphans known", all.GetKnown().GetTruth(), homelabv1.Truth_TRUTH_YES)
@@ -368,7 +368,7 @@ func orphansAreUnnamed(c *caller) {
 	}
 }
 
-func configs(c *caller) {
+func readConfig(c *caller) {
 	_, err := c.w.Driver.Config(c.context(), Identity(vmid))
 	wantKind(c, err, errdefs.ErrNotFound, "201")
 
@@ -388,11 +388,11 @@ func configs(c *caller) {
 }
 
 func foreignSurvives(c *caller) {
-	c.must(c.placeholder())
+	c.must(c.createPlaceholder())
 	c.w.MakeForeign(vmid, "dns")
 	extra := c.w.AddVolume(vmid)
 	c.watch(vmid)
-	volumes := inspect(c, vmid)
+	volumes := volumeIDsAt(c, vmid)
 	placeholder := c.w.Digest(placeholderID)
 
 	id := Identity(vmid)
@@ -402,11 +402,11 @@ func foreignSurvives(c *caller) {
 			c.t.Errorf("%s: got %v, want a refusal that names VM 201", name, err)
 		}
 		wantNoChange(c)
-		got := inspect(c, vmid)
+		got := volumeIDsAt(c, vmid)
 		wantList(c, name+": volumes", got, volumes...)
 		wantEqual(c, name+": has the unattached volume", slices.Contains(got, extra), true)
 		wantEqual(c, name+": digest of the placeholder", c.w.Digest(placeholderID), placeholder)
-		c.reset()
+		c.clearEvents()
 	}
 
 	wantSurvival("create", errorOf(c.create(vmid)))
@@ -416,8 +416,8 @@ func foreignSurvives(c *caller) {
 	wantSurvival("destroy", errorOf(c.destroyVM(id)))
 	wantSurvival("destroy named", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, Named: true, Purge: true})))
 	wantSurvival("roll back", errorOf(c.destroy(&driverv1.DestroyRequest{Identity: id, HalfBuilt: true})))
-	wantSurvival("move from", errorOf(c.move(id, Holder())))
-	wantSurvival("move to", errorOf(c.move(Holder(), id)))
+	wantSurvival("move from", errorOf(c.moveDisk(id, Holder())))
+	wantSurvival("move to", errorOf(c.moveDisk(Holder(), id)))
 	wantSurvival("update", errorOf(c.update(&driverv1.UpdateRequest{Identity: id, Hardware: Request(c.w, vmid).GetHardware(), Deadline: deadline()})))
 	wantSurvival("reset", errorOf(c.resetVM(&driverv1.ResetRequest{Identity: id, Deadline: deadline()})))
 	wantSurvival("adopt", errorOf(c.adopt(&driverv1.AdoptRequest{Identity: id, Deadline: deadline()})))

@@ -62,7 +62,7 @@ func wantIdentity(c *caller, vm *homelabv1.VirtualMachine, id *homelabv1.Identit
 // wantNoChange checks that no changing call was made since the last reset, and that the watched VMs still have their digests.
 func wantNoChange(c *caller) {
 	c.t.Helper()
-	wantList(c, "changing calls", c.changes())
+	wantList(c, "changing calls", c.mutatingCalls())
 	for id, before := range c.watched {
 		wantEqual(c, fmt.Sprint("digest of VM ", id), c.w.Digest(id), before)
 	}

@@ -25,8 +25,8 @@ type memory struct {
 	vms map[int32]*homelabv1.VirtualMachine
 }
 
-// change compares the identity with the VM, applies do to the VM, and returns a copy of the result.
-func (m *memory) change(id *homelabv1.Identity, do func(vm *homelabv1.VirtualMachine)) (*homelabv1.VirtualMachine, error) {
+// changeVM compares the identity with the VM, applies do to the VM, and returns a copy of the result.
+func (m *memory) changeVM(id *homelabv1.Identity, do func(vm *homelabv1.VirtualMachine)) (*homelabv1.VirtualMachine, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	vm := m.vms[id.GetVmid()]
@@ -71,7 +71,7 @@ func (m *memory) Create(_ context.Context, req *driverv1.CreateRequest, _ driver
 		}
 	}
 	m.mu.Unlock()
-	return m.change(id, func(*homelabv1.VirtualMachine) {}) // refuses another VM with this VMID
+	return m.changeVM(id, func(*homelabv1.VirtualMachine) {}) // refuses another VM with this VMID
 }
 
 func (m *memory) Update(_ context.Context, req *driverv1.UpdateRequest, _ driver.Report) (*homelabv1.VirtualMachine, error) {
@@ -79,15 +79,15 @@ func (m *memory) Update(_ context.Context, req *driverv1.UpdateRequest, _ driver
 }
 
 func (m *memory) Start(_ context.Context, req *driverv1.StartRequest, _ driver.Report) (*homelabv1.VirtualMachine, error) {
-	return m.change(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) { vm.Power = homelabv1.Power_POWER_RUNNING })
+	return m.changeVM(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) { vm.Power = homelabv1.Power_POWER_RUNNING })
 }
 
 func (m *memory) Stop(_ context.Context, req *driverv1.StopRequest, _ driver.Report) (*homelabv1.VirtualMachine, error) {
-	return m.change(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) { vm.Power = homelabv1.Power_POWER_STOPPED })
+	return m.changeVM(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) { vm.Power = homelabv1.Power_POWER_STOPPED })
 }
 
 func (m *memory) Destroy(_ context.Context, req *driverv1.DestroyRequest, _ driver.Report) (*homelabv1.VirtualMachine, error) {
-	vm, err := m.change(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) {
+	vm, err := m.changeVM(req.GetIdentity(), func(vm *homelabv1.VirtualMachine) {
 		if vm.GetPower() == homelabv1.Power_POWER_STOPPED {
 			delete(m.vms, vm.GetVmid())
 			vm.Power = homelabv1.Power_POWER_ABSENT
@@ -106,6 +106,6 @@ func (m *memory) Exec(context.Context, *driverv1.ExecRequest) (*driverv1.ExecRes
 // Config returns the VM's configuration. The agent saves it before it destroys a VM, so a driver without Config
 // cannot delete or recreate a guest.
 func (m *memory) Config(_ context.Context, id *homelabv1.Identity) ([]byte, error) {
-	vm, err := m.change(id, func(*homelabv1.VirtualMachine) {})
+	vm, err := m.changeVM(id, func(*homelabv1.VirtualMachine) {})
 	return []byte(vm.String()), err
 }

@@ -113,8 +113,8 @@ func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, e
 	return kept, nil
 }
 
-// filtered returns req with the firewall enabled on the interfaces that had it before.
-func (k *accessSettings) filtered(req *driverv1.CreateRequest) *driverv1.CreateRequest {
+// withFirewall returns req with the firewall enabled on the interfaces that had it before.
+func (k *accessSettings) withFirewall(req *driverv1.CreateRequest) *driverv1.CreateRequest {
 	if k == nil || len(k.Filtered) == 0 {
 		return req
 	}
@@ -125,9 +125,9 @@ func (k *accessSettings) filtered(req *driverv1.CreateRequest) *driverv1.CreateR
 	return req
 }
 
-// restore applies the previous VM's access settings to the new VM. If a part cannot be restored (the
+// restoreAccessSettings applies the previous VM's access settings to the new VM. If a part cannot be restored (the
 // pool may be gone), the create still succeeds, and a note gives the command to run.
-func (s *session) restore(ctx context.Context) error {
+func (s *session) restoreAccessSettings(ctx context.Context) error {
 	kept, err := s.d.savedAccessSettings(s.id)
 	if kept == nil || err != nil {
 		return err
@@ -154,21 +154,21 @@ func (s *session) restore(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return err
 			}
-			s.tell("VM %d did not get the settings of the VM that it replaces: %v; on its host: %s %s", vmid, err, call.Program, strings.Join(call.Args, " "))
+			s.notef("VM %d did not get the settings of the VM that it replaces: %v; on its host: %s %s", vmid, err, call.Program, strings.Join(call.Args, " "))
 		}
 	}
 
 	if kept.Rules != "" {
-		if err := s.d.writeRules(vmid, kept.Rules); err != nil {
+		if err := s.d.writeFirewallRules(vmid, kept.Rules); err != nil {
 			return err
 		}
 	}
 	return s.d.deleteAccessSettings(vmid)
 }
 
-// writeRules writes a VM's firewall file unless it exists. It renames a temporary file, because
+// writeFirewallRules writes a VM's firewall file unless it exists. It renames a temporary file, because
 // pmxcfs replaces files as a whole.
-func (d *Driver) writeRules(vmid int32, rules string) error {
+func (d *Driver) writeFirewallRules(vmid int32, rules string) error {
 	path := d.firewallPath(vmid)
 	if there, err := files.Exists(path); there || err != nil {
 		return err
@@ -189,7 +189,7 @@ func (d *Driver) writeRules(vmid int32, rules string) error {
 	return nil
 }
 
-// tell sends an informational note to the user. It does not fail the call.
-func (s *session) tell(format string, a ...any) {
+// notef sends an informational note to the user. It does not fail the call.
+func (s *session) notef(format string, a ...any) {
 	s.report(&homelabv1.Event{Time: timestamppb.Now(), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Text: fmt.Sprintf(format, a...)})
 }

@@ -22,21 +22,21 @@ acl:0:/vms/201:ann@pve:PVEVMUser:
 
 const rules = "[OPTIONS]\nenable: 1\n\n[RULES]\nIN SSH(ACCEPT)\n"
 
-// surrounded is a VM in a pool, with permissions and a firewall.
-func surrounded(t *testing.T) *host {
+// newHostWithAccessSettings is a VM in a pool, with permissions and a firewall.
+func newHostWithAccessSettings(t *testing.T) *host {
 	h := newHost(t)
 	create(t, h, h.driver())
 	h.write("etc/pve/user.cfg", users)
 	h.write("etc/pve/firewall/201.fw", rules)
-	h.write(h.conf(201), strings.Replace(h.read(h.conf(201)), "bridge=vmbr0", "bridge=vmbr0,firewall=1", 1))
+	h.write(h.configPath(201), strings.Replace(h.read(h.configPath(201)), "bridge=vmbr0", "bridge=vmbr0,firewall=1", 1))
 	return h
 }
 
-// TestARecreatedVMHasItsPoolPermissionsAndFirewall: qm destroy drops them, with or without
+// TestRecreatedVMKeepsPoolPermissionsAndFirewall: qm destroy drops them, with or without
 // --purge. The driver is another one at each call, as after a crash.
-func TestARecreatedVMHasItsPoolPermissionsAndFirewall(t *testing.T) {
-	h := surrounded(t)
-	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, quiet); err != nil {
+func TestRecreatedVMKeepsPoolPermissionsAndFirewall(t *testing.T) {
+	h := newHostWithAccessSettings(t)
+	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	got := h.read("etc/pve/user.cfg")
@@ -57,7 +57,7 @@ func TestARecreatedVMHasItsPoolPermissionsAndFirewall(t *testing.T) {
 	if got := h.read("etc/pve/firewall/201.fw"); got != rules {
 		t.Errorf("firewall rules: %q", got)
 	}
-	if got := h.read(h.conf(201)); !strings.Contains(got, "firewall=1") {
+	if got := h.read(h.configPath(201)); !strings.Contains(got, "firewall=1") {
 		t.Errorf("its interface is not filtered:\n%s", got)
 	}
 	if left, _ := os.ReadDir(h.lab + "/state/surroundings"); len(left) > 0 {
@@ -67,9 +67,9 @@ func TestARecreatedVMHasItsPoolPermissionsAndFirewall(t *testing.T) {
 
 // TestAccessSettingsThatCannotBeRestoredAreReported: the guest works without its pool.
 func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
-	h := surrounded(t)
+	h := newHostWithAccessSettings(t)
 	d := h.driver()
-	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, quiet); err != nil {
+	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 
@@ -93,10 +93,10 @@ func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 	}
 }
 
-// TestAGuestThatGoesForGoodLeavesNothing that the next guest of its VMID would get.
-func TestAGuestThatGoesForGoodLeavesNothing(t *testing.T) {
-	h := surrounded(t)
-	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Purge: true}, quiet); err != nil {
+// TestDeletedGuestLeavesNothingBehind that the next guest of its VMID would get.
+func TestDeletedGuestLeavesNothingBehind(t *testing.T) {
+	h := newHostWithAccessSettings(t)
+	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Purge: true}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	create(t, h, h.driver())
@@ -105,8 +105,8 @@ func TestAGuestThatGoesForGoodLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestAnOpenConsoleIsNoWorkOnTheVM: it lasts as long as somebody looks at the screen.
-func TestAnOpenConsoleIsNoWorkOnTheVM(t *testing.T) {
+// TestOpenConsoleDoesNotMakeVMBusy: it lasts as long as somebody looks at the screen.
+func TestOpenConsoleDoesNotMakeVMBusy(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -126,18 +126,18 @@ func TestAnOpenConsoleIsNoWorkOnTheVM(t *testing.T) {
 	if got := seen.GetVms()[0].GetTasks(); len(got) > 0 {
 		t.Errorf("observed: VMs[0] tasks = %v, want none", got)
 	}
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(20 * time.Second)}, quiet); err != nil {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents); err != nil {
 		t.Errorf("start: %v", err)
 	}
 }
 
-func TestAVMJoinsChangesAndLeavesItsPool(t *testing.T) {
+func TestVMJoinsChangesAndLeavesPool(t *testing.T) {
 	h := newHost(t)
 	h.write("etc/pve/user.cfg", "pool:nightly::::\npool:weekly::::\n")
 	d := h.driver()
 	req := request(h)
 	req.Hardware.Options = map[string]string{"pool": "nightly"}
-	vm, err := d.Create(t.Context(), req, quiet)
+	vm, err := d.Create(t.Context(), req, ignoreEvents)
 	got := vm.GetHardware().GetOptions()["pool"]
 	if err != nil {
 		t.Fatalf("Create: %v", err)
@@ -149,7 +149,7 @@ func TestAVMJoinsChangesAndLeavesItsPool(t *testing.T) {
 	for _, want := range []string{"weekly", "weekly", "", "nightly"} {
 		req.Hardware.Options["pool"] = want
 		update := &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware(), Settings: []string{"options.pool"}, AtOnce: true}
-		vm, err = d.Update(t.Context(), update, quiet)
+		vm, err = d.Update(t.Context(), update, ignoreEvents)
 		got := vm.GetHardware().GetOptions()["pool"]
 		if err != nil {
 			t.Fatalf("Update: %v", err)

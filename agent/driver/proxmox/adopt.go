@@ -29,14 +29,14 @@ func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report d
 		if err := s.adopt(ctx, req); err != nil {
 			return nil, err
 		}
-		return d.look(ctx, id.GetVmid())
+		return d.readVM(ctx, id.GetVmid())
 	})
 }
 
 func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	vmid := s.id.GetVmid()
 	text := s.id.GetMark()
-	c, err := s.adoptable(req.GetDigest(), req.GetReplaces())
+	c, err := s.readAdoptableConfig(req.GetDigest(), req.GetReplaces())
 	if err != nil || c.Mark() == text {
 		return err
 	}
@@ -44,12 +44,12 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	digest := c.Digest
 	var want string
 	err = s.attemptOnce(ctx, func() (*args.Call, error) {
-		c, err := s.adoptable(digest, req.GetReplaces())
+		c, err := s.readAdoptableConfig(digest, req.GetReplaces())
 		if err != nil || c.Mark() == text {
 			return nil, err
 		}
 
-		want = described(c.Main.Description, text)
+		want = descriptionWithMark(c.Main.Description, text)
 		if c.Mark() != "" {
 			want = strings.Replace(c.Main.Description, c.Mark(), text, 1)
 		}
@@ -79,8 +79,8 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "the ownership marker was written, but is missing from the notes of VM %d (qm config %d)", vmid, vmid)
 }
 
-// described appends the mark to a description, on a line of its own.
-func described(description, mark string) string {
+// descriptionWithMark appends the mark to a description, on a line of its own.
+func descriptionWithMark(description, mark string) string {
 	description = strings.TrimRight(description, " \t\r\n")
 	if description == "" {
 		return mark
@@ -88,10 +88,10 @@ func described(description, mark string) string {
 	return description + "\n" + mark
 }
 
-// adoptable reads the VM's configuration and refuses a VM that may not be adopted. An already
+// readAdoptableConfig reads the VM's configuration and refuses a VM that may not be adopted. An already
 // adopted VM is not an error. replaces is an old mark that the VM may still have, from the guest's
 // former name.
-func (s *session) adoptable(digest, replaces string) (*parse.Config, error) {
+func (s *session) readAdoptableConfig(digest, replaces string) (*parse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.d.host.Config(vmid)
 	if err != nil {
@@ -103,9 +103,9 @@ func (s *session) adoptable(digest, replaces string) (*parse.Config, error) {
 	}
 	switch uuid := strings.ToLower(s.id.GetUuid()); {
 	case c.HalfBuilt():
-		return nil, s.halfBuilt()
+		return nil, s.halfBuiltError()
 	case c.UUID() == "":
-		return nil, refuse("it has no uuid, so homelab could not recognise it later; give it one and try again (qm set %d --smbios1 %s)", vmid, s.smbios(c))
+		return nil, refuse("it has no uuid, so homelab could not recognise it later; give it one and try again (qm set %d --smbios1 %s)", vmid, s.smbiosWithNewUUID(c))
 	case uuid == "":
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity of VM %d has no uuid", vmid)
 	case c.UUID() != uuid:
@@ -114,7 +114,7 @@ func (s *session) adoptable(digest, replaces string) (*parse.Config, error) {
 
 	marks := c.Marks()
 	if i := slices.IndexFunc(marks, func(m string) bool { return m != s.id.GetMark() && m != replaces }); i >= 0 {
-		return nil, refuse("%s; if no fleet manages it, first remove that line from its notes", s.otherMark(marks[i]))
+		return nil, refuse("%s; if no fleet manages it, first remove that line from its notes", s.describeOtherMark(marks[i]))
 	}
 	if slices.Contains(marks, s.id.GetMark()) {
 		return c, nil // adopted already
@@ -134,8 +134,8 @@ func (s *session) adoptable(digest, replaces string) (*parse.Config, error) {
 	return c, s.checkUnprotected(c)
 }
 
-// smbios returns the VM's smbios1 value with a new uuid added, for use in a shell command.
-func (s *session) smbios(c *parse.Config) string {
+// smbiosWithNewUUID returns the VM's smbios1 value with a new uuid added, for use in a shell command.
+func (s *session) smbiosWithNewUUID(c *parse.Config) string {
 	uuid := "uuid=$(cat /proc/sys/kernel/random/uuid)"
 	if rest := c.Main.Keys["smbios1"]; rest != "" {
 		return rest + "," + uuid
@@ -143,8 +143,8 @@ func (s *session) smbios(c *parse.Config) string {
 	return uuid
 }
 
-// otherMark describes an unexpected mark for an error message.
-func (s *session) otherMark(text string) string {
+// describeOtherMark describes an unexpected mark for an error message.
+func (s *session) describeOtherMark(text string) string {
 	m, err := mark.Parse(text)
 	switch {
 	case err != nil:
@@ -164,7 +164,7 @@ func (d *Driver) Config(_ context.Context, id *homelabv1.Identity) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := ours(id, parse.VM(text)); err != nil {
+	if err := checkOurs(id, parse.VM(text)); err != nil {
 		return nil, err
 	}
 	return text, nil

@@ -26,12 +26,12 @@ func adoptee() *homelabv1.Identity {
 }
 
 func adopt(t *testing.T, d *proxmox.Driver) error {
-	_, err := d.Adopt(t.Context(), &driverv1.AdoptRequest{Identity: adoptee(), Deadline: durationpb.New(20 * time.Second)}, quiet)
+	_, err := d.Adopt(t.Context(), &driverv1.AdoptRequest{Identity: adoptee(), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 	return err
 }
 
-// theirs makes a VM that may be adopted, with that description.
-func (h *host) theirs(description ...string) {
+// createForeignVM makes a VM that may be adopted, with that description.
+func (h *host) createForeignVM(description ...string) {
 	h.t.Helper()
 	argv := []string{"create", "201", "--name", "mine", "--memory", "64", "--scsi0", "local:1", "--smbios1", "uuid=" + adoptee().GetUuid()}
 	for _, d := range description {
@@ -40,15 +40,15 @@ func (h *host) theirs(description ...string) {
 	h.qm(argv...)
 }
 
-func TestTheMarkIsWrittenBelowTheDescription(t *testing.T) {
+func TestMarkIsWrittenBelowDescription(t *testing.T) {
 	for _, description := range []string{"", "one line", "a b\nc: d\n#e\n100% ünï %41\n\nlast"} {
 		h := newHost(t)
 		if description == "" {
-			h.theirs()
+			h.createForeignVM()
 		} else {
-			h.theirs(description)
+			h.createForeignVM(description)
 		}
-		before := h.read(h.conf(201))
+		before := h.read(h.configPath(201))
 		if err := adopt(t, h.driver()); err != nil {
 			t.Fatalf("%q: adopt: %v", description, err)
 		}
@@ -60,7 +60,7 @@ func TestTheMarkIsWrittenBelowTheDescription(t *testing.T) {
 			end = i + strings.Index(before[i:], "\n") + 1
 		}
 		rest := before[:end] + line + before[end:]
-		if got := h.read(h.conf(201)); got != rest {
+		if got := h.read(h.configPath(201)); got != rest {
 			t.Errorf("%q:\n%s\nwant\n%s", description, got, rest)
 		}
 	}
@@ -72,22 +72,24 @@ func TestAdoptRefusesUnsuitableVMs(t *testing.T) {
 		says []string
 	}{
 		"without a uuid": {func(h *host) {
-			h.theirs()
-			h.write(h.conf(201), strings.Replace(h.read(h.conf(201)), "smbios1: uuid="+adoptee().GetUuid(), "smbios1: serial=x", 1))
+			h.createForeignVM()
+			h.write(h.configPath(201), strings.Replace(h.read(h.configPath(201)), "smbios1: uuid="+adoptee().GetUuid(), "smbios1: serial=x", 1))
 		}, []string{"no uuid", "qm set 201 --smbios1 serial=x,uuid="}},
-		"of another fleet":  {func(h *host) { h.theirs("hl1:work:g-9:1:00112233445566778899aabbccddeeff") }, []string{"g-9", "another fleet, work"}},
-		"a clone of ours":   {func(h *host) { h.theirs("hl1:home:g-201:3:00112233445566778899aabbccddeeff") }, []string{"g-201", "generation 3", "a copy of the ownership marker"}},
-		"with a torn mark":  {func(h *host) { h.theirs("hl1:home:g") }, []string{"a damaged ownership marker"}},
-		"with two marks":    {func(h *host) { h.theirs(adoptee().GetMark() + "\nhl1:work:g-9:1:00112233445566778899aabbccddeeff") }, []string{"work"}},
-		"under HA":          {func(h *host) { h.theirs(); h.write("etc/pve/ha/resources.cfg", "vm: 201\n") }, []string{"HA"}},
-		"locked":            {func(h *host) { h.theirs(); h.qm("set", "201", "--lock", "backup") }, []string{"locked (backup)"}},
-		"a template":        {func(h *host) { h.theirs(); h.qm("template", "201") }, []string{"template"}},
-		"half-built":        {func(h *host) { h.write(h.conf(201), "lock: create\n") }, []string{"half-built"}},
-		"that is not UTF-8": {func(h *host) { h.theirs(); h.write(h.conf(201), "#caf%E9\n"+h.read(h.conf(201))) }, []string{"UTF-8"}},
+		"of another fleet": {func(h *host) { h.createForeignVM("hl1:work:g-9:1:00112233445566778899aabbccddeeff") }, []string{"g-9", "another fleet, work"}},
+		"a clone of ours":  {func(h *host) { h.createForeignVM("hl1:home:g-201:3:00112233445566778899aabbccddeeff") }, []string{"g-201", "generation 3", "a copy of the ownership marker"}},
+		"with a torn mark": {func(h *host) { h.createForeignVM("hl1:home:g") }, []string{"a damaged ownership marker"}},
+		"with two marks": {func(h *host) {
+			h.createForeignVM(adoptee().GetMark() + "\nhl1:work:g-9:1:00112233445566778899aabbccddeeff")
+		}, []string{"work"}},
+		"under HA":          {func(h *host) { h.createForeignVM(); h.write("etc/pve/ha/resources.cfg", "vm: 201\n") }, []string{"HA"}},
+		"locked":            {func(h *host) { h.createForeignVM(); h.qm("set", "201", "--lock", "backup") }, []string{"locked (backup)"}},
+		"a template":        {func(h *host) { h.createForeignVM(); h.qm("template", "201") }, []string{"template"}},
+		"half-built":        {func(h *host) { h.write(h.configPath(201), "lock: create\n") }, []string{"half-built"}},
+		"that is not UTF-8": {func(h *host) { h.createForeignVM(); h.write(h.configPath(201), "#caf%E9\n"+h.read(h.configPath(201))) }, []string{"UTF-8"}},
 	} {
 		h := newHost(t)
 		c.make(h)
-		before := h.read(h.conf(201))
+		before := h.read(h.configPath(201))
 		n := len(h.calls())
 
 		err := adopt(t, h.driver())
@@ -100,7 +102,7 @@ func TestAdoptRefusesUnsuitableVMs(t *testing.T) {
 				t.Errorf("%s: %q does not say %q", name, err, s)
 			}
 		}
-		if got := h.read(h.conf(201)); got != before {
+		if got := h.read(h.configPath(201)); got != before {
 			t.Errorf("%s: configuration of VM 201 = %q, want %q", name, got, before)
 		}
 		if got := h.calls(); len(got) != n {
@@ -109,23 +111,23 @@ func TestAdoptRefusesUnsuitableVMs(t *testing.T) {
 	}
 }
 
-func TestAVMThatChangesWhileItIsAdoptedIsRefused(t *testing.T) {
+func TestAdoptRefusesVMThatChangesMeanwhile(t *testing.T) {
 	h := newHost(t)
-	h.theirs("keep")
-	h.wrap("qm", fmt.Sprintf(`if [ "$1" = set ]; then echo "onboot: 1" >> %s; fi`, h.path(h.conf(201))))
+	h.createForeignVM("keep")
+	h.wrapProgram("qm", fmt.Sprintf(`if [ "$1" = set ]; then echo "onboot: 1" >> %s; fi`, h.path(h.configPath(201))))
 	err := adopt(t, h.driver())
 	wantRefused(t, err, "changed since it was checked")
-	text := h.read(h.conf(201))
+	text := h.read(h.configPath(201))
 	if strings.Contains(text, "hl1") {
 		t.Errorf("text = %q, want it without hl1", text)
 	}
 	expect.Contains(t, text, "onboot: 1")
 }
 
-func TestAMarkThatWasNotWrittenIsSeen(t *testing.T) {
+func TestUnwrittenMarkIsDetected(t *testing.T) {
 	h := newHost(t)
-	h.theirs("keep")
-	h.wrap("qm", `if [ "$1" = set ]; then exit 0; fi`)
+	h.createForeignVM("keep")
+	h.wrapProgram("qm", `if [ "$1" = set ]; then exit 0; fi`)
 	if err := adopt(t, h.driver()); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("adopt: got %v, want ErrUnavailable", err)
 	}
@@ -136,23 +138,23 @@ func TestAMarkThatWasNotWrittenIsSeen(t *testing.T) {
 	if err := os.Rename(h.path("usr/real/qm"), h.path("usr/sbin/qm")); err != nil {
 		t.Fatal(err)
 	}
-	h.wrap("qm", `if [ "$1" = set ]; then $REAL "$@"; kill -9 $$; fi`)
+	h.wrapProgram("qm", `if [ "$1" = set ]; then $REAL "$@"; kill -9 $$; fi`)
 	if err := adopt(t, h.driver()); err != nil {
 		t.Errorf("error %v", err)
 	}
 }
 
-func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
+func TestMoveIsVerifiedInBothConfigs(t *testing.T) {
 	t.Parallel()
 	placeholder := func(h *host, d *proxmox.Driver) {
 		create(t, h, d)
-		if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, quiet); err != nil {
+		if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	}
 	move := func(d *proxmox.Driver) error {
 		_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1",
-			Deadline: durationpb.New(10 * time.Second)}, quiet)
+			Deadline: durationpb.New(10 * time.Second)}, ignoreEvents)
 		return err
 	}
 
@@ -173,16 +175,16 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 		h := newHost(t)
 		d := h.driver()
 		placeholder(h, d)
-		text := h.read(h.conf(201))
+		text := h.read(h.configPath(201))
 		switch c.script {
 		case ": snapshot":
-			h.write(h.conf(201), text+"\n[a]\nscsi1: local:201/vm-201-disk-1.raw,size=2G\n")
+			h.write(h.configPath(201), text+"\n[a]\nscsi1: local:201/vm-201-disk-1.raw,size=2G\n")
 		case ": pending":
-			h.write(h.conf(201), text+"\n[PENDING]\ndelete: scsi1\n")
+			h.write(h.configPath(201), text+"\n[PENDING]\ndelete: scsi1\n")
 		case ": foreign":
-			h.write(h.conf(201), strings.Replace(text, "local:201/vm-201-disk-1.raw", "local:300/vm-300-disk-1.raw", 1))
+			h.write(h.configPath(201), strings.Replace(text, "local:201/vm-201-disk-1.raw", "local:300/vm-300-disk-1.raw", 1))
 		}
-		h.wrap("qm", c.script)
+		h.wrapProgram("qm", c.script)
 
 		err := move(d)
 		if c.kind == "" && err != nil {
@@ -200,7 +202,7 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 	for _, id := range []int32{201, 203} {
 		unlock := h.flock(id)
 		_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1",
-			Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
+			Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 		expect.ErrorOf(t, fmt.Sprintf("while VM %d is held", id), err, errdefs.ErrBusy, fmt.Sprint(id))
 		unlock()
 	}
@@ -210,7 +212,7 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 	go func() { moved <- move(d) }()
 	paused()
 	for _, id := range []*homelabv1.Identity{drivertest.Identity(201), drivertest.Holder()} {
-		_, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
+		_, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 		expect.ErrorOf(t, fmt.Sprintf("VM %d meanwhile", id.GetVmid()), err, errdefs.ErrBusy, "qm disk move 201")
 	}
 	release()
@@ -220,9 +222,9 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 }
 
 // A guest is renamed: its VM gets another name and mark, and keeps its description.
-func TestAMarkIsReplacedByThatOfTheSameGuest(t *testing.T) {
+func TestMarkIsReplacedByMarkOfSameGuest(t *testing.T) {
 	h := newHost(t)
-	h.theirs("the family's photos")
+	h.createForeignVM("the family's photos")
 	d := h.driver()
 	if err := adopt(t, d); err != nil {
 		t.Fatal(err)
@@ -233,14 +235,14 @@ func TestAMarkIsReplacedByThatOfTheSameGuest(t *testing.T) {
 	now.Guest = "photos"
 	now.Mark = "hl1:home:photos:0:00112233445566778899aabbccddeeff"
 	req := &driverv1.AdoptRequest{Identity: now, Deadline: durationpb.New(20 * time.Second)}
-	if _, err := d.Adopt(t.Context(), req, quiet); !errors.Is(err, errdefs.ErrRefused) {
+	if _, err := d.Adopt(t.Context(), req, ignoreEvents); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("with another mark: %v", err)
 	}
 
 	req.Replaces = old
 	req.Name = "photos"
 	for range 2 {
-		vm, err := d.Adopt(t.Context(), req, quiet)
+		vm, err := d.Adopt(t.Context(), req, ignoreEvents)
 		if err != nil {
 			t.Fatalf("Adopt: %v", err)
 		}
@@ -251,7 +253,7 @@ func TestAMarkIsReplacedByThatOfTheSameGuest(t *testing.T) {
 			t.Fatalf("mark = %v, want %v", got, want)
 		}
 	}
-	conf := h.read(h.conf(201))
+	conf := h.read(h.configPath(201))
 	expect.Contains(t, conf, "family's photos")
 	if strings.Contains(conf, old) {
 		t.Errorf("its description: configuration = %q, want it without %q", conf, old)

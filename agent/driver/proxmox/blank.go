@@ -41,14 +41,14 @@ func (s *session) runAndBlank(ctx context.Context, call args.Call) (programs.Out
 	}
 
 	for _, slot := range slots {
-		if err := s.blank(slot, before); err != nil {
-			s.tell("the new disk %s may contain data from an earlier volume: %v", slot, err)
+		if err := s.blankNewDisk(slot, before); err != nil {
+			s.notef("the new disk %s may contain data from an earlier volume: %v", slot, err)
 		}
 	}
 	return out, nil
 }
 
-func (s *session) blank(slot string, before []string) error {
+func (s *session) blankNewDisk(slot string, before []string) error {
 	c, err := s.ownConfig()
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	if err != nil {
 		return err
 	}
-	if err := s.expendable(c, &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge()}); err != nil {
+	if err := s.checkDestroyable(c, &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge()}); err != nil {
 		return err
 	}
 
@@ -30,7 +30,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 		if !ok {
 			continue // already moved to the placeholder VM
 		}
-		why, err := d.unmovable(s.id.GetVmid(), c, disk)
+		why, err := d.whyUnmovable(s.id.GetVmid(), c, disk)
 		if err != nil {
 			return err
 		}
@@ -48,9 +48,9 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	return s.checkZFSHolds(c, req.GetMoveSlots()...)
 }
 
-// unmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the
+// whyUnmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the
 // disk and its current VM, but not the target.
-func (d *Driver) unmovable(vmid int32, c *parse.Config, disk parse.Drive) (string, error) {
+func (d *Driver) whyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) (string, error) {
 	_, waits := c.Pending.Keys[disk.Slot]
 	switch {
 	case waits || slices.Contains(c.Deleting(), disk.Slot):

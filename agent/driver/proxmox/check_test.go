@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func refusedFor(t *testing.T, err error, words ...string) {
+func wantRefusedFor(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, word := range words {
 		if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), word) {
@@ -24,8 +24,8 @@ func refusedFor(t *testing.T, err error, words ...string) {
 	}
 }
 
-// TestAReplicatedVMIsRefusedWhileItStillRuns: Proxmox would refuse it when it is stopped.
-func TestAReplicatedVMIsRefusedWhileItStillRuns(t *testing.T) {
+// TestReplicatedVMIsRefusedWhileStillRunning: Proxmox would refuse it when it is stopped.
+func TestReplicatedVMIsRefusedWhileStillRunning(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -35,10 +35,10 @@ func TestAReplicatedVMIsRefusedWhileItStillRuns(t *testing.T) {
 	}
 
 	h.write("etc/pve/replication.cfg", "local: 2010-0\n\ttarget pve3\n\nlocal: 201-0\n\ttarget pve2\n\tschedule */5\n")
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: id}, quiet); err != nil {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: id}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
-	refusedFor(t, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id}), "pvesr delete 201-0", "pvesr create-local-job 201-0 pve2")
+	wantRefusedFor(t, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id}), "pvesr delete 201-0", "pvesr create-local-job 201-0 pve2")
 	seen, err := d.Observe(t.Context(), false)
 	if err != nil {
 		t.Fatalf("observed: %v", err)
@@ -48,38 +48,38 @@ func TestAReplicatedVMIsRefusedWhileItStillRuns(t *testing.T) {
 		t.Errorf("for good it may go: %v", err)
 	}
 
-	if _, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: id, Force: true}, quiet); err != nil {
+	if _, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: id, Force: true}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
-	_, err = d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id}, quiet)
-	refusedFor(t, err, "pvesr delete 201-0")
+	_, err = d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id}, ignoreEvents)
+	wantRefusedFor(t, err, "pvesr delete 201-0")
 }
 
-// TestADiskThatCannotBeRenamedIsRefusedWhileItsVMRuns: its data would have to stay in a VM
+// TestUnmovableDiskIsRefusedWhileVMRuns: its data would have to stay in a VM
 // that is destroyed.
-func TestADiskThatCannotBeRenamedIsRefusedWhileItsVMRuns(t *testing.T) {
+func TestUnmovableDiskIsRefusedWhileVMRuns(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
 	h.write("etc/pve/storage.cfg", h.read("etc/pve/storage.cfg")+"\nzfs: san\n\tpool tank\n\tcontent images\n")
-	h.write(h.conf(201), h.read(h.conf(201))+"scsi5: san:vm-201-disk-1,size=8G\n")
+	h.write(h.configPath(201), h.read(h.configPath(201))+"scsi5: san:vm-201-disk-1,size=8G\n")
 	req := &driverv1.CheckDestroyRequest{Identity: drivertest.Identity(201), MoveSlots: []string{"scsi5"}}
-	refusedFor(t, d.CheckDestroy(t.Context(), req), "storage san", "qm disk move 201 scsi5")
+	wantRefusedFor(t, d.CheckDestroy(t.Context(), req), "storage san", "qm disk move 201 scsi5")
 }
 
-// TestARollBackNeedsOnlyItsOwnStorages: storage.cfg names what only other hosts have.
-func TestARollBackNeedsOnlyItsOwnStorages(t *testing.T) {
+// TestRollbackNeedsOnlyItsOwnStorages: storage.cfg names what only other hosts have.
+func TestRollbackNeedsOnlyItsOwnStorages(t *testing.T) {
 	h := newHost(t)
-	h.wrap("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
+	h.wrapProgram("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
 	left := h.alloc("local", 201)
 	elsewhere := h.alloc("local-zfs", 201)
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, Deadline: durationpb.New(20 * time.Second)}
-	if _, err := h.driver().Destroy(t.Context(), req, quiet); err == nil {
+	if _, err := h.driver().Destroy(t.Context(), req, ignoreEvents); err == nil {
 		t.Error("without its storages named it needs all")
 	}
 
 	req.Storages = []string{"local"}
-	if _, err := h.driver().Destroy(t.Context(), req, quiet); err != nil {
+	if _, err := h.driver().Destroy(t.Context(), req, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	all, err := h.driver().Inspect(t.Context(), 201)
@@ -102,6 +102,6 @@ func TestThickLVMHasNoTemplates(t *testing.T) {
 		cfg.Storages = append(cfg.Storages, node.StorageConfig{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}, TotalBytes: freeBytes})
 	})
 	_, err := h.driver().CreateTemplate(t.Context(), &driverv1.CreateTemplateRequest{Identity: drivertest.Identity(9000), Name: "x",
-		ImagePath: "/var/lib/vz/template/homelab/noble.raw", Storage: "thick"}, quiet)
-	refusedFor(t, err, "storage thick, of type lvm, does not support templates")
+		ImagePath: "/var/lib/vz/template/homelab/noble.raw", Storage: "thick"}, ignoreEvents)
+	wantRefusedFor(t, err, "storage thick, of type lvm, does not support templates")
 }

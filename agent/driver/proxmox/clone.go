@@ -26,7 +26,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 		return nil, err
 	}
 
-	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
 		s.from = req.GetTemplate()
 		call, node, err := d.routeClone(call)
 		if err != nil {
@@ -45,7 +45,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 		if req.GetLinked() {
 			how = fmt.Sprintf("as a linked clone of template %d", s.from.GetVmid())
 		}
-		out, err := s.make(ctx, call, how, there, func() error {
+		out, err := s.createIfMissing(ctx, call, how, there, func() error {
 			if err := d.preflight(ctx, req, report); err != nil {
 				return err
 			}
@@ -62,16 +62,16 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 			}
 		}
 
-		if err := s.configure(ctx, req, begun); err != nil {
+		if err := s.configureClone(ctx, req, begun); err != nil {
 			return err
 		}
-		return s.finish(ctx, req)
+		return s.finishCreate(ctx, req)
 	})
 }
 
 // isBareClone reports whether qm clone has finished the VM, which has our mark but none of its settings yet.
 func (s *session) isBareClone(c *parse.Config) bool {
-	return halfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
+	return isHalfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
 }
 
 // hasBareClone is isBareClone for the VM's current configuration.
@@ -80,9 +80,9 @@ func (s *session) hasBareClone() bool {
 	return err == nil && s.isBareClone(c)
 }
 
-// configure sets the clone's identity and all settings that the template lacks. It uses one qm set,
+// configureClone sets the clone's identity and all settings that the template lacks. It uses one qm set,
 // guarded by the configuration's digest.
-func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, begun bool) error {
+func (s *session) configureClone(ctx context.Context, req *driverv1.CreateRequest, begun bool) error {
 	vmid := s.id.GetVmid()
 	slot := req.GetHardware().GetSystemDisk().GetSlot()
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
@@ -92,7 +92,7 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone reported success, but there is no VM %d", vmid)
 		case err != nil:
 			return nil, err
-		case ours(s.id, c) == nil:
+		case checkOurs(s.id, c) == nil:
 			return nil, nil
 		case !begun || !s.isBareClone(c):
 			_, err := s.ownConfig()
@@ -111,20 +111,20 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 
 	c, lookErr := s.d.host.Config(vmid)
 	switch {
-	case lookErr == nil && ours(s.id, c) == nil:
+	case lookErr == nil && checkOurs(s.id, c) == nil:
 		return nil
-	case lookErr == nil && begun && halfCloned(s.id, c):
+	case lookErr == nil && begun && isHalfCloned(s.id, c):
 		// Never return ErrRefused here, because the clone already exists.
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not applied: %w", vmid, err)
 	}
 	return err
 }
 
-// halfCloned reports whether a VM is an unfinished clone for this identity. Such a VM has either
+// isHalfCloned reports whether a VM is an unfinished clone for this identity. Such a VM has either
 // the stub configuration that qm clone writes first, or a different uuid and only our mark as its
 // description. Anybody's clone of one of our VMs looks the same, so only an open intent proves that
 // the VM is ours.
-func halfCloned(id *homelabv1.Identity, c *parse.Config) bool {
+func isHalfCloned(id *homelabv1.Identity, c *parse.Config) bool {
 	if c.CloneBegun() {
 		return true
 	}
@@ -145,7 +145,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 	if err != nil {
 		return nil, err
 	}
-	if other := ours(id, c); other != nil {
+	if other := checkOurs(id, c); other != nil {
 		return []string{other.Error()}, nil //nolint:nilerr // the error is returned as a fault
 	}
 
@@ -153,7 +153,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 	switch {
 	case !c.Template():
 		return []string{fmt.Sprintf("no template has VMID %d: it is a regular VM", id.GetVmid())}, nil
-	case !ok || !isBase(drive.Volid):
+	case !ok || !isBaseVolume(drive.Volid):
 		return []string{fmt.Sprintf("template %d has no disk %s that can be cloned", id.GetVmid(), system.GetSlot())}, nil
 	}
 

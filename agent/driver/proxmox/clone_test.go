@@ -32,7 +32,7 @@ func newTemplated(t *testing.T) *templated {
 	t.Helper()
 	h := newHost(t)
 	w := &templated{host: h, d: h.driver()}
-	if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), quiet); err != nil {
+	if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	h.qm("clone", "9000", "300", "--name", "theirs")
@@ -41,22 +41,22 @@ func newTemplated(t *testing.T) *templated {
 }
 
 func (w *templated) clone(linked bool) error {
-	_, err := w.d.Create(w.t.Context(), drivertest.CloneRequest(w.world(nil, "local"), 201, linked), quiet)
+	_, err := w.d.Create(w.t.Context(), drivertest.CloneRequest(w.world(nil, "local"), 201, linked), ignoreEvents)
 	return err
 }
 
-func (w *templated) back(change ...func(*driverv1.DestroyRequest)) error {
+func (w *templated) rollBack(change ...func(*driverv1.DestroyRequest)) error {
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, ClonedFrom: drivertest.Template(),
 		VolumesBefore: []string{w.old}, Deadline: durationpb.New(20 * time.Second)}
 	for _, f := range change {
 		f(req)
 	}
-	_, err := w.d.Destroy(w.t.Context(), req, quiet)
+	_, err := w.d.Destroy(w.t.Context(), req, ignoreEvents)
 	return err
 }
 
-// die has the next program be killed when it comes to a point of its work.
-func (h *host) die(point string) {
+// killAt has the next program be killed when it comes to a point of its work.
+func (h *host) killAt(point string) {
 	h.t.Helper()
 	if err := h.pve.Update(func(c *node.Config) { c.Faults.Die = point }); err != nil {
 		h.t.Fatal(err)
@@ -75,50 +75,50 @@ func (h *host) images() []string {
 	return all
 }
 
-// TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain: qm clone and qm set are killed
+// TestKilledCloneIsRolledBackByNameAndRetried: qm clone and qm set are killed
 // at each point at which they leave something.
-func TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain(t *testing.T) {
+func TestKilledCloneIsRolledBackByNameAndRetried(t *testing.T) {
 	t.Parallel()
 	for _, point := range []string{"clone reserved", "clone copied", "clone drive", "before set", "set disks"} {
 		for _, linked := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s-linked-%v", strings.ReplaceAll(point, " ", "-"), linked), func(t *testing.T) {
 				w := newTemplated(t)
 				files := w.images()
-				template := w.read(w.conf(9000))
-				theirs := w.read(w.conf(300))
+				template := w.read(w.configPath(9000))
+				theirs := w.read(w.configPath(300))
 
 				if point == "before set" {
-					w.wrap("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
+					w.wrapProgram("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
 				} else {
-					w.die(point)
+					w.killAt(point)
 				}
 				if err := w.clone(linked); errdefs.KindOf(err) != errdefs.ErrUnavailable {
 					t.Fatalf("the clone that was killed: %v", err)
 				}
 
-				left := w.read(w.conf(201))
+				left := w.read(w.configPath(201))
 				wantRefused(t, w.clone(linked), "half-built")
-				wantRefused(t, w.back(func(r *driverv1.DestroyRequest) { r.HalfBuilt = false }), "201")
-				if w.read(w.conf(201)) != left {
+				wantRefused(t, w.rollBack(func(r *driverv1.DestroyRequest) { r.HalfBuilt = false }), "201")
+				if w.read(w.configPath(201)) != left {
 					t.Error("what refused it changed it")
 				}
 				if point != "clone reserved" {
 					// Without the intent's word it is somebody's clone of a VM of ours.
 					deadline := durationpb.New(300 * time.Millisecond)
-					err := w.back(func(r *driverv1.DestroyRequest) {
+					err := w.rollBack(func(r *driverv1.DestroyRequest) {
 						r.ClonedFrom = nil
 						r.Deadline = deadline
 					})
 					if err == nil {
 						t.Error("rollback without a template: got no error, want one")
 					}
-					if got := w.read(w.conf(201)); got != left {
+					if got := w.read(w.configPath(201)); got != left {
 						t.Errorf("rollback without a template: configuration of VM 201 = %q, want %q", got, left)
 					}
 				}
 
 				for range 2 {
-					if err := w.back(); err != nil {
+					if err := w.rollBack(); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -126,13 +126,13 @@ func TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain(t *testing.T) {
 				if !slices.Equal(got, files) {
 					t.Errorf("images = %v, want %v", got, files)
 				}
-				if got := w.read(w.conf(201)); got != "" {
+				if got := w.read(w.configPath(201)); got != "" {
 					t.Errorf("configuration of VM 201 = %q, want none", got)
 				}
-				if got := w.read(w.conf(9000)); got != template {
+				if got := w.read(w.configPath(9000)); got != template {
 					t.Errorf("afterwards: configuration of VM 9000 = %q, want %q", got, template)
 				}
-				if got := w.read(w.conf(300)); got != theirs {
+				if got := w.read(w.configPath(300)); got != theirs {
 					t.Errorf("afterwards: configuration of VM 300 = %q, want %q", got, theirs)
 				}
 
@@ -144,11 +144,11 @@ func TestACloneKilledAnywhereIsUndoneByNameAndMadeAgain(t *testing.T) {
 	}
 }
 
-// TestACloneThatIsSeenWholeIsGoneOnWith although its qm clone was killed: what is
+// TestCreateContinuesWithCompleteClone although its qm clone was killed: what is
 // seen counts.
-func TestACloneThatIsSeenWholeIsGoneOnWith(t *testing.T) {
+func TestCreateContinuesWithCompleteClone(t *testing.T) {
 	w := newTemplated(t)
-	w.die("clone done")
+	w.killAt("clone done")
 	if err := w.clone(true); err != nil {
 		t.Fatal(err)
 	}
@@ -163,11 +163,11 @@ func TestACloneThatIsSeenWholeIsGoneOnWith(t *testing.T) {
 	}
 }
 
-// TestACloneThatCannotBeConfiguredIsNotCalledRefused: that would say that nothing was
+// TestCloneConfigurationFailureIsNotRefusal: that would say that nothing was
 // changed.
-func TestACloneThatCannotBeConfiguredIsNotCalledRefused(t *testing.T) {
+func TestCloneConfigurationFailureIsNotRefusal(t *testing.T) {
 	w := newTemplated(t)
-	w.wrap("qm", `if [ "$1" = set ]; then echo "unable to create image: No space left on device" >&2; exit 2; fi`)
+	w.wrapProgram("qm", `if [ "$1" = set ]; then echo "unable to create image: No space left on device" >&2; exit 2; fi`)
 	err := w.clone(true)
 	if errdefs.KindOf(err) != errdefs.ErrUnavailable {
 		t.Fatalf("clone: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), errdefs.ErrUnavailable)
@@ -175,24 +175,24 @@ func TestACloneThatCannotBeConfiguredIsNotCalledRefused(t *testing.T) {
 	if got, want := err.Error(), "No space left"; !strings.Contains(got, want) {
 		t.Fatalf("error = %q, want it to contain %q", got, want)
 	}
-	if err := w.back(); err != nil {
+	if err := w.rollBack(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestARollBackOfACloneLeavesWhatMayNotBeOurs: only what qm clone leaves, and nothing
+// TestCloneRollbackLeavesWhatMayNotBeOurs: only what qm clone leaves, and nothing
 // that ran, or that others name.
-func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
+func TestCloneRollbackLeavesWhatMayNotBeOurs(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(w *templated)
 		says   string
 	}{
 		"a mark among other words": {func(w *templated) {
-			w.write(w.conf(201), "#my notes\n"+w.read(w.conf(201)))
+			w.write(w.configPath(201), "#my notes\n"+w.read(w.configPath(201)))
 		}, "uuid"},
 		"another mark": {func(w *templated) {
-			w.write(w.conf(201), strings.Replace(w.read(w.conf(201)), "g-201", "g-202", 1))
+			w.write(w.configPath(201), strings.Replace(w.read(w.configPath(201)), "g-201", "g-202", 1))
 		}, "mark"},
 		"a template":            {func(w *templated) { w.qm("template", "201") }, "uuid"},
 		"one that runs":         {func(w *templated) { w.qm("start", "201") }, "runs"},
@@ -201,23 +201,23 @@ func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
 			w.qm("set", "201", "--scsi5", w.old)
 		}, "existed before"},
 		"a volume that others name": {func(w *templated) {
-			w.write(w.conf(300), w.read(w.conf(300))+"scsi7: local:201/vm-201-disk-1.raw,size=64M\n")
+			w.write(w.configPath(300), w.read(w.configPath(300))+"scsi7: local:201/vm-201-disk-1.raw,size=64M\n")
 		}, "other VMs use"},
 		"a lock of another kind": {func(w *templated) { w.qm("set", "201", "--lock", "backup") }, "locked (backup)"},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
 			w := newTemplated(t)
-			w.wrap("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
+			w.wrapProgram("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
 			if err := w.clone(false); err == nil {
 				t.Fatal("the set was killed")
 			}
 
 			c.change(w)
-			before := w.read(w.conf(201))
+			before := w.read(w.configPath(201))
 			files := w.images()
-			err := w.back(func(r *driverv1.DestroyRequest) { r.Deadline = durationpb.New(500 * time.Millisecond) })
+			err := w.rollBack(func(r *driverv1.DestroyRequest) { r.Deadline = durationpb.New(500 * time.Millisecond) })
 			expect.ErrorText(t, "back", err, c.says)
-			if got := w.read(w.conf(201)); got != before {
+			if got := w.read(w.configPath(201)); got != before {
 				t.Errorf("afterwards: configuration of VM 201 = %q, want %q", got, before)
 			}
 			if got := w.images(); !slices.Equal(got, files) {
@@ -227,16 +227,16 @@ func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
 	}
 }
 
-// TestARollBackNeverFreesABaseVolume, not even one of the VMID itself.
-func TestARollBackNeverFreesABaseVolume(t *testing.T) {
+// TestRollbackNeverFreesBaseVolume, not even one of the VMID itself.
+func TestRollbackNeverFreesBaseVolume(t *testing.T) {
 	w := newTemplated(t)
 	base := w.path("var/lib/vz/images/201/base-201-disk-7.raw")
 	if err := os.Rename(w.path("var/lib/vz/images", strings.TrimPrefix(w.old, "local:")), base); err != nil {
 		t.Fatal(err)
 	}
-	w.write(w.conf(201), "# qmclone temporary file\nlock: clone\n")
-	w.program("pvesm", "status")
-	if err := w.back(func(r *driverv1.DestroyRequest) { r.VolumesBefore = nil }); err != nil {
+	w.write(w.configPath(201), "# qmclone temporary file\nlock: clone\n")
+	w.runProgram("pvesm", "status")
+	if err := w.rollBack(func(r *driverv1.DestroyRequest) { r.VolumesBefore = nil }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(base); err != nil {
@@ -249,9 +249,9 @@ func TestARollBackNeverFreesABaseVolume(t *testing.T) {
 	}
 }
 
-// TestATemplateKilledAnywhereIsFinishedOrUndone at each point at which making one
+// TestKilledTemplateIsFinishedOrRolledBack at each point at which making one
 // leaves something.
-func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
+func TestKilledTemplateIsFinishedOrRolledBack(t *testing.T) {
 	for point, finishes := range map[string]bool{
 		"create disks": false, "before template": true, "template marked": true, "template renamed": false,
 	} {
@@ -259,14 +259,14 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 			h := newHost(t)
 			d := h.driver()
 			make := func() error {
-				_, err := d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), quiet)
+				_, err := d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), ignoreEvents)
 				return err
 			}
 
 			if point == "before template" {
-				h.wrap("qm", `if [ "$1" = template ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
+				h.wrapProgram("qm", `if [ "$1" = template ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
 			} else {
-				h.die(point)
+				h.killAt(point)
 			}
 			if err := make(); errdefs.KindOf(err) != errdefs.ErrUnavailable {
 				t.Fatalf("what was killed: %v", err)
@@ -276,7 +276,7 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 				if err := make(); err != nil {
 					t.Error(err)
 				}
-				if n := h.creates(); n != 1 {
+				if n := h.countCreates(); n != 1 {
 					t.Errorf("%d creates were run", n)
 				}
 				return
@@ -287,7 +287,7 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 			}
 			back := &driverv1.DestroyRequest{Identity: drivertest.Template(), HalfBuilt: true, Template: true, Deadline: durationpb.New(20 * time.Second)}
 			for range 2 {
-				if _, err := d.Destroy(t.Context(), back, quiet); err != nil {
+				if _, err := d.Destroy(t.Context(), back, ignoreEvents); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -295,7 +295,7 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 			if len(left) > 0 {
 				t.Errorf("left = %v, want none", left)
 			}
-			if got := h.read(h.conf(9000)); got != "" {
+			if got := h.read(h.configPath(9000)); got != "" {
 				t.Errorf("configuration of VM 9000 = %q, want none", got)
 			}
 
@@ -306,9 +306,9 @@ func TestATemplateKilledAnywhereIsFinishedOrUndone(t *testing.T) {
 	}
 }
 
-// TestATemplateStaysWhileAnyConfigurationNamesItsDisk, of anybody, in any part of it,
+// TestTemplateStaysWhileItsDiskIsReferenced, of anybody, in any part of it,
 // on any node.
-func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
+func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 	const base, clone = "local:9000/base-9000-disk-0.raw", "local:9000/base-9000-disk-0.raw/400/vm-400-disk-0.qcow2"
 	here := "etc/pve/nodes/pve1/"
 	other := "etc/pve/nodes/other/"
@@ -327,15 +327,15 @@ func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
 			h := newHost(t)
 			d := h.driver()
-			if _, err := d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), quiet); err != nil {
+			if _, err := d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), ignoreEvents); err != nil {
 				t.Fatal(err)
 			}
 			h.write(c.file, c.text)
-			h.program("pvesm", "status") // whatever runs brings .vmlist up to date
-			before := h.read(h.conf(9000))
+			h.runProgram("pvesm", "status") // whatever runs brings .vmlist up to date
+			before := h.read(h.configPath(9000))
 			files := h.images()
 			remove := func() error {
-				_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Template(), Template: true, Deadline: durationpb.New(20 * time.Second)}, quiet)
+				_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Template(), Template: true, Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 				return err
 			}
 
@@ -354,7 +354,7 @@ func TestATemplateStaysWhileAnyConfigurationNamesItsDisk(t *testing.T) {
 				t.Errorf("unreadable: error %v", err)
 			}
 
-			if got := h.read(h.conf(9000)); got != before {
+			if got := h.read(h.configPath(9000)); got != before {
 				t.Errorf("afterwards: configuration of VM 9000 = %q, want %q", got, before)
 			}
 			if got := h.images(); !slices.Equal(got, files) {
@@ -377,15 +377,15 @@ func TestCloneChecksPreconditionsBeforeAnyChange(t *testing.T) {
 	req.Hardware.SystemDisk.SizeBytes = 1 << 20
 	req.UserData = "local:snippets/gone.yaml"
 	w.qm("set", "9000", "--scsi4", "local:1")
-	_, err := w.d.Create(t.Context(), req, quiet)
+	_, err := w.d.Create(t.Context(), req, ignoreEvents)
 	wantRefused(t, err, "local-zfs, but a linked clone of template 9000 is on local", "1 MiB", "scsi4", "gone.yaml")
-	if w.read(w.conf(201)) != "" {
+	if w.read(w.configPath(201)) != "" {
 		t.Error("something was made")
 	}
 }
 
-// TestALinkedCloneCostsNextToNothing in the storage's own measure.
-func TestALinkedCloneCostsNextToNothing(t *testing.T) {
+// TestLinkedCloneCostsAlmostNothing in the storage's own measure.
+func TestLinkedCloneCostsAlmostNothing(t *testing.T) {
 	w := newTemplated(t)
 	free := func() int64 {
 		all, err := w.d.Storages(t.Context())
@@ -404,19 +404,19 @@ func TestALinkedCloneCostsNextToNothing(t *testing.T) {
 	}
 }
 
-// TestALinkedCloneStandsOnItsTemplateWhereverItGoes: a disk that was moved to a placeholder still keeps the
+// TestLinkedCloneDependsOnTemplateWhereverItMoves: a disk that was moved to a placeholder still keeps the
 // template from being removed.
-func TestALinkedCloneStandsOnItsTemplateWhereverItGoes(t *testing.T) {
+func TestLinkedCloneDependsOnTemplateWhereverItMoves(t *testing.T) {
 	w := newTemplated(t)
 	if err := w.clone(true); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, quiet); err != nil {
+	if _, err := w.d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 
 	move := &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi0"}
-	if _, err := w.d.MoveDisk(t.Context(), move, quiet); err != nil {
+	if _, err := w.d.MoveDisk(t.Context(), move, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	placeholder := fmt.Sprintf("%d (", drivertest.Holder().GetVmid())
@@ -427,19 +427,19 @@ func TestALinkedCloneStandsOnItsTemplateWhereverItGoes(t *testing.T) {
 	expect.Contains(t, strings.Join(seen.GetVm().GetLinkedClones(), ", "), placeholder)
 
 	move.From, move.To, move.Boots = move.GetTo(), move.GetFrom(), true
-	vm, err := w.d.MoveDisk(t.Context(), move, quiet)
+	vm, err := w.d.MoveDisk(t.Context(), move, ignoreEvents)
 	if err != nil {
 		t.Fatalf("back: %v", err)
 	}
 	if !vm.GetLinkedClone() {
 		t.Error("back: linked clone = false, want true")
 	}
-	if text := w.read(w.conf(201)); !strings.Contains(text, "\nboot: order=scsi0\n") {
+	if text := w.read(w.configPath(201)); !strings.Contains(text, "\nboot: order=scsi0\n") {
 		t.Errorf("it does not boot from the disk that came back:\n%s", text)
 	}
 }
 
-func TestClonesOfATemplateOfTheirSizeShareOneStorageCheckAndNeedNoResize(t *testing.T) {
+func TestClonesOfTemplateSizeShareStorageCheckAndSkipResize(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	w := h.world(nil, "local")
@@ -448,11 +448,11 @@ func TestClonesOfATemplateOfTheirSizeShareOneStorageCheckAndNeedNoResize(t *test
 	if _, err := d.Storages(t.Context()); err != nil { // while the plan is read
 		t.Fatal(err)
 	}
-	if _, err := d.CreateTemplate(t.Context(), template, quiet); err != nil {
+	if _, err := d.CreateTemplate(t.Context(), template, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	for _, vmid := range []int32{201, 202} {
-		if _, err := d.Create(t.Context(), drivertest.CloneRequest(w, vmid, true), quiet); err != nil {
+		if _, err := d.Create(t.Context(), drivertest.CloneRequest(w, vmid, true), ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	}

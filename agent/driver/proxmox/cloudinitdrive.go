@@ -15,13 +15,13 @@ import (
 
 // SetCloudInit implements driver.Volumes. A change of the medium works on every bus, and needs no hotplug.
 func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	edits := []edit{unbootEjected, insertCloudInit}
+	edits := []edit{removeEjectedFromBootOrder, insertCloudInit}
 	if req.GetEject() {
-		edits = []edit{ejectCloudInit, unbootEjected}
+		edits = []edit{ejectCloudInit, removeEjectedFromBootOrder}
 	}
-	return d.changeAndLook(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
 		for _, e := range edits {
-			if err := s.edit(ctx, e); err != nil {
+			if err := s.applyEdit(ctx, e); err != nil {
 				return err
 			}
 		}
@@ -32,8 +32,8 @@ func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 // edit returns the call for one change of a configuration, or nil if that has it.
 type edit func(vmid int32, c *parse.Config) *args.Call
 
-// edit makes a change, and checks that the configuration has it.
-func (s *session) edit(ctx context.Context, change edit) error {
+// applyEdit makes a change, and checks that the configuration has it.
+func (s *session) applyEdit(ctx context.Context, change edit) error {
 	next := func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
@@ -63,8 +63,8 @@ func ejectCloudInit(vmid int32, c *parse.Config) *args.Call {
 	return nil
 }
 
-// unbootEjected takes the empty drive out of the boot order, to which Proxmox appends every new CD.
-func unbootEjected(vmid int32, c *parse.Config) *args.Call {
+// removeEjectedFromBootOrder takes the empty drive out of the boot order, to which Proxmox appends every new CD.
+func removeEjectedFromBootOrder(vmid int32, c *parse.Config) *args.Call {
 	order := strings.TrimPrefix(c.AtNextStart().Main.Keys["boot"], "order=")
 	before, appended := strings.CutSuffix(order, ";"+c.EjectedCloudInit())
 	if !appended {

@@ -17,13 +17,13 @@ import (
 // AllowContent implements driver.Volumes. pvesm takes only the whole list, so the digest of storage.cfg keeps it
 // from removing what somebody has added meanwhile.
 func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report driver.Report) error {
-	has, digest, err := d.contentOf(req.GetStorage())
+	has, digest, err := d.storageContent(req.GetStorage())
 	if err != nil || slices.Contains(has, req.GetContent()) {
 		return err
 	}
 	content := append(slices.DeleteFunc(has, func(c string) bool { return c == "none" }), req.GetContent())
 	out, err := d.programs.Run(ctx, args.SetContent(req.GetStorage(), content, digest), nil, report)
-	has, _, _ = d.contentOf(req.GetStorage())
+	has, _, _ = d.storageContent(req.GetStorage())
 	if slices.Contains(has, req.GetContent()) {
 		return nil
 	}
@@ -33,8 +33,8 @@ func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentReq
 	return errdefs.Errorf(errdefs.ErrUnavailable, "storage %s still does not allow %s: %s", req.GetStorage(), req.GetContent(), out.Reason())
 }
 
-// contentOf returns the content types of a storage, and Proxmox's digest of storage.cfg.
-func (d *Driver) contentOf(storage string) (content []string, digest string, err error) {
+// storageContent returns the content types of a storage, and Proxmox's digest of storage.cfg.
+func (d *Driver) storageContent(storage string) (content []string, digest string, err error) {
 	text, err := os.ReadFile(d.host.PVE("storage.cfg"))
 	if err != nil {
 		return nil, "", errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/storage.cfg: %w", err)

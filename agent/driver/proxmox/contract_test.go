@@ -53,12 +53,12 @@ func TestContractAsPlugin(t *testing.T) {
 	t.Parallel()
 	drivertest.Run(t, func(t *testing.T) drivertest.World {
 		h := newHost(t)
-		return h.world(h.plugin(), "local")
+		return h.world(h.startPlugin(), "local")
 	})
 }
 
-// plugin starts the driver as a plugin process.
-func (h *host) plugin() *driver.Process {
+// startPlugin starts the driver as a plugin process.
+func (h *host) startPlugin() *driver.Process {
 	h.t.Helper()
 	p := driver.New(driver.Config{Command: []string{plugin, h.path(), filepath.Join(h.lab, "state")}})
 	ctx, cancel := context.WithCancel(h.t.Context())

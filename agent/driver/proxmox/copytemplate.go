@@ -73,7 +73,7 @@ func (d *Driver) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateReq
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "find the template's disk: %s", err.Error())
 	}
 	from := strings.TrimSpace(out.Stdout)
-	deactivate, err := d.activate(volid, from)
+	deactivate, err := d.activateVolume(volid, from)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (d *Driver) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateReq
 	if failure != nil {
 		return nil, failure
 	}
-	return d.look(ctx, req.GetDisk().GetVmid())
+	return d.readVM(ctx, req.GetDisk().GetVmid())
 }
 
 // volumeOfTemplate returns the volume of a template's disk, if the template is still the one that was observed.
@@ -107,9 +107,9 @@ func (d *Driver) volumeOfTemplate(want *homelabv1.TemplateDisk) (string, error) 
 	return drive.Volid, nil
 }
 
-// activate gives a volume its device if it lacks one, until deactivate is called. On LVM, Proxmox keeps the disks of
+// activateVolume gives a volume its device if it lacks one, until deactivate is called. On LVM, Proxmox keeps the disks of
 // templates inactive, and none of its commands only activates a volume.
-func (d *Driver) activate(volid, device string) (deactivate func(), err error) {
+func (d *Driver) activateVolume(volid, device string) (deactivate func(), err error) {
 	if !strings.HasPrefix(device, "/dev/") {
 		return func() {}, nil
 	}

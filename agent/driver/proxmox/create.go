@@ -26,7 +26,7 @@ func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report
 	if err != nil {
 		return nil, err
 	}
-	req = kept.filtered(req)
+	req = kept.withFirewall(req)
 	if req.GetTemplate() != nil {
 		return d.clone(ctx, req, report)
 	}
@@ -35,18 +35,18 @@ func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report
 	if err != nil {
 		return nil, err
 	}
-	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
 		check := func() error { return d.preflight(ctx, req, report) }
-		if _, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, check); err != nil {
+		if _, err := s.createIfMissing(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, check); err != nil {
 			return err
 		}
-		return s.finish(ctx, req)
+		return s.finishCreate(ctx, req)
 	})
 }
 
-// make runs the call that creates the VM, unless isThere finds the VM. It runs check once before
+// createIfMissing runs the call that creates the VM, unless isThere finds the VM. It runs check once before
 // the first attempt.
-func (s *session) make(ctx context.Context, call args.Call, how string, isThere func() (bool, error), check func() error) (programs.Output, error) {
+func (s *session) createIfMissing(ctx context.Context, call args.Call, how string, isThere func() (bool, error), check func() error) (programs.Output, error) {
 	checked := false
 	out, err := s.attempt(ctx, func() (*args.Call, error) {
 		there, err := isThere()
@@ -99,9 +99,9 @@ func (s *session) existsAsOurs() (bool, error) {
 	return false, nil
 }
 
-// finish verifies that the new VM has everything that was requested, grows its system disk, and
+// finishCreate verifies that the new VM has everything that was requested, grows its system disk, and
 // restores the previous VM's access settings.
-func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) error {
+func (s *session) finishCreate(ctx context.Context, req *driverv1.CreateRequest) error {
 	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but VM %d does not exist", s.id.GetVmid())
@@ -115,13 +115,13 @@ func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) error
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d was created but lacks %s (qm config %d)", s.id.GetVmid(), missing, s.id.GetVmid())
 	}
 
-	if err := s.grow(ctx, hw.GetSystemDisk()); err != nil {
+	if err := s.growDisk(ctx, hw.GetSystemDisk()); err != nil {
 		return err
 	}
 	if err := s.joinPool(ctx, hw.GetOptions()[args.Pool]); err != nil {
 		return err
 	}
-	return s.restore(ctx)
+	return s.restoreAccessSettings(ctx)
 }
 
 // missingParts lists the requested parts that the VM lacks. It returns "" if nothing is missing.
@@ -154,32 +154,32 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 	return strings.Join(missing, ", ")
 }
 
-// grow enlarges a disk to at least the wanted size. A failed resize still exits with 0, so grow
+// growDisk enlarges a disk to at least the wanted size. A failed resize still exits with 0, so grow
 // reads the size again.
-func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
+func (s *session) growDisk(ctx context.Context, want *homelabv1.Disk) error {
 	out, err := s.attempt(ctx, func() (*args.Call, error) {
-		drive, err := s.disk(want.GetSlot())
+		drive, err := s.readDisk(want.GetSlot())
 		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
 			return nil, err
 		}
-		if _, err := s.changeable(); err != nil {
+		if _, err := s.readChangeableConfig(); err != nil {
 			return nil, err
 		}
 
 		s.report(programs.Progress("resizing", fmt.Sprintf("disk %s of VM %d: %s to %s", want.GetSlot(), s.id.GetVmid(),
-			human.Size(drive.SizeBytes), human.Size(want.GetSizeBytes())), remaining(ctx)))
+			human.Size(drive.SizeBytes), human.Size(want.GetSizeBytes())), timeLeft(ctx)))
 		return new(args.Resize(s.id.GetVmid(), want.GetSlot(), want.GetSizeBytes())), nil
 	})
 
 	why := out.Reason()
 	if err == nil && (why == "" || strings.Contains(why, "shrinking disks")) {
-		err = s.remeasure(ctx, want)
+		err = s.correctDiskSize(ctx, want)
 	}
 	if err != nil {
 		return err
 	}
 
-	drive, err := s.disk(want.GetSlot())
+	drive, err := s.readDisk(want.GetSlot())
 	if err != nil {
 		return err
 	}
@@ -191,15 +191,15 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 	return nil
 }
 
-// remeasure corrects a size in the configuration that is below the volume's. An interrupted resize leaves that, and
+// correctDiskSize corrects a size in the configuration that is below the volume's. An interrupted resize leaves that, and
 // so does a volume that somebody enlarged on the storage. A resize looks only at the volume, and then does nothing.
-func (s *session) remeasure(ctx context.Context, want *homelabv1.Disk) error {
+func (s *session) correctDiskSize(ctx context.Context, want *homelabv1.Disk) error {
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
-		drive, err := s.disk(want.GetSlot())
+		drive, err := s.readDisk(want.GetSlot())
 		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
 			return nil, err
 		}
-		c, err := s.changeable()
+		c, err := s.readChangeableConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -208,8 +208,8 @@ func (s *session) remeasure(ctx context.Context, want *homelabv1.Disk) error {
 	return err
 }
 
-// disk reads a disk from the VM's current configuration.
-func (s *session) disk(slot string) (parse.Drive, error) {
+// readDisk reads a disk from the VM's current configuration.
+func (s *session) readDisk(slot string) (parse.Drive, error) {
 	c, err := s.ownConfig()
 	if err != nil {
 		return parse.Drive{}, err

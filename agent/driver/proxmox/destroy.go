@@ -23,7 +23,7 @@ import (
 // description, guarded by the digest of the configuration that was checked. Destroy then reads the
 // configuration once more, and destroys the VM.
 func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.changeAndLook(ctx, "destroying", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "destroying", req, report, func(ctx context.Context, s *session) error {
 		var err error
 		s.from = req.GetClonedFrom()
 		if req.GetHalfBuilt() {
@@ -40,14 +40,14 @@ func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, repo
 
 func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
-	claimed, err := s.claim(ctx, req)
+	claimed, err := s.claimForDestroy(ctx, req)
 	if claimed == nil || err != nil {
 		return err
 	}
 
 	var own []string
 	out, err := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.destroyable(req)
+		c, err := s.readDestroyableConfig(req)
 		if c == nil || err != nil {
 			return nil, err
 		}
@@ -80,17 +80,17 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 		}
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists after qm destroy: %s", vmid, out.Reason())
 	}
-	return s.freed(ctx, own, parse.Warnings(out.Stdout))
+	return s.freeRemainingVolumes(ctx, own, parse.Warnings(out.Stdout))
 }
 
-// claim uses Proxmox's compare-and-swap (--digest) to prove that the VM has not changed since it
+// claimForDestroy uses Proxmox's compare-and-swap (--digest) to prove that the VM has not changed since it
 // was checked, and returns its configuration. It returns nil if the VM no longer exists.
-func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*parse.Config, error) {
+func (s *session) claimForDestroy(ctx context.Context, req *driverv1.DestroyRequest) (*parse.Config, error) {
 	vmid := s.id.GetVmid()
 	for tries := 0; ; tries++ {
 		var seen *parse.Config
 		err := s.attemptOnce(ctx, func() (*args.Call, error) {
-			c, err := s.destroyable(req)
+			c, err := s.readDestroyableConfig(req)
 			seen = c
 			if c == nil || err != nil {
 				return nil, err
@@ -114,9 +114,9 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*par
 	}
 }
 
-// destroyable returns the configuration of a VM that is ours, is stopped and may be destroyed.
+// readDestroyableConfig returns the configuration of a VM that is ours, is stopped and may be destroyed.
 // It returns nil when the VM no longer exists.
-func (s *session) destroyable(req *driverv1.DestroyRequest) (*parse.Config, error) {
+func (s *session) readDestroyableConfig(req *driverv1.DestroyRequest) (*parse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
@@ -130,20 +130,20 @@ func (s *session) destroyable(req *driverv1.DestroyRequest) (*parse.Config, erro
 	case err != nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 	case stray:
-		return nil, s.refuse(c, "it still runs, although its pid file is gone; stop process %d first (kill %d)", pid, pid)
+		return nil, s.destroyRefusal(c, "it still runs, although its pid file is gone; stop process %d first (kill %d)", pid, pid)
 	case pid != 0:
-		return nil, s.refuse(c, "the VM still runs; stop it first")
+		return nil, s.destroyRefusal(c, "the VM still runs; stop it first")
 	}
-	if err := s.expendable(c, req); err != nil {
+	if err := s.checkDestroyable(c, req); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-// expendable refuses a VM that must not be destroyed. It does not check whether the VM runs.
-func (s *session) expendable(c *parse.Config, req *driverv1.DestroyRequest) error {
+// checkDestroyable refuses a VM that must not be destroyed. It does not check whether the VM runs.
+func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
-	refuse := func(format string, a ...any) error { return s.refuse(c, format, a...) }
+	refuse := func(format string, a ...any) error { return s.destroyRefusal(c, format, a...) }
 	ha, err := s.d.host.HAManaged()
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (s *session) expendable(c *parse.Config, req *driverv1.DestroyRequest) erro
 		if err != nil {
 			return err
 		}
-		if why := bound(replicated[vmid]); why != "" {
+		if why := whyReplicationBlocksDestroy(replicated[vmid]); why != "" {
 			return refuse("%s", why)
 		}
 	}
@@ -238,6 +238,6 @@ func isPlaceholder(id *homelabv1.Identity, c *parse.Config) bool {
 // placeholderPrefix is the prefix of the guest name in a placeholder VM's mark.
 const placeholderPrefix = "holder@"
 
-func (s *session) refuse(c *parse.Config, format string, a ...any) error {
+func (s *session) destroyRefusal(c *parse.Config, format string, a ...any) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "cannot destroy VM %d (%s): %s", s.id.GetVmid(), c.Name(), fmt.Sprintf(format, a...))
 }

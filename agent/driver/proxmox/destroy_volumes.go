@@ -41,16 +41,16 @@ func (s *session) checkStoragesActive(ctx context.Context, c *parse.Config) erro
 		switch status[name] {
 		case "active":
 		case "":
-			return s.refuse(c, "its storage %s does not exist on this host, or does not allow disk images", name)
+			return s.destroyRefusal(c, "its storage %s does not exist on this host, or does not allow disk images", name)
 		default:
-			return s.refuse(c, "its storage %s is %s", name, status[name])
+			return s.destroyRefusal(c, "its storage %s is %s", name, status[name])
 		}
 	}
 	return nil
 }
 
-// freed verifies that a destroyed VM's own volumes are gone, and frees any that remain by name.
-func (s *session) freed(ctx context.Context, own, warnings []string) error {
+// freeRemainingVolumes verifies that a destroyed VM's own volumes are gone, and frees any that remain by name.
+func (s *session) freeRemainingVolumes(ctx context.Context, own, warnings []string) error {
 	left, err := s.remainingVolumes(ctx, own)
 	if err != nil || len(left) == 0 {
 		return err
@@ -110,7 +110,7 @@ func (s *session) checkZFSHolds(c *parse.Config, moved ...string) error {
 	if len(held) == 0 {
 		return nil
 	}
-	return s.refuse(c, "a snapshot of its volumes has a ZFS hold\nto see the tag, run on the host: zfs holds %s\nif nothing needs the snapshot: zfs release TAG %[1]s", strings.Join(held, " "))
+	return s.destroyRefusal(c, "a snapshot of its volumes has a ZFS hold\nto see the tag, run on the host: zfs holds %s\nif nothing needs the snapshot: zfs release TAG %[1]s", strings.Join(held, " "))
 }
 
 // remainingVolumes returns the subset of volumes that still exist.

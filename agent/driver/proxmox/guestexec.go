@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// guestExecLimit is the timeout of a command if the request sets no deadline.
-	guestExecLimit = 30 * time.Second
+	// guestExecTimeout is the timeout of a command if the request sets no deadline.
+	guestExecTimeout = 30 * time.Second
 	// execWait is how long one qm guest exec waits for a command. It is much shorter than an
 	// installation: only the waiting qm knows the command's PID, and the PID is lost if that qm
 	// dies.
@@ -44,7 +44,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	if err != nil {
 		return nil, err
 	}
-	if err := ours(id, c); err != nil {
+	if err := checkOurs(id, c); err != nil {
 		return nil, err
 	}
 	if !c.Agent() {
@@ -53,7 +53,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 
 	limit := req.GetDeadline().AsDuration()
 	if limit <= 0 {
-		limit = guestExecLimit
+		limit = guestExecTimeout
 	}
 	deadline := time.Now().Add(limit)
 	// qm exits by itself at its timeout, but needs about a second to start.
@@ -76,16 +76,16 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 		return nil, err
 	}
 	if got.Running {
-		if got, err = d.outcome(ctx, id.GetVmid(), got.PID, deadline); err != nil {
+		if got, err = d.waitForExecResult(ctx, id.GetVmid(), got.PID, deadline); err != nil {
 			return nil, err
 		}
 	}
 	return &driverv1.ExecResponse{Stdout: []byte(got.Stdout), Stderr: []byte(got.Stderr), Exit: got.Exit, Truncated: got.Truncated}, nil
 }
 
-// outcome polls until the deadline for the result of a command that outlasted qm guest exec. It
+// waitForExecResult polls until the deadline for the result of a command that outlasted qm guest exec. It
 // retries if the guest agent does not answer, because the command keeps running.
-func (d *Driver) outcome(ctx context.Context, vmid int32, pid int64, deadline time.Time) (parse.GuestResult, error) {
+func (d *Driver) waitForExecResult(ctx context.Context, vmid int32, pid int64, deadline time.Time) (parse.GuestResult, error) {
 	var last error
 	for every := pollFirst; ; every = min(2*every, pollMost) {
 		if left := time.Until(deadline); pid == 0 || left <= 0 {

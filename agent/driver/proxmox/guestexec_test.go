@@ -18,10 +18,10 @@ func guestExec(ctx context.Context, d driver.Driver, limit time.Duration, argv .
 	return d.Exec(ctx, &driverv1.ExecRequest{Identity: drivertest.Identity(201), Argv: argv, Stdin: []byte("from stdin\n"), Deadline: durationpb.New(limit)})
 }
 
-func TestACommandInTheGuestKeepsItsArgumentsAndItsExitCode(t *testing.T) {
+func TestExecKeepsArgumentsAndExitCode(t *testing.T) {
 	h := newHost(t)
-	h.side("clean-201", "yes")
-	d := started(t, h)
+	h.writeBesideRoot("clean-201", "yes")
+	d := startVM(t, h)
 	out, err := guestExec(t.Context(), d, 20*time.Second, "/bin/sh", "-c", `printf '<%s>' "$@"; cat >&2; exit 3`, "sh", "a b", "$x;'\"", "--timeout", "é", "")
 	if err != nil {
 		t.Fatal(err)
@@ -40,11 +40,11 @@ func TestACommandInTheGuestKeepsItsArgumentsAndItsExitCode(t *testing.T) {
 	}
 }
 
-func TestACommandMayTakeLongerThanQMWaits(t *testing.T) {
+func TestExecMayOutlastQMWait(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.side("clean-201", "yes")
-	d := started(t, h)
+	h.writeBesideRoot("clean-201", "yes")
+	d := startVM(t, h)
 	d.SetExecWait(time.Second)
 	out, err := guestExec(t.Context(), d, 30*time.Second, "/bin/sh", "-c", "sleep 1.3; echo done; exit 7")
 	if err != nil {
@@ -56,16 +56,16 @@ func TestACommandMayTakeLongerThanQMWaits(t *testing.T) {
 	if got := out.GetExit(); got != 7 {
 		t.Errorf("exit code = %v, want 7", got)
 	}
-	if !h.ran("qm guest exec-status 201 1") {
+	if !h.hasRun("qm guest exec-status 201 1") {
 		t.Errorf("calls %v", h.calls())
 	}
 }
 
-func TestACommandThatDoesNotEndInTimeSaysWhereItIs(t *testing.T) {
+func TestExecTimeoutSaysWhereCommandRuns(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	d := started(t, h)
-	h.wrap("qm", `if [ "$1" = guest ]; then echo '{"pid":152}'; exit 0; fi`)
+	d := startVM(t, h)
+	h.wrapProgram("qm", `if [ "$1" = guest ]; then echo '{"pid":152}'; exit 0; fi`)
 	d.SetExecWait(time.Second)
 	_, err := guestExec(t.Context(), d, 1500*time.Millisecond, "/bin/sleep", "1000")
 	expect.ErrorOf(t, "guestExec", err, errdefs.ErrUnavailable, "process 152")
@@ -76,11 +76,11 @@ func TestACommandThatDoesNotEndInTimeSaysWhereItIs(t *testing.T) {
 	expect.ErrorOf(t, "guestExec", err, context.Canceled, "process 152")
 }
 
-func TestAnAgentThatIsSilentForAWhileIsAskedAgain(t *testing.T) {
+func TestExecRetriesUnreachableGuestAgent(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	d := started(t, h)
-	h.wrap("qm", `if [ "$2" = exec ]; then echo '{"pid":152}'; exit 0; fi
+	d := startVM(t, h)
+	h.wrapProgram("qm", `if [ "$2" = exec ]; then echo '{"pid":152}'; exit 0; fi
 if [ "$2" = exec-status ] && [ ! -e $HOST/again ]; then touch $HOST/again; echo "QEMU guest agent is not running" >&2; exit 255; fi
 if [ "$2" = exec-status ]; then printf '{"exited":1,"exitcode":0,"out-data":"\351\303\251"}'; exit 0; fi`)
 	out, err := guestExec(t.Context(), d, 30*time.Second, "/bin/true")
@@ -95,9 +95,9 @@ if [ "$2" = exec-status ]; then printf '{"exited":1,"exitcode":0,"out-data":"\35
 // TestOutputThatIsNotUTF8ComesThrough as a plugin, whose answers are messages.
 func TestOutputThatIsNotUTF8ComesThrough(t *testing.T) {
 	h := newHost(t)
-	started(t, h)
-	h.wrap("qm", `if [ "$1" = guest ]; then printf '{"exited":1,"exitcode":1,"out-data":"caf\351\\n","err-data":"\377\376","out-truncated":1}'; exit 0; fi`)
-	out, err := guestExec(t.Context(), h.plugin(), 20*time.Second, "/bin/true")
+	startVM(t, h)
+	h.wrapProgram("qm", `if [ "$1" = guest ]; then printf '{"exited":1,"exitcode":1,"out-data":"caf\351\\n","err-data":"\377\376","out-truncated":1}'; exit 0; fi`)
+	out, err := guestExec(t.Context(), h.startPlugin(), 20*time.Second, "/bin/true")
 	if err != nil {
 		t.Fatalf("guestExec: %v", err)
 	}

@@ -19,13 +19,13 @@ func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResp
 	if vmid < 100 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "VMID %d", vmid)
 	}
-	vm, err := d.look(ctx, vmid)
+	vm, err := d.readVM(ctx, vmid)
 	if err != nil {
 		return nil, err
 	}
 
 	seen := &driverv1.InspectResponse{Vm: vm, VolumesKnown: fact.Yes("")}
-	listed, unlisted, err := d.volumes(ctx, vmid, discardEvent)
+	listed, unlisted, err := d.listVolumes(ctx, vmid, discardEvent)
 	if err != nil {
 		if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 			return nil, err
@@ -33,7 +33,7 @@ func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResp
 		seen.VolumesKnown = fact.Unknownf("%v", err)
 	}
 	if len(unlisted) > 0 {
-		seen.VolumesKnown = fact.Unknownf("%s", reasons(unlisted))
+		seen.VolumesKnown = fact.Unknownf("%s", joinUnlistedReasons(unlisted))
 		seen.Unlisted = unlisted
 	}
 

@@ -13,7 +13,7 @@ import (
 
 func TestAllowingSnippetsKeepsTheOtherContentAndRunsOnce(t *testing.T) {
 	h := newHost(t)
-	h.program("pvesm", "set", "local", "--content", "iso,vztmpl,backup,import")
+	h.runProgram("pvesm", "set", "local", "--content", "iso,vztmpl,backup,import")
 	d := h.driver()
 	changes := 0
 	for range 2 {
@@ -41,7 +41,7 @@ func TestContainersShowTheirIdleMemoryAndTheirAddresses(t *testing.T) {
 		h.write(fmt.Sprintf("etc/pve/lxc/%d.conf", vmid), "memory: 2048\n"+more)
 	}
 	h.write("sys/fs/cgroup/lxc/401/cgroup.procs", "") // it has only just started
-	h.program("pvesm", "status")
+	h.runProgram("pvesm", "status")
 	h.write("etc/pve/.rrd", "pve-vm-9.0/400:9:a:running:0:1795379477:1:0.01:2147483648:1073741824\n")
 	seen := observe(t, h.driver())
 	if got := seen.GetGuestsMemoryBytes(); got != 6<<30 {

@@ -19,21 +19,21 @@ import (
 
 var halfMinute = durationpb.New(30 * time.Second)
 
-func TestAVMThatGotADiskAfterThePlanIsNotDestroyed(t *testing.T) {
+func TestDestroyRefusesVMWithDiskAddedAfterPlan(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
-	vm, err := d.Create(t.Context(), request(h), quiet)
+	vm, err := d.Create(t.Context(), request(h), ignoreEvents)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Purge: true, Loss: loss.Of(vm), Deadline: halfMinute}
 	late := h.alloc("local", 201)
 	h.qm("set", "201", "--scsi7", late)
-	_, err = d.Destroy(t.Context(), req, quiet)
+	_, err = d.Destroy(t.Context(), req, ignoreEvents)
 	wantRefused(t, err, "the plan did not list", late)
 
 	req.Loss.Volumes = append(req.Loss.Volumes, &homelabv1.Volume{Volid: late})
-	vm, err = d.Destroy(t.Context(), req, quiet)
+	vm, err = d.Destroy(t.Context(), req, ignoreEvents)
 	if err != nil {
 		t.Fatalf("with the disk in its list: %v", err)
 	}
@@ -43,7 +43,7 @@ func TestAVMThatGotADiskAfterThePlanIsNotDestroyed(t *testing.T) {
 }
 
 // The Proxmox CSI plugin plugs volumes of VMID 9999 into guests.
-func TestAVolumeOfAnotherVMIDIsNeverChanged(t *testing.T) {
+func TestVolumeOfAnotherVMIDIsNeverChanged(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -60,10 +60,10 @@ func TestAVolumeOfAnotherVMIDIsNeverChanged(t *testing.T) {
 
 	hw := request(h).GetHardware()
 	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi7", Storage: "local", SizeBytes: 2 << 30})
-	_, err = d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, quiet)
+	_, err = d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, ignoreEvents)
 	wantRefused(t, err, "belongs to VMID 9999")
 
-	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Loss: loss.Of(vm), Deadline: halfMinute}, quiet); err != nil {
+	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Loss: loss.Of(vm), Deadline: halfMinute}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	info, err := os.Stat(h.path("var/lib/vz/images", strings.TrimPrefix(theirs, "local:")))
@@ -79,7 +79,7 @@ func TestDetachedDisksMoveToFreeSlotsOfThePlaceholder(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
-	if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201", Deadline: halfMinute}, quiet); err != nil {
+	if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201", Deadline: halfMinute}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 
@@ -88,20 +88,20 @@ func TestDetachedDisksMoveToFreeSlotsOfThePlaceholder(t *testing.T) {
 		h.qm("set", "201", "--scsi7", "local:1")
 		h.qm("set", "201", "--delete", "scsi7")
 		for range 2 { // again, it is there already
-			if _, err := d.MoveDisk(t.Context(), move, quiet); err != nil {
+			if _, err := d.MoveDisk(t.Context(), move, ignoreEvents); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 
-	placeholder := h.read(h.conf(drivertest.Holder().GetVmid()))
+	placeholder := h.read(h.configPath(drivertest.Holder().GetVmid()))
 	expect.Contains(t, placeholder, "unused0: ", "unused1: ")
-	if got := h.read(h.conf(201)); strings.Contains(got, "unused") {
+	if got := h.read(h.configPath(201)); strings.Contains(got, "unused") {
 		t.Errorf("configuration of VM 201 = %q, want it without unused", got)
 	}
 }
 
-func TestADiskThatGrowsKeepsItsOtherProperties(t *testing.T) {
+func TestGrownDiskKeepsOtherProperties(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -109,24 +109,24 @@ func TestADiskThatGrowsKeepsItsOtherProperties(t *testing.T) {
 	hw := request(h).GetHardware()
 	hw.ExcludeFromBackup = false
 	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi7", Storage: "local", SizeBytes: 2 << 30})
-	if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, quiet); err != nil {
+	if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
-	if conf := h.read(h.conf(201)); !strings.Contains(conf, ",backup=0,cache=writeback,mbps_rd=50,size=2G\n") {
+	if conf := h.read(h.configPath(201)); !strings.Contains(conf, ",backup=0,cache=writeback,mbps_rd=50,size=2G\n") {
 		t.Errorf("its configuration:\n%s", conf)
 	}
 }
 
-func TestOnlyAThickDiskNeedsItsSize(t *testing.T) {
+func TestFullSizeIsNeededOnlyForThickDisk(t *testing.T) {
 	h := newHost(t, func(c *node.Config) {
 		c.Storages = append(c.Storages, node.StorageConfig{Name: "thick", Type: "zfspool", Pool: "tank", Content: []string{"images"}, TotalBytes: freeBytes})
 	})
-	h.program("pvesm", "set", "thick", "--sparse", "0")
+	h.runProgram("pvesm", "set", "thick", "--sparse", "0")
 	d := h.driver()
 	for i, storage := range []string{"local", "local-zfs", "local-lvm", "thick"} {
 		req := drivertest.Request(h.world(nil, storage), int32(201+i))
 		req.Hardware.SystemDisk.SizeBytes = 2 * freeBytes
-		_, err := d.Create(t.Context(), req, quiet)
+		_, err := d.Create(t.Context(), req, ignoreEvents)
 		if storage == "thick" {
 			wantRefused(t, err, "storage thick")
 		} else if err != nil {

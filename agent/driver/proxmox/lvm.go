@@ -52,8 +52,8 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 	visible := leftovers(d.host.AllVisible(storages))
 	var hidden []int32
 	fill := func(l lvmListing) (bad bool) {
-		s.ThinPools = l.pools(storages)
-		hidden = leftovers(l.inactive(storages))
+		s.ThinPools = l.thinPools(storages)
+		hidden = leftovers(l.inactiveVolumes(storages))
 		for _, p := range s.GetThinPools() {
 			bad = bad || space.ShortageOf(p).Why != ""
 		}
@@ -114,8 +114,8 @@ func (r *recentLVM) store(listing lvmListing) {
 	r.running = nil
 }
 
-// pools returns the active thin pools, by storage.
-func (l lvmListing) pools(storages []parse.StorageConfig) map[string]*homelabv1.ThinPool {
+// thinPools returns the active thin pools, by storage.
+func (l lvmListing) thinPools(storages []parse.StorageConfig) map[string]*homelabv1.ThinPool {
 	pools := map[string]*homelabv1.ThinPool{}
 	for _, s := range storages {
 		for _, lv := range l.volumes {
@@ -130,8 +130,8 @@ func (l lvmListing) pools(storages []parse.StorageConfig) map[string]*homelabv1.
 	return pools
 }
 
-// inactive returns the guests' volumes that have no device.
-func (l lvmListing) inactive(storages []parse.StorageConfig) (all []parse.ListedVolume) {
+// inactiveVolumes returns the guests' volumes that have no device.
+func (l lvmListing) inactiveVolumes(storages []parse.StorageConfig) (all []parse.ListedVolume) {
 	for _, s := range storages {
 		for _, lv := range l.volumes {
 			if lv.Active || lv.VG != s.VG || lv.Pool != s.ThinPool || !s.Allows("images") {
@@ -146,10 +146,10 @@ func (l lvmListing) inactive(storages []parse.StorageConfig) (all []parse.Listed
 	return all
 }
 
-// inactiveOf returns the volumes of a VMID on a storage that have no device.
-func (d *Driver) inactiveOf(s parse.StorageConfig, vmid int32) []parse.ListedVolume {
+// inactiveVolumesOf returns the volumes of a VMID on a storage that have no device.
+func (d *Driver) inactiveVolumesOf(s parse.StorageConfig, vmid int32) []parse.ListedVolume {
 	among := func(l lvmListing) []parse.ListedVolume {
-		return slices.DeleteFunc(l.inactive([]parse.StorageConfig{s}), func(v parse.ListedVolume) bool { return v.VMID != vmid })
+		return slices.DeleteFunc(l.inactiveVolumes([]parse.StorageConfig{s}), func(v parse.ListedVolume) bool { return v.VMID != vmid })
 	}
 	if s.VG == "" || len(among(d.listLVM(lvmLastsBusy))) == 0 {
 		return nil

@@ -10,10 +10,10 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-// memory returns the limits of the VMs and containers that run or start at boot, and how much of that is idle, in bytes.
+// guestMemory returns the limits of the VMs and containers that run or start at boot, and how much of that is idle, in bytes.
 // A VM with a mark is never idle, because a new one has yet to touch its memory. Nor is a running guest that pvestatd has
 // not measured, or one whose memory is pinned.
-func (d *Driver) memory(vms []*homelabv1.VirtualMachine, node string, guests []parse.ClusterGuest) (limits, idle int64) {
+func (d *Driver) guestMemory(vms []*homelabv1.VirtualMachine, node string, guests []parse.ClusterGuest) (limits, idle int64) {
 	text, _ := os.ReadFile(d.host.PVE(".rrd")) // without it, no guest is measured
 	measured := parse.RunningGuests(text)
 	addIdle := func(vmid int32, limit int64, runs bool) {

@@ -18,9 +18,9 @@ import (
 // migration failed. It may have failed even if the VM is gone, because Proxmox resumes the VM on
 // the other node only after it has moved the configuration.
 func (d *Driver) Migrate(ctx context.Context, req *driverv1.MigrateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.changeAndLook(ctx, "migrating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "migrating", req, report, func(ctx context.Context, s *session) error {
 		for _, slot := range req.GetDestination().GetUnlink() {
-			if err := s.unlink(ctx, slot); err != nil {
+			if err := s.unlinkClone(ctx, slot); err != nil {
 				return fmt.Errorf("cannot convert disk %s from a linked clone to a full copy: %w", slot, err)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestARunningVMMigratesWithItsDisks(t *testing.T) {
+func TestRunningVMMigratesWithItsDisks(t *testing.T) {
 	h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
 	other := newHost(t, func(c *node.Config) {
 		c.Cluster = "home"
@@ -26,15 +26,15 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 	d := h.driver()
 	create(t, h, d)
 	id := request(h).GetIdentity()
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: id, Deadline: durationpb.New(30 * time.Second)}, quiet); err != nil {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: id, Deadline: durationpb.New(30 * time.Second)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 
 	req := &driverv1.MigrateRequest{Identity: id, Deadline: durationpb.New(30 * time.Second), Destination: &homelabv1.Destination{Node: "pve2", Storages: map[string]string{"local": "local-zfs"}}}
-	_, err := d.Migrate(t.Context(), req, quiet)
+	_, err := d.Migrate(t.Context(), req, ignoreEvents)
 	expect.ErrorText(t, "with its cloud-init drive", err, "unsupported format 'qcow2' for storage type zfspool")
 
-	vm, err := d.SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, quiet)
+	vm, err := d.SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("SetCloudInit: %v", err)
 	}
@@ -42,7 +42,7 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 		t.Fatalf("pending = %v, want none", got)
 	}
 	for range 2 { // again, it is there already
-		vm, err := d.Migrate(t.Context(), req, quiet)
+		vm, err := d.Migrate(t.Context(), req, ignoreEvents)
 		if err != nil {
 			t.Fatalf("Migrate: %v", err)
 		}
@@ -51,12 +51,12 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 		}
 	}
 	for range 2 {
-		if _, err := other.driver().SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id}, quiet); err != nil {
+		if _, err := other.driver().SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id}, ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	conf := other.read(other.conf(201))
+	conf := other.read(other.configPath(201))
 	expect.Contains(t, conf, "scsi0: local-zfs:", "scsi30: local-zfs:vm-201-cloudinit")
 	seen, err := other.driver().Inspect(t.Context(), 201)
 	if err != nil {
@@ -70,12 +70,12 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 	}
 
 	req.Destination.Node = "pve3"
-	_, err = other.driver().Migrate(t.Context(), req, quiet)
+	_, err = other.driver().Migrate(t.Context(), req, ignoreEvents)
 	expect.ErrorText(t, "to a node that does not exist", err, "pve3")
 }
 
 // Proxmox moves the configuration, and then resumes the guest. On another CPU that can fail.
-func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
+func TestErrorAfterConfigMovedIsReported(t *testing.T) {
 	h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
 	other := newHost(t, func(c *node.Config) {
 		c.Cluster = "home"
@@ -87,14 +87,14 @@ func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
 	create(t, h, d)
 	h.qm("set", "201", "--cpu", "host")
 	h.qm("start", "201")
-	_, err := d.Migrate(t.Context(), &driverv1.MigrateRequest{Identity: request(h).GetIdentity(), Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}, quiet)
+	_, err := d.Migrate(t.Context(), &driverv1.MigrateRequest{Identity: request(h).GetIdentity(), Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}, ignoreEvents)
 	wantRefused(t, err, "VM 201 is on pve2 now", "migration problems")
-	if conf := other.read(other.conf(201)); !strings.Contains(conf, "cpu: host") {
+	if conf := other.read(other.configPath(201)); !strings.Contains(conf, "cpu: host") {
 		t.Errorf("its configuration there:\n%s", conf)
 	}
 }
 
-func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
+func TestLinkedCloneIsCopiedBeforeMigration(t *testing.T) {
 	for _, c := range []struct {
 		storage string
 		runs    bool
@@ -117,16 +117,16 @@ func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
 
 		d := h.driver()
 		req := &driverv1.MigrateRequest{Identity: id, Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}
-		_, err := d.Migrate(t.Context(), req, quiet)
+		_, err := d.Migrate(t.Context(), req, ignoreEvents)
 		expect.ErrorText(t, fmt.Sprintf("%v, as it is", c), err, "as it's a clone of 'base-9000-disk-0")
 
 		req.Destination.Unlink = []string{"scsi0"}
-		_, err = d.Migrate(t.Context(), req, quiet)
+		_, err = d.Migrate(t.Context(), req, ignoreEvents)
 		if c.refusal != "" {
 			wantRefused(t, err, c.refusal)
 			continue
 		}
-		conf := other.read(other.conf(201))
+		conf := other.read(other.configPath(201))
 		if err != nil {
 			t.Fatalf("%v: Migrate: %v", c, err)
 		}
@@ -151,7 +151,7 @@ func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
 
 func TestObserveListsDrivesSnippetsAndReplications(t *testing.T) {
 	h := newHost(t)
-	h.write(h.conf(130), `cicustom: user=local:snippets/a.yaml,meta=local:snippets/a.meta
+	h.write(h.configPath(130), `cicustom: user=local:snippets/a.yaml,meta=local:snippets/a.meta
 ide0: none,media=cdrom
 ide2: local:iso/x.iso,media=cdrom
 sata0: /dev/sdb,shared=1
@@ -166,7 +166,7 @@ vmstate: local-zfs:vm-130-state-before
 `)
 	h.write("etc/pve/replication.cfg", "local: 130-0\n\ttarget pve2\n\tremove_job full\n")
 
-	vm := only(t, h.driver())
+	vm := observeOnlyVM(t, h.driver())
 	want := &homelabv1.VirtualMachine{
 		Snippets: []string{"local:snippets/a.meta", "local:snippets/a.yaml"}, Replications: []*homelabv1.Replication{{Node: "pve2", Removing: true}},
 		Drives: []*homelabv1.Drive{

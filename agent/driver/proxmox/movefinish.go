@@ -27,7 +27,7 @@ func (d *Driver) finishMoves(ctx context.Context, vmids []int32, report driver.R
 
 	for _, r := range open {
 		m := d.newMove(r.From.identity(), r.To.identity(), r.Slot, report)
-		if m.anyRuns() {
+		if m.isAnyVMRunning() {
 			continue // it must be possible to stop the guest first
 		}
 
@@ -36,9 +36,9 @@ func (d *Driver) finishMoves(ctx context.Context, vmids []int32, report driver.R
 		case err != nil:
 		case result == notMoved:
 			err = durable.Remove(d.movePath(r))
-		case result == movedNow && r.From.keepsDisks() && !sameWay:
+		case result == movedNow && r.From.isPlaceholder() && !sameWay:
 			if placeholder, _ := d.configOf(r.From); placeholder != nil {
-				err = d.newMove(r.To.identity(), r.From.identity(), r.ToSlot, report).do(ctx)
+				err = d.newMove(r.To.identity(), r.From.identity(), r.ToSlot, report).run(ctx)
 			}
 		}
 		if err != nil {
@@ -48,7 +48,7 @@ func (d *Driver) finishMoves(ctx context.Context, vmids []int32, report driver.R
 	return nil
 }
 
-func (m *move) anyRuns() bool {
+func (m *move) isAnyVMRunning() bool {
 	return slices.ContainsFunc([]*session{m.from, m.to}, func(s *session) bool {
 		pid, _, err := s.d.qemu.AnyPID(s.id.GetVmid())
 		return err == nil && pid != 0
@@ -104,11 +104,11 @@ func (m *move) finish(ctx context.Context, r moveRecord) (moveResult, error) {
 		if err := m.to.attachVolume(ctx, r.ToSlot, volid, r.valueWith(volid)); err != nil {
 			return notFound, err
 		}
-		m.from.tell("the move of disk %s from VM %d to VM %d was interrupted, and is finished now: its volume is %s", r.Slot, r.From.VMID, r.To.VMID, volid)
+		m.from.notef("the move of disk %s from VM %d to VM %d was interrupted, and is finished now: its volume is %s", r.Slot, r.From.VMID, r.To.VMID, volid)
 	}
 
 	if r.Boots {
-		if err := m.to.bootFrom(ctx, r.ToSlot); err != nil {
+		if err := m.to.addToBootOrder(ctx, r.ToSlot); err != nil {
 			return result, err
 		}
 	}
@@ -159,8 +159,8 @@ func (m *move) renamedVolume(ctx context.Context, r moveRecord) (string, error) 
 	return stray[0].Volid, nil
 }
 
-// refuseUnproven returns the error for a disk whose volume is gone, with the volumes that may be it.
-func (m *move) refuseUnproven(ctx context.Context, r moveRecord) error {
+// unprovenVolumeError returns the error for a disk whose volume is gone, with the volumes that may be it.
+func (m *move) unprovenVolumeError(ctx context.Context, r moveRecord) error {
 	stray, err := m.strayVolumes(ctx, r)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (m *move) refuseUnproven(ctx context.Context, r moveRecord) error {
 // forgetDrive takes a volume that no longer exists out of the VM's configuration. qm would keep it as a detached disk,
 // or try to free it.
 func (s *session) forgetDrive(slot, volid string) error {
-	if _, err := s.changeable(); err != nil {
+	if _, err := s.readChangeableConfig(); err != nil {
 		return err
 	}
 	return s.d.host.RemoveDrive(s.id.GetVmid(), slot, volid)
@@ -188,7 +188,7 @@ func (s *session) forgetDrive(slot, volid string) error {
 // attachVolume gives the VM an existing volume in a free slot. value is the volume with its options.
 func (s *session) attachVolume(ctx context.Context, slot, volid, value string) error {
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.changeable()
+		c, err := s.readChangeableConfig()
 		if err != nil {
 			return nil, err
 		}

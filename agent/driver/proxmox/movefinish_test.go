@@ -28,52 +28,52 @@ func newMoving(t *testing.T, storage, slot string) *moving {
 	h := newHost(t)
 	w := &moving{host: h, d: h.driver(), guest: drivertest.Identity(201), placeholder: drivertest.Holder(), slot: slot}
 	if slot == "scsi0" {
-		if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, storage)), quiet); err != nil {
+		if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, storage)), ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.d.Create(t.Context(), drivertest.CloneRequest(h.world(nil, storage), 201, true), quiet); err != nil {
+		if _, err := w.d.Create(t.Context(), drivertest.CloneRequest(h.world(nil, storage), 201, true), ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	} else {
 		create(t, h, w.d)
 		h.qm("set", "201", "--"+slot, storage+":0.0625,discard=on")
 	}
-	if _, err := w.d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: w.placeholder, Name: "holder"}, quiet); err != nil {
+	if _, err := w.d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: w.placeholder, Name: "holder"}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
 func (w *moving) move(from, to *homelabv1.Identity) error {
-	_, err := w.d.MoveDisk(w.t.Context(), &driverv1.MoveDiskRequest{From: from, To: to, Slot: w.slot, Boots: w.slot == "scsi0" && to == w.guest}, quiet)
+	_, err := w.d.MoveDisk(w.t.Context(), &driverv1.MoveDiskRequest{From: from, To: to, Slot: w.slot, Boots: w.slot == "scsi0" && to == w.guest}, ignoreEvents)
 	return err
 }
 
-// cut leaves a move as a power cut at that point does, with a new driver.
-func (w *moving) cut(point string, from, to *homelabv1.Identity) {
+// interruptAt leaves a move as a power cut at that point does, with a new driver.
+func (w *moving) interruptAt(point string, from, to *homelabv1.Identity) {
 	w.t.Helper()
-	source := w.read(w.conf(from.GetVmid()))
-	w.die("reassign " + point)
-	w.failing("set")
+	source := w.read(w.configPath(from.GetVmid()))
+	w.killAt("reassign " + point)
+	w.failVerbs("set")
 	if w.move(from, to) == nil {
 		w.t.Fatal("the move was not interrupted")
 	}
-	w.failing()
+	w.failVerbs()
 	if point != "removed" {
-		w.write(w.conf(from.GetVmid()), source)
+		w.write(w.configPath(from.GetVmid()), source)
 	}
 	w.d = w.driver()
 }
 
-func (w *moving) failing(verbs ...string) {
+func (w *moving) failVerbs(verbs ...string) {
 	if err := w.pve.Update(func(c *node.Config) { c.Faults.Fail = verbs }); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// setting returns the line of the disk's slot in a VM's configuration.
-func (w *moving) setting(id *homelabv1.Identity) string {
-	_, rest, _ := strings.Cut(w.read(w.conf(id.GetVmid())), "\n"+w.slot+": ")
+// slotLine returns the line of the disk's slot in a VM's configuration.
+func (w *moving) slotLine(id *homelabv1.Identity) string {
+	_, rest, _ := strings.Cut(w.read(w.configPath(id.GetVmid())), "\n"+w.slot+": ")
 	value, _, _ := strings.Cut(rest, "\n")
 	return value
 }
@@ -88,31 +88,31 @@ func (w *moving) shownIn(t *testing.T) (vmids []int32) {
 	return vmids
 }
 
-func TestAKilledMoveIsFinishedAtOnce(t *testing.T) {
+func TestKilledMoveIsFinishedAtOnce(t *testing.T) {
 	w := newMoving(t, "local-lvm", "scsi5")
 	for _, point := range []string{"renamed", "removed"} {
 		for _, way := range [][2]*homelabv1.Identity{{w.guest, w.placeholder}, {w.placeholder, w.guest}} {
-			w.die("reassign " + point)
+			w.killAt("reassign " + point)
 			err := w.move(way[0], way[1])
 			if err != nil {
 				t.Fatalf("%s, to VM %d: %v", point, way[1].GetVmid(), err)
 			}
-			if got := w.setting(way[0]); got != "" {
+			if got := w.slotLine(way[0]); got != "" {
 				t.Fatalf("%s, to VM %d: disk of the source = %q, want none", point, way[1].GetVmid(), got)
 			}
-			if got, want := w.setting(way[1]), "discard=on"; !strings.Contains(got, want) {
+			if got, want := w.slotLine(way[1]), "discard=on"; !strings.Contains(got, want) {
 				t.Fatalf("%s, to VM %d: disk of the target = %q, want it to contain %q", point, way[1].GetVmid(), got, want)
 			}
 		}
 	}
 }
 
-func TestTheNextCallFinishesAMoveThatWasCutOff(t *testing.T) {
+func TestInterruptedMoveIsFinishedByNextCall(t *testing.T) {
 	for _, c := range [][2]string{{"local-lvm", "scsi5"}, {"local-zfs", "scsi0"}, {"local", "scsi0"}} {
 		t.Run(c[0], func(t *testing.T) {
 			t.Parallel()
 			w := newMoving(t, c[0], c[1])
-			before := w.read(w.conf(201))
+			before := w.read(w.configPath(201))
 			for _, point := range []string{"begun", "renamed", "removed"} {
 				for _, back := range []bool{false, true} {
 					from := w.guest
@@ -124,7 +124,7 @@ func TestTheNextCallFinishesAMoveThatWasCutOff(t *testing.T) {
 						from, to = to, from
 					}
 
-					w.cut(point, from, to)
+					w.interruptAt(point, from, to)
 					want := w.placeholder
 					if point == "begun" {
 						want = from
@@ -136,10 +136,10 @@ func TestTheNextCallFinishesAMoveThatWasCutOff(t *testing.T) {
 					if err != nil {
 						t.Fatalf("%s, to VM %d: %v", point, to.GetVmid(), err)
 					}
-					if got := w.read(w.conf(201)); got != before {
+					if got := w.read(w.configPath(201)); got != before {
 						t.Fatalf("%s, to VM %d: configuration of VM 201 = %q, want %q", point, to.GetVmid(), got, before)
 					}
-					if got := w.setting(w.placeholder); got != "" {
+					if got := w.slotLine(w.placeholder); got != "" {
 						t.Fatalf("%s, to VM %d: disk of the placeholder = %q, want none", point, to.GetVmid(), got)
 					}
 				}
@@ -148,12 +148,12 @@ func TestTheNextCallFinishesAMoveThatWasCutOff(t *testing.T) {
 	}
 }
 
-func TestADiskOnItsWayBackIsNotDestroyedWithItsGuest(t *testing.T) {
+func TestDiskMovingBackIsNotDestroyedWithGuest(t *testing.T) {
 	w := newMoving(t, "local-lvm", "scsi5")
 	if err := w.move(w.guest, w.placeholder); err != nil {
 		t.Fatal(err)
 	}
-	w.cut("renamed", w.placeholder, w.guest)
+	w.interruptAt("renamed", w.placeholder, w.guest)
 	if err := destroy(t, w.d); err != nil {
 		t.Fatal(err)
 	}
@@ -161,18 +161,18 @@ func TestADiskOnItsWayBackIsNotDestroyedWithItsGuest(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Stat: %v", err)
 	}
-	if got, want := w.setting(w.placeholder), "local-lvm:vm-203-disk-0,"; !strings.HasPrefix(got, want) {
+	if got, want := w.slotLine(w.placeholder), "local-lvm:vm-203-disk-0,"; !strings.HasPrefix(got, want) {
 		t.Errorf("disk of the placeholder = %q, want the prefix %q", got, want)
 	}
 }
 
-func TestAVolumeIsNotTakenForTheDiskWithoutProof(t *testing.T) {
+func TestVolumeIsNotTakenForMovedDiskWithoutProof(t *testing.T) {
 	for name, spoil := range map[string]func(*moving){
 		"a second one of its size": func(w *moving) { w.alloc("local-lvm", 203) },
 		"no record":                func(w *moving) { _ = os.RemoveAll(filepath.Join(w.lab, "state", "moves")) },
 	} {
 		w := newMoving(t, "local-lvm", "scsi5")
-		w.cut("renamed", w.guest, w.placeholder)
+		w.interruptAt("renamed", w.guest, w.placeholder)
 		spoil(w)
 
 		const value = "local-lvm:vm-203-disk-0,discard=on,size=64M"
@@ -183,7 +183,7 @@ func TestAVolumeIsNotTakenForTheDiskWithoutProof(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s, after the way out: %v", name, err)
 		}
-		if got, want := w.setting(w.guest), "local-lvm:vm-201-disk-0,"; !strings.HasPrefix(got, want) {
+		if got, want := w.slotLine(w.guest), "local-lvm:vm-201-disk-0,"; !strings.HasPrefix(got, want) {
 			t.Errorf("%s, after the way out: setting = %q, want the prefix %q", name, got, want)
 		}
 	}

@@ -51,7 +51,7 @@ type recordedVM struct {
 	Mark  string `json:"mark"`
 }
 
-func recordVM(id *homelabv1.Identity) recordedVM {
+func newRecordedVM(id *homelabv1.Identity) recordedVM {
 	return recordedVM{Fleet: id.GetFleet(), Guest: id.GetGuest(), VMID: id.GetVmid(), UUID: id.GetUuid(), Mark: id.GetMark()}
 }
 
@@ -59,8 +59,8 @@ func (v recordedVM) identity() *homelabv1.Identity {
 	return &homelabv1.Identity{Fleet: v.Fleet, Guest: v.Guest, Vmid: v.VMID, Uuid: v.UUID, Mark: v.Mark}
 }
 
-// keepsDisks reports whether the VM is a placeholder, or keeps an old system disk.
-func (v recordedVM) keepsDisks() bool {
+// isPlaceholder reports whether the VM is a placeholder, or keeps an old system disk.
+func (v recordedVM) isPlaceholder() bool {
 	_, kept := mark.KeptOf(v.Guest)
 	return kept || strings.HasPrefix(v.Guest, placeholderPrefix)
 }
@@ -167,7 +167,7 @@ func (d *Driver) interruptedMoves(ctx context.Context, vmids ...int32) ([]shownS
 		if err != nil {
 			return nil, err
 		}
-		if st.replaced || (st.inSource && !d.volumeGone(ctx, r)) {
+		if st.replaced || (st.inSource && !d.isVolumeGone(ctx, r)) {
 			continue
 		}
 
@@ -176,9 +176,9 @@ func (d *Driver) interruptedMoves(ctx context.Context, vmids ...int32) ([]shownS
 		}
 		switch {
 		case st.inTarget:
-		case r.From.keepsDisks() && st.source != nil:
+		case r.From.isPlaceholder() && st.source != nil:
 			shown = append(shown, shownSlot{r.From.VMID, r.Slot, r.Value})
-		case r.To.keepsDisks() && st.target != nil:
+		case r.To.isPlaceholder() && st.target != nil:
 			shown = append(shown, shownSlot{r.To.VMID, r.ToSlot, r.valueWith(r.expectedVolid())})
 		}
 	}
@@ -199,8 +199,8 @@ func (r moveRecord) expectedVolid() string {
 	}
 }
 
-// showing returns a VM's configuration as observations show it. It does not change c, which may be cached.
-func showing(shown []shownSlot, vmid int32, c *parse.Config) *parse.Config {
+// configAsObserved returns a VM's configuration as observations show it. It does not change c, which may be cached.
+func configAsObserved(shown []shownSlot, vmid int32, c *parse.Config) *parse.Config {
 	for _, s := range shown {
 		if s.vmid != vmid {
 			continue
@@ -227,9 +227,9 @@ type goneAnswer struct {
 	at   time.Time
 }
 
-// volumeGone reports whether the volume of a move provably no longer has its old name. It asks pvesm only about a
+// isVolumeGone reports whether the volume of a move provably no longer has its old name. It asks pvesm only about a
 // volume without a file or device, which an inactive LVM volume is too.
-func (d *Driver) volumeGone(ctx context.Context, r moveRecord) bool {
+func (d *Driver) isVolumeGone(ctx context.Context, r moveRecord) bool {
 	storage, err := d.storage(parse.Storage(r.Volid))
 	if err != nil {
 		return false

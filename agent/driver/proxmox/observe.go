@@ -26,20 +26,20 @@ const hungAfter = 5 * time.Second
 func (d *Driver) Observe(ctx context.Context, now bool) (*driverv1.ObserveResponse, error) {
 	began := time.Now()
 	d.mu.Lock()
-	if since := d.looking; !since.IsZero() && began.Sub(since) > hungAfter {
+	if since := d.observingSince; !since.IsZero() && began.Sub(since) > hungAfter {
 		d.mu.Unlock()
 		why := fact.Unknownf("reading this host's files has been blocked since %s", since.UTC().Format(time.TimeOnly))
 		return &driverv1.ObserveResponse{VmsKnown: why, ClusterVmidsKnown: why}, nil
 	}
-	d.looking = began
+	d.observingSince = began
 	d.mu.Unlock()
 
 	seen := make(chan *driverv1.ObserveResponse, 1)
 	go func() {
 		s := d.observe(ctx, now)
 		d.mu.Lock()
-		if d.looking.Equal(began) {
-			d.looking = time.Time{}
+		if d.observingSince.Equal(began) {
+			d.observingSince = time.Time{}
 		}
 		d.mu.Unlock()
 		seen <- s
@@ -67,7 +67,7 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	s.Vms, s.VmsKnown = d.observeVMs(ctx, now, configs)
 	guests, known := d.observeCluster(s, members)
 	s.ClusterVmidsKnown = known
-	s.GuestsMemoryBytes, s.IdleMemoryBytes = d.memory(s.Vms, members.NodeName, guests)
+	s.GuestsMemoryBytes, s.IdleMemoryBytes = d.guestMemory(s.Vms, members.NodeName, guests)
 	if s.VmsKnown.GetTruth() == homelabv1.Truth_TRUTH_YES {
 		d.observeStorages(s, members.NodeName, configs, guests)
 	}
@@ -128,7 +128,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 			atOnce <- struct{}{}
 			defer func() { <-atOnce }()
 			probe := d.qemu.Probe(ctx, id, c, now)
-			vms[i] = describe(id, showing(shown, id, c), probe, ha[id], atWork[id].Names)
+			vms[i] = describeVM(id, configAsObserved(shown, id, c), probe, ha[id], atWork[id].Names)
 			clones, err := d.host.LinkedClones(id, c, true)
 			if err != nil {
 				clones = []string{fmt.Sprintf("not known: %v", err)} // an empty list would mean that there are no clones
@@ -147,7 +147,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 		listed := slices.ContainsFunc(there, func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == id })
 		if w.Creating && configs[id] == nil && !listed {
 			state := qemu.State{Power: homelabv1.Power_POWER_STOPPED, Process: fact.Nof("it is being created")}
-			there = append(there, describe(id, parse.VM(nil), qemu.Probe{State: state}, ha[id], w.Names))
+			there = append(there, describeVM(id, parse.VM(nil), qemu.Probe{State: state}, ha[id], w.Names))
 		}
 	}
 

@@ -27,8 +27,8 @@ func observe(t testing.TB, d *proxmox.Driver) *driverv1.ObserveResponse {
 	return seen
 }
 
-// only gives the one VM of an observation.
-func only(t *testing.T, d *proxmox.Driver) *homelabv1.VirtualMachine {
+// observeOnlyVM gives the one VM of an observation.
+func observeOnlyVM(t *testing.T, d *proxmox.Driver) *homelabv1.VirtualMachine {
 	t.Helper()
 	seen := observe(t, d)
 	if got := seen.GetVms(); len(got) != 1 {
@@ -40,8 +40,8 @@ func only(t *testing.T, d *proxmox.Driver) *homelabv1.VirtualMachine {
 	return seen.GetVms()[0]
 }
 
-// guests makes n VMs with the guest agent configured; running of them run.
-func (h *host) guests(n, running int) {
+// createGuests makes n VMs with the guest agent configured; running of them run.
+func (h *host) createGuests(n, running int) {
 	for i := range n {
 		id := fmt.Sprint(201 + i)
 		h.qm("create", id, "--name", "g-"+id, "--memory", "64", "--agent", "1", "--scsi0", "local:1", "--ide2", "local:cloudinit",
@@ -52,9 +52,9 @@ func (h *host) guests(n, running int) {
 	}
 }
 
-func TestAnObservationOfTwentyGuestsStartsNoProcess(t *testing.T) {
+func TestObserveOfTwentyGuestsStartsNoProcess(t *testing.T) {
 	h := newHost(t)
-	h.guests(20, 3)
+	h.createGuests(20, 3)
 	d := h.driver()
 	before := h.calls()
 	children := childrenOf(t)
@@ -93,16 +93,16 @@ func childrenOf(t *testing.T) []string {
 	return all
 }
 
-func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
+func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 1)
+	h.createGuests(1, 1)
 	side := func(name, text string) { // beside the host's root, read by the stand-in for kvm
 		if err := os.WriteFile(filepath.Join(h.lab, "hosts", h.name, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	vm := only(t, h.driver())
+	vm := observeOnlyVM(t, h.driver())
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("running: power = %v, want running", got)
 	}
@@ -118,7 +118,7 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 
 	for _, status := range []string{"paused", "io-error", "internal-error", "guest-panicked"} {
 		side("status-201", status)
-		vm := only(t, h.driver())
+		vm := observeOnlyVM(t, h.driver())
 		if got := vm.GetPower(); got != homelabv1.Power_POWER_PAUSED {
 			t.Errorf("%s: power = %v, want paused", status, got)
 		}
@@ -129,7 +129,7 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 
 	side("status-201", "running")
 	side("mute-qga-201", "yes")
-	vm = only(t, h.driver())
+	vm = observeOnlyVM(t, h.driver())
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("guest agent mute: power = %v, want running", got)
 	}
@@ -137,9 +137,9 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 		t.Errorf("guest agent mute: guest agent = %v, want no", got)
 	}
 
-	text := h.read(h.conf(201))
-	h.write(h.conf(201), strings.Replace(text, "agent: ", "#agent: ", 1))
-	vm = only(t, h.driver())
+	text := h.read(h.configPath(201))
+	h.write(h.configPath(201), strings.Replace(text, "agent: ", "#agent: ", 1))
+	vm = observeOnlyVM(t, h.driver())
 	if got := vm.GetGuestAgent(); got.GetTruth() != homelabv1.Truth_TRUTH_UNKNOWN {
 		t.Errorf("not configured: guest agent = %v, want unknown", got)
 	}
@@ -147,9 +147,9 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 		t.Error("not configured: guest agent reason is missing")
 	}
 
-	h.write(h.conf(201), text)
+	h.write(h.configPath(201), text)
 	side("mute-qmp-201", "yes")
-	vm = only(t, h.driver())
+	vm = observeOnlyVM(t, h.driver())
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_UNSPECIFIED {
 		t.Errorf("QEMU mute: power = %v, want unspecified", got)
 	}
@@ -161,17 +161,17 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := h.driver()
-	only(t, d) // remembers the process
+	observeOnlyVM(t, d) // remembers the process
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the killed VM is seen to be stopped, though it was asked a moment ago", func() bool {
-		return only(t, d).GetPower() == homelabv1.Power_POWER_STOPPED
+		return observeOnlyVM(t, d).GetPower() == homelabv1.Power_POWER_STOPPED
 	})
 
 	// And when the number is given to another process, neither.
 	h.write("run/qemu-server/201.pid", strconv.Itoa(os.Getpid()))
-	if vm := only(t, h.driver()); vm.GetPower() != homelabv1.Power_POWER_STOPPED {
+	if vm := observeOnlyVM(t, h.driver()); vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 		t.Errorf("a pid that is somebody else's: %v", vm.GetPower())
 	}
 }
@@ -179,30 +179,30 @@ func TestPowerIsWhatProcessAndQEMUSay(t *testing.T) {
 // Until its guest agent answers, a guest with DHCP has no known address, and its boot waits.
 func TestGuestAgentOfAVMThatBootsIsAskedAgain(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 1)
+	h.createGuests(1, 1)
 	mute := filepath.Join(h.lab, "hosts", h.name, "mute-qga-201")
 	if err := os.WriteFile(mute, []byte("yes"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	d := h.driver()
-	if vm := only(t, d); vm.GetGuestAgent().GetTruth() != homelabv1.Truth_TRUTH_NO {
+	if vm := observeOnlyVM(t, d); vm.GetGuestAgent().GetTruth() != homelabv1.Truth_TRUTH_NO {
 		t.Fatalf("guest agent %v", vm.GetGuestAgent())
 	}
 	if err := os.Remove(mute); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the guest agent is seen", func() bool { return len(only(t, d).GetAddresses()) == 1 })
+	eventually(t, "the guest agent is seen", func() bool { return len(observeOnlyVM(t, d).GetAddresses()) == 1 })
 }
 
 func TestSocketsAreAskedAtMostEveryTenSeconds(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 1)
+	h.createGuests(1, 1)
 	d := h.driver()
-	only(t, d)
+	observeOnlyVM(t, d)
 	if err := os.WriteFile(filepath.Join(h.lab, "hosts", h.name, "status-201"), []byte("paused"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if vm := only(t, d); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
+	if vm := observeOnlyVM(t, d); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("asked again at once: %v", vm.GetPower())
 	}
 
@@ -213,7 +213,7 @@ func TestSocketsAreAskedAtMostEveryTenSeconds(t *testing.T) {
 	if got := seen.GetVm().GetPower(); got != homelabv1.Power_POWER_PAUSED {
 		t.Errorf("an inspection asks: VM power = %v, want paused", got)
 	}
-	if vm := only(t, d); vm.GetPower() != homelabv1.Power_POWER_PAUSED {
+	if vm := observeOnlyVM(t, d); vm.GetPower() != homelabv1.Power_POWER_PAUSED {
 		t.Errorf("what an inspection was told is known: %v", vm.GetPower())
 	}
 }
@@ -222,8 +222,8 @@ func TestSocketsWithLongPathsAreReached(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) {
 		cfg.LabDir = filepath.Join(cfg.LabDir, strings.Repeat("long", 30))
 	})
-	h.guests(1, 1)
-	vm := only(t, h.driver())
+	h.createGuests(1, 1)
+	vm := observeOnlyVM(t, h.driver())
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("power = %v (%v), want running", vm.GetPower(), vm.GetPowerReason())
 	}
@@ -232,16 +232,16 @@ func TestSocketsWithLongPathsAreReached(t *testing.T) {
 	}
 }
 
-func TestTheWholeClusterIsSeenThroughEtcPve(t *testing.T) {
+func TestClusterIsObservedThroughEtcPve(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) { cfg.Cluster = "lab" })
-	h.guests(1, 0)
+	h.createGuests(1, 0)
 	id := drivertest.Identity(301)
 	h.write("etc/pve/nodes/pve2/qemu-server/301.conf", "#"+strings.ReplaceAll(id.GetMark(), ":", "%3A")+"\nmemory: 64\nname: g-301\nsmbios1: uuid="+id.GetUuid()+"\n")
 	h.write("etc/pve/lxc/400.conf", "hostname: dns\nmemory: 1024\nonboot: 1\nrootfs: local:400/vm-400-disk-0.raw,size=4G\n")
 	h.write("etc/pve/lxc/401.conf", "hostname: idle\nmemory: 2048\n")
 	h.alloc("local", 400)
 	h.write("etc/pve/ha/resources.cfg", "vm: 201\n\tstate started\n")
-	h.program("pvesm", "status") // brings .vmlist up to date
+	h.runProgram("pvesm", "status") // brings .vmlist up to date
 
 	seen := observe(t, h.driver())
 	if got := seen.GetClusterVmidsKnown(); got.GetTruth() != homelabv1.Truth_TRUTH_YES {
@@ -296,10 +296,10 @@ func TestTheWholeClusterIsSeenThroughEtcPve(t *testing.T) {
 	}
 }
 
-func TestAnUnreadableConfigurationIsNotAnAbsentVM(t *testing.T) {
+func TestUnreadableConfigIsNotAbsentVM(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 0)
-	if err := os.Mkdir(h.path(h.conf(202)), 0o755); err != nil { // reading it fails, for root too
+	h.createGuests(1, 0)
+	if err := os.Mkdir(h.path(h.configPath(202)), 0o755); err != nil { // reading it fails, for root too
 		t.Fatal(err)
 	}
 	seen := observe(t, h.driver())
@@ -314,13 +314,13 @@ func TestAnUnreadableConfigurationIsNotAnAbsentVM(t *testing.T) {
 	}
 }
 
-func TestAChangedConfigurationIsSeenAtOnce(t *testing.T) {
+func TestChangedConfigIsObservedAtOnce(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 0)
+	h.createGuests(1, 0)
 	d := h.driver()
-	before := only(t, d)
+	before := observeOnlyVM(t, d)
 	h.qm("set", "201", "--memory", "65")
-	after := only(t, d)
+	after := observeOnlyVM(t, d)
 	if got := after.GetMemoryBytes(); got != 65<<20 {
 		t.Errorf("memory = %v, want %v", got, 65<<20)
 	}
@@ -329,16 +329,16 @@ func TestAChangedConfigurationIsSeenAtOnce(t *testing.T) {
 	}
 }
 
-func TestLeftoversAreVolumesThatNobodyNames(t *testing.T) {
+func TestLeftoversAreUnreferencedVolumes(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 0)
+	h.createGuests(1, 0)
 	h.alloc("local", 500)
 	h.alloc("local-zfs", 501)
 	h.alloc("local-lvm", 502)
 	h.alloc("local", 201) // one too many of a VM that is there
 	h.write("var/lib/vz/images/503/notes.txt", "no volume")
 	h.write("var/lib/vz/images/504/vm-504-disk-0.raw", "")
-	h.write(h.conf(504), "lock: create\n") // told as a half-built VM
+	h.write(h.configPath(504), "lock: create\n") // told as a half-built VM
 	got := observe(t, h.driver()).GetLeftoverVmids()
 	if want := []int32{201, 500, 501, 502}; !slices.Equal(got, want) {
 		t.Errorf("leftover VMIDs = %v, want %v", got, want)
@@ -349,7 +349,7 @@ func BenchmarkObserveTwentyGuests(b *testing.B) {
 	h := newHost(b)
 	for i := range 20 {
 		id := 201 + i
-		path := h.path(h.conf(int32(id)))
+		path := h.path(h.configPath(int32(id)))
 		text := fmt.Sprintf("agent: 1\nboot: order=scsi0\ncores: 4\nmemory: 4096\nname: g-%d\nnet0: virtio=BC:24:11:00:00:%02X,bridge=vmbr0\n"+
 			"scsi0: local:%d/vm-%d-disk-0.raw,size=40G\nsmbios1: uuid=0c5a1c9e-5b0a-4a51-9d8e-%012d\n", id, i, id, id, id)
 		if err := os.WriteFile(path, []byte(text), 0o640); err != nil {

@@ -30,7 +30,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 		return unknown(err), nil
 	}
 
-	listed, unlisted, err := d.volumes(ctx, 0, discardEvent)
+	listed, unlisted, err := d.listVolumes(ctx, 0, discardEvent)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return nil, fmt.Errorf("list the volumes: %w", err)
 	}
@@ -53,10 +53,10 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 
 	seen := &driverv1.OrphansResponse{Known: fact.Yes("")}
 	if len(unlisted) > 0 {
-		seen.Known = fact.Unknownf("%s (if this host does not have the storage: pvesm set %s --nodes NODE,...)", reasons(unlisted), slices.Sorted(maps.Keys(unlisted))[0])
+		seen.Known = fact.Unknownf("%s (if this host does not have the storage: pvesm set %s --nodes NODE,...)", joinUnlistedReasons(unlisted), slices.Sorted(maps.Keys(unlisted))[0])
 	}
 	for _, v := range listed {
-		if named.Has(v.Volid) || len(atWork[v.VMID].Names) > 0 || d.unfinished(v.VMID) {
+		if named.Has(v.Volid) || len(atWork[v.VMID].Names) > 0 || d.hasHalfBuiltVM(v.VMID) {
 			continue
 		}
 		seen.Orphans = append(seen.Orphans, &homelabv1.Orphan{
@@ -66,8 +66,8 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	return seen, nil
 }
 
-// unfinished reports whether this host has a half-built VM with that VMID.
-func (d *Driver) unfinished(vmid int32) bool {
+// hasHalfBuiltVM reports whether this host has a half-built VM with that VMID.
+func (d *Driver) hasHalfBuiltVM(vmid int32) bool {
 	c, err := d.host.Config(vmid)
 	return err == nil && c.Unfinished()
 }

@@ -69,7 +69,7 @@ func TestOrphansExcludeReferencedVolumes(t *testing.T) {
 	h.qm("template", "600")
 	h.qm("clone", "600", "601", "--name", "clone")
 	h.write("var/lib/vz/images/602/notes.txt", "no volume")
-	h.program("pvesm", "status")
+	h.runProgram("pvesm", "status")
 	got, known := orphans(t, h)
 	if len(got) != 0 {
 		t.Errorf("orphans = %v, want none", got)
@@ -111,8 +111,8 @@ func TestVolumesExcludeSnapshotFilesAndBackups(t *testing.T) {
 	h.write("var/lib/vz/images/301/snap-before-vm-301-disk-0.qcow2", "x")
 	h.write("var/lib/vz/images/301/theirs.raw", "x") // a person's file, attached
 	h.write("etc/pve/qemu-server/301.conf", "name: x\nscsi0: local:301/vm-301-disk-0.qcow2,size=1G\nscsi1: local:301/theirs.raw,size=1G\n\n[before]\nscsi0: local:301/vm-301-disk-0.qcow2,size=1G\n")
-	h.program("pvesm", "status")
-	h.wrap("pvesm", `if [ "$1 $2" = "list local-lvm" ]; then echo "Volid Format Type Size VMID
+	h.runProgram("pvesm", "status")
+	h.wrapProgram("pvesm", `if [ "$1 $2" = "list local-lvm" ]; then echo "Volid Format Type Size VMID
 local-lvm:backup/vzdump-qemu-301-2026_12_01-01_00_00.vma.zst vma.zst backup 5 301"; exit 0; fi`)
 	got, known := orphans(t, h)
 	if len(got) != 0 {
@@ -139,13 +139,13 @@ local-lvm:backup/vzdump-qemu-301-2026_12_01-01_00_00.vma.zst vma.zst backup 5 30
 	}
 }
 
-// TestAVolumeIsNoLeftoverUnderAnotherName: thick and thin storages may share a group.
-func TestAVolumeIsNoLeftoverUnderAnotherName(t *testing.T) {
+// TestVolumeReferencedByAnotherNameIsNoLeftover: thick and thin storages may share a group.
+func TestVolumeReferencedByAnotherNameIsNoLeftover(t *testing.T) {
 	h := newHost(t)
 	h.write("etc/pve/storage.cfg", h.read("etc/pve/storage.cfg")+"\nlvm: thick\n\tvgname pve\n\tcontent images\n")
 	v := h.alloc("local-lvm", 301)
 	h.write("etc/pve/qemu-server/301.conf", "name: x\nscsi0: "+v+",size=64M\n")
-	h.program("qm", "list")
+	h.runProgram("qm", "list")
 	seen, err := h.driver().Observe(t.Context(), false)
 	if err != nil {
 		t.Fatalf("Observe: %v", err)
@@ -158,7 +158,7 @@ func TestAVolumeIsNoLeftoverUnderAnotherName(t *testing.T) {
 func TestOrphansAreNotKnownWhenSomethingCannotBeRead(t *testing.T) {
 	h := newHost(t)
 	v := h.alloc("local", 201)
-	h.wrap("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
+	h.wrapProgram("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
 	got, known := orphans(t, h)
 	if want := []string{v}; !slices.Equal(got, want) {
 		t.Errorf("a storage that cannot be listed: orphans = %q, want %q", got, want)
@@ -193,7 +193,7 @@ func TestOrphansExcludeVolumesOfBusyVMs(t *testing.T) {
 	paused, release := h.pause("create")
 	created := make(chan error, 1)
 	go func() {
-		_, err := d.Create(t.Context(), request(h), quiet)
+		_, err := d.Create(t.Context(), request(h), ignoreEvents)
 		created <- err
 	}()
 	paused()
@@ -214,17 +214,17 @@ func TestOrphansExcludeVolumesOfBusyVMs(t *testing.T) {
 	}
 }
 
-// TestARollBackLeavesAVolumeThatAnotherNameShows: one folder may be two storages.
-func TestARollBackLeavesAVolumeThatAnotherNameShows(t *testing.T) {
+// TestRollbackLeavesVolumeReferencedByAnotherName: one folder may be two storages.
+func TestRollbackLeavesVolumeReferencedByAnotherName(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) {
 		cfg.Storages = append(cfg.Storages, node.StorageConfig{Name: "again", Type: "dir", Path: "/var/lib/vz", Content: []string{"images"}, TotalBytes: freeBytes})
 	})
 	v := h.alloc("local", 201)
 	h.qm("create", "300", "--name", "theirs")
-	h.write(h.conf(300), h.read(h.conf(300))+"scsi1: "+strings.Replace(v, "local:", "again:", 1)+",size=64M\n")
+	h.write(h.configPath(300), h.read(h.configPath(300))+"scsi1: "+strings.Replace(v, "local:", "again:", 1)+",size=64M\n")
 	d := h.driver()
 	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true,
-		Deadline: durationpb.New(20 * time.Second)}, quiet); err != nil {
+		Deadline: durationpb.New(20 * time.Second)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(h.path("var/lib/vz/images", strings.TrimPrefix(v, "local:"))); err != nil {
@@ -232,8 +232,8 @@ func TestARollBackLeavesAVolumeThatAnotherNameShows(t *testing.T) {
 	}
 }
 
-// TestThePowersWaitForPmxcfs: without it nothing is there, and nothing may be said.
-func TestThePowersWaitForPmxcfs(t *testing.T) {
+// TestConfigIsUnavailableWithoutPmxcfs: without it nothing is there, and nothing may be said.
+func TestConfigIsUnavailableWithoutPmxcfs(t *testing.T) {
 	h := newHost(t)
 	create(t, h, h.driver())
 	if err := h.pve.UnmountPmxcfs(); err != nil {

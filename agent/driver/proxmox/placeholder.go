@@ -24,9 +24,9 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 		return nil, err
 	}
 
-	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
 		vmid := s.id.GetVmid()
-		if _, err := s.make(ctx, call, "as a placeholder for disks", s.existsAsOurs, s.d.writable); err != nil {
+		if _, err := s.createIfMissing(ctx, call, "as a placeholder for disks", s.existsAsOurs, s.d.checkWritable); err != nil {
 			return err
 		}
 		_, err := s.ownConfig()
@@ -37,8 +37,8 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 	})
 }
 
-// writable returns an error if /etc/pve has no quorum.
-func (d *Driver) writable() error {
+// checkWritable returns an error if /etc/pve has no quorum.
+func (d *Driver) checkWritable() error {
 	m, err := d.host.Members()
 	if err != nil {
 		return err
@@ -66,18 +66,18 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 		func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
 			m := d.newMove(from, to, slot, report)
 			m.boots = req.GetBoots()
-			if err := m.refuseUnfinished(ctx); err != nil {
+			if err := m.checkNoUnfinishedMove(ctx); err != nil {
 				return nil, err
 			}
-			if err := m.do(ctx); err != nil {
+			if err := m.run(ctx); err != nil {
 				return nil, err
 			}
 			if req.GetBoots() {
-				if err := m.to.bootFrom(ctx, slot); err != nil {
+				if err := m.to.addToBootOrder(ctx, slot); err != nil {
 					return nil, err
 				}
 			}
-			return d.look(ctx, to.GetVmid())
+			return d.readVM(ctx, to.GetVmid())
 		})
 }
 
@@ -95,22 +95,22 @@ func (d *Driver) newMove(from, to *homelabv1.Identity, slot string, report drive
 	return &move{from: &session{d: d, id: from, phase: "moving", report: report}, to: &session{d: d, id: to, phase: "moving", report: report}, slot: slot}
 }
 
-// refuseUnfinished refuses to move a disk whose earlier move, in either direction, could not be finished.
-func (m *move) refuseUnfinished(ctx context.Context) error {
+// checkNoUnfinishedMove refuses to move a disk whose earlier move, in either direction, could not be finished.
+func (m *move) checkNoUnfinishedMove(ctx context.Context) error {
 	d := m.from.d
 	open, err := d.openMoves(m.from.id.GetVmid())
 	for _, r := range open {
-		if r.Slot == m.slot && r.involves(m.to.id.GetVmid()) && !m.anyRuns() {
-			return d.newMove(r.From.identity(), r.To.identity(), r.Slot, m.from.report).refuseUnproven(ctx, r)
+		if r.Slot == m.slot && r.involves(m.to.id.GetVmid()) && !m.isAnyVMRunning() {
+			return d.newMove(r.From.identity(), r.To.identity(), r.Slot, m.from.report).unprovenVolumeError(ctx, r)
 		}
 	}
 	return err
 }
 
-// record stores what finish needs if the move is interrupted. It refuses a disk whose volume does not exist.
-func (m *move) record(ctx context.Context, source *parse.Config) (moveRecord, error) {
+// writeRecord stores what finish needs if the move is interrupted. It refuses a disk whose volume does not exist.
+func (m *move) writeRecord(ctx context.Context, source *parse.Config) (moveRecord, error) {
 	r := moveRecord{
-		From: recordVM(m.from.id), To: recordVM(m.to.id), Slot: m.slot, ToSlot: m.toSlot, Boots: m.boots,
+		From: newRecordedVM(m.from.id), To: newRecordedVM(m.to.id), Slot: m.slot, ToSlot: m.toSlot, Boots: m.boots,
 		Volid: m.disk.Volid, Value: source.Main.Keys[m.slot],
 	}
 	own, err := m.from.volumesBeside(ctx, r.Volid)
@@ -132,27 +132,27 @@ func (m *move) record(ctx context.Context, source *parse.Config) (moveRecord, er
 	if err := m.from.d.writeMove(r); err != nil || exists {
 		return r, err
 	}
-	return r, m.refuseUnproven(ctx, r)
+	return r, m.unprovenVolumeError(ctx, r)
 }
 
-func (m *move) do(ctx context.Context) error {
+func (m *move) run(ctx context.Context) error {
 	var r moveRecord
 	ran := false
 	out, err := m.from.attempt(ctx, func() (*args.Call, error) {
 		if err := m.to.awaitIdle(ctx); err != nil {
 			return nil, err
 		}
-		source, target, done, err := m.ready()
+		source, target, done, err := m.checkMovable()
 		if done || err != nil {
 			return nil, err
 		}
-		if r, err = m.record(ctx, source); err != nil {
+		if r, err = m.writeRecord(ctx, source); err != nil {
 			return nil, err
 		}
 
 		ran = true
 		m.from.report(programs.Progress("moving", fmt.Sprintf("moving disk %s (%s, %s) of VM %d to VM %d", m.slot, m.disk.Volid,
-			human.Size(m.disk.SizeBytes), m.from.id.GetVmid(), m.to.id.GetVmid()), remaining(ctx)))
+			human.Size(m.disk.SizeBytes), m.from.id.GetVmid(), m.to.id.GetVmid()), timeLeft(ctx)))
 		return new(args.MoveDisk(m.from.id.GetVmid(), m.slot, source.Digest, m.to.id.GetVmid(), m.toSlot, target.Digest)), nil
 	})
 	interrupted := err != nil && ctx.Err() != nil
@@ -164,12 +164,12 @@ func (m *move) do(ctx context.Context) error {
 	if _, unfinished := m.finish(ctx, r); unfinished != nil {
 		return errors.Join(err, unfinished)
 	}
-	return m.arrived(out, err)
+	return m.checkArrived(out, err)
 }
 
-// bootFrom puts a disk first in the VM's boot order if it is missing there. qm removes a disk from
+// addToBootOrder puts a disk first in the VM's boot order if it is missing there. qm removes a disk from
 // the boot order when the disk moves away, and does not add it back.
-func (s *session) bootFrom(ctx context.Context, slot string) error {
+func (s *session) addToBootOrder(ctx context.Context, slot string) error {
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
@@ -186,8 +186,8 @@ func (s *session) bootFrom(ctx context.Context, slot string) error {
 	return err
 }
 
-// placeFor returns the slot that a disk gets in the target VM.
-func placeFor(slot string, target *parse.Config) string {
+// targetSlot returns the slot that a disk gets in the target VM.
+func targetSlot(slot string, target *parse.Config) string {
 	for n := 0; parse.Unused(slot); n++ {
 		if free := fmt.Sprint("unused", n); target.Main.Keys[free] == "" {
 			return free
@@ -196,14 +196,14 @@ func placeFor(slot string, target *parse.Config) string {
 	return slot
 }
 
-// ready reads both VMs and checks that the disk may be moved. done is true if it was already moved.
-func (m *move) ready() (source, target *parse.Config, done bool, err error) {
+// checkMovable reads both VMs and checks that the disk may be moved. done is true if it was already moved.
+func (m *move) checkMovable() (source, target *parse.Config, done bool, err error) {
 	from := m.from.id.GetVmid()
 	to := m.to.id.GetVmid()
 	if target, err = m.to.ownConfig(); err != nil {
 		return nil, nil, false, err
 	}
-	m.toSlot = placeFor(m.slot, target)
+	m.toSlot = targetSlot(m.slot, target)
 	there, taken := target.Drive(m.toSlot)
 
 	source, err = m.from.ownConfig()
@@ -230,7 +230,7 @@ func (m *move) ready() (source, target *parse.Config, done bool, err error) {
 		return nil, nil, false, errdefs.Errorf(errdefs.ErrRefused, "cannot move disk %s of VM %d to VM %d: %s", m.slot, from, to, fmt.Sprintf(format, a...))
 	}
 	for _, s := range []*session{m.from, m.to} {
-		if _, err := s.changeable(); err != nil {
+		if _, err := s.readChangeableConfig(); err != nil {
 			return nil, nil, false, err
 		}
 		switch pid, _, err := s.d.qemu.AnyPID(s.id.GetVmid()); {
@@ -248,7 +248,7 @@ func (m *move) ready() (source, target *parse.Config, done bool, err error) {
 	case comes:
 		return refuse("a pending change of VM %d adds a disk in that slot (qm pending %d)", to, to)
 	}
-	switch why, err := m.from.d.unmovable(from, source, m.disk); {
+	switch why, err := m.from.d.whyUnmovable(from, source, m.disk); {
 	case err != nil:
 		return nil, nil, false, err
 	case why != "":
@@ -257,9 +257,9 @@ func (m *move) ready() (source, target *parse.Config, done bool, err error) {
 	return source, target, false, nil
 }
 
-// arrived checks both configurations after a move: the disk must be gone from one VM and be in
+// checkArrived checks both configurations after a move: the disk must be gone from one VM and be in
 // the other, on the same storage and with the same size.
-func (m *move) arrived(out programs.Output, failed error) error {
+func (m *move) checkArrived(out programs.Output, failed error) error {
 	from := m.from.id.GetVmid()
 	to := m.to.id.GetVmid()
 	source, err := m.from.ownConfig()

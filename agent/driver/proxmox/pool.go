@@ -33,7 +33,7 @@ func (d *Driver) addPools(vms ...*homelabv1.VirtualMachine) {
 	}
 }
 
-func (s *session) pool() (string, error) {
+func (s *session) readPool() (string, error) {
 	text, err := s.d.readUsers()
 	pool, _ := parse.Access(text, s.id.GetVmid())
 	return pool, err
@@ -42,14 +42,14 @@ func (s *session) pool() (string, error) {
 // setPool moves the VM into a pool, or with the empty name out of any, and verifies that.
 func (s *session) setPool(ctx context.Context, want string) error {
 	vmid := s.id.GetVmid()
-	have, err := s.pool()
+	have, err := s.readPool()
 	if err != nil || have == want {
 		return err
 	}
 	if _, err := s.d.programs.Run(ctx, args.ChangePool(vmid, have, want), nil, s.report); err != nil {
 		return err
 	}
-	if have, err = s.pool(); err != nil || have == want {
+	if have, err = s.readPool(); err != nil || have == want {
 		return err
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "pvesh reported no error, but the pool of VM %d is %q and not %q", vmid, have, want)
@@ -61,7 +61,7 @@ func (s *session) joinPool(ctx context.Context, pool string) error {
 		return nil
 	}
 	if err := s.setPool(ctx, pool); err != nil {
-		s.tell("VM %d is not in pool %s, so a backup job may miss it: %v", s.id.GetVmid(), pool, err)
+		s.notef("VM %d is not in pool %s, so a backup job may miss it: %v", s.id.GetVmid(), pool, err)
 	}
 	return ctx.Err()
 }

@@ -10,11 +10,11 @@ import (
 )
 
 // TestQEMUThatDidNotRespondIsAskedAgain: it has one client at a time, and pvestatd may be that.
-func TestASilentQEMUIsAskedAgainSoon(t *testing.T) {
+func TestUnreachableQEMUIsAskedAgainSoon(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet); err != nil {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	power := func(fresh bool) homelabv1.Power {

@@ -23,20 +23,20 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// side writes a file beside the host's root, read by the stand-in for kvm.
-func (h *host) side(name, text string) {
+// writeBesideRoot writes a file beside the host's root, read by the stand-in for kvm.
+func (h *host) writeBesideRoot(name, text string) {
 	h.t.Helper()
 	if err := os.WriteFile(filepath.Join(h.lab, "hosts", h.name, name), []byte(text), 0o644); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-// started is a running VM of ours.
-func started(t *testing.T, h *host) *proxmox.Driver {
+// startVM is a running VM of ours.
+func startVM(t *testing.T, h *host) *proxmox.Driver {
 	t.Helper()
 	d := h.driver()
 	create(t, h, d)
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet); err != nil {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	return d
@@ -51,17 +51,17 @@ func (h *host) pid() int {
 	return pid
 }
 
-// ran tells whether a program was run whose line begins so.
-func (h *host) ran(line string) bool {
+// hasRun tells whether a program was run whose line begins so.
+func (h *host) hasRun(line string) bool {
 	return slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, line) })
 }
 
-func TestAHungGuestIsReset(t *testing.T) {
+func TestHungGuestIsReset(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("mute-qga-201", "yes")
-	h.side("deaf-201", "yes")
-	vm, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, quiet)
+	d := startVM(t, h)
+	h.writeBesideRoot("mute-qga-201", "yes")
+	h.writeBesideRoot("deaf-201", "yes")
+	vm, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("Reset: %v", err)
 	}
@@ -77,16 +77,16 @@ func TestAHungGuestIsReset(t *testing.T) {
 	}
 }
 
-func TestAResetOfAVMWhoseQEMUIsMuteSaysSo(t *testing.T) {
+func TestResetReportsUnreachableQEMU(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("mute-qmp-201", "yes")
+	d := startVM(t, h)
+	h.writeBesideRoot("mute-qmp-201", "yes")
 	// What the real one says after five seconds.
-	h.wrap("qm", `if [ "$1" = reset ]; then echo "VM 201 qmp command 'system_reset' failed - unable to connect to VM 201 qmp socket - timeout after 51 retries" >&2; exit 255; fi`)
-	_, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, quiet)
+	h.wrapProgram("qm", `if [ "$1" = reset ]; then echo "VM 201 qmp command 'system_reset' failed - unable to connect to VM 201 qmp socket - timeout after 51 retries" >&2; exit 255; fi`)
+	_, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	expect.ErrorOf(t, "Reset", err, errdefs.ErrUnavailable, "unable to connect to VM 201 qmp socket")
 
-	vm := only(t, h.driver())
+	vm := observeOnlyVM(t, h.driver())
 	if got := vm.GetProcess(); got.GetTruth() != homelabv1.Truth_TRUTH_YES {
 		t.Errorf("a mute VM: process = %v, want yes", got)
 	}
@@ -104,18 +104,18 @@ func TestAResetOfAVMWhoseQEMUIsMuteSaysSo(t *testing.T) {
 	}
 }
 
-func TestAVMThatPausesAgainIsNotResumed(t *testing.T) {
+func TestResumeFailsIfVMPausesAgain(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("status-201", "io-error")
-	h.side("sticky-201", "io-error")
-	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Resume: true}, quiet)
+	d := startVM(t, h)
+	h.writeBesideRoot("status-201", "io-error")
+	h.writeBesideRoot("sticky-201", "io-error")
+	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Resume: true}, ignoreEvents)
 	expect.ErrorOf(t, "Start", err, errdefs.ErrUnavailable, "paused again", "io-error")
 
 	if err := os.Remove(filepath.Join(h.lab, "hosts", h.name, "sticky-201")); err != nil {
 		t.Fatal(err)
 	}
-	vm, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Resume: true}, quiet)
+	vm, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Resume: true}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("once its cause is gone: %v", err)
 	}
@@ -128,9 +128,9 @@ func TestAVMThatPausesAgainIsNotResumed(t *testing.T) {
 // on a host under load.
 func TestStartSucceedsWhileQEMUIsBusy(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("busy-201", "1") // that it runs is answered, the look at the whole of it is not
-	vm, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
+	d := startVM(t, h)
+	h.writeBesideRoot("busy-201", "1") // that it runs is answered, the look at the whole of it is not
+	vm, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("start: %v", err)
 	}
@@ -138,8 +138,8 @@ func TestStartSucceedsWhileQEMUIsBusy(t *testing.T) {
 		t.Errorf("start: power = %v, want running", got)
 	}
 
-	h.side("busy-201", "1")
-	vm, err = d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, quiet)
+	h.writeBesideRoot("busy-201", "1")
+	vm, err = d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("reset: %v", err)
 	}
@@ -148,23 +148,23 @@ func TestStartSucceedsWhileQEMUIsBusy(t *testing.T) {
 	}
 }
 
-func TestAGuestThatDoesNotShutDownRunsOn(t *testing.T) {
+func TestGuestThatIgnoresShutdownKeepsRunning(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	d := started(t, h)
-	h.side("deaf-201", "yes")
+	d := startVM(t, h)
+	h.writeBesideRoot("deaf-201", "yes")
 	req := &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(6 * time.Second)}
-	_, err := d.Stop(t.Context(), req, quiet)
+	_, err := d.Stop(t.Context(), req, ignoreEvents)
 	expect.ErrorOf(t, "Stop", err, errdefs.ErrUnavailable, "is still running")
-	if vm := only(t, d); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
+	if vm := observeOnlyVM(t, d); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("power = %v, want running", vm.GetPower())
 	}
-	if h.ran("qm stop") {
+	if h.hasRun("qm stop") {
 		t.Error("its power was cut without being asked")
 	}
 
 	req.Force = true
-	vm, err := d.Stop(t.Context(), req, quiet)
+	vm, err := d.Stop(t.Context(), req, ignoreEvents)
 	if err != nil {
 		t.Fatalf("with force: %v", err)
 	}
@@ -173,15 +173,15 @@ func TestAGuestThatDoesNotShutDownRunsOn(t *testing.T) {
 	}
 }
 
-// TestAForcedStopOverrulesAShutdownAtWork: it holds the VM's lock until its timeout.
-func TestAForcedStopOverrulesAShutdownAtWork(t *testing.T) {
+// TestForcedStopOverrulesRunningShutdown: it holds the VM's lock until its timeout.
+func TestForcedStopOverrulesRunningShutdown(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("deaf-201", "yes")
+	d := startVM(t, h)
+	h.writeBesideRoot("deaf-201", "yes")
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := make(chan error, 1)
 	go func() {
-		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(time.Hour)}, quiet)
+		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(time.Hour)}, ignoreEvents)
 		asked <- err
 	}()
 	eventually(t, "the shutdown is at work", func() bool {
@@ -193,29 +193,29 @@ func TestAForcedStopOverrulesAShutdownAtWork(t *testing.T) {
 	}
 
 	// Not forced it is waited for.
-	_, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
+	_, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 	expect.ErrorOf(t, "another one that asks", err, errdefs.ErrBusy, "qm shutdown 201")
 
-	vm, err := h.driver().Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, quiet)
+	vm, err := h.driver().Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("Stop: %v", err)
 	}
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_STOPPED {
 		t.Errorf("power = %v, want stopped", got)
 	}
-	if !h.ran("qm stop 201 --overrule-shutdown 1") {
+	if !h.hasRun("qm stop 201 --overrule-shutdown 1") {
 		t.Errorf("calls %v", h.calls())
 	}
 }
 
-func TestAProxmoxThatCannotOverruleWaitsForTheShutdown(t *testing.T) {
+func TestStopWaitsForShutdownIfProxmoxCannotOverrule(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	h.side("deaf-201", "yes")
+	d := startVM(t, h)
+	h.writeBesideRoot("deaf-201", "yes")
 	ctx, cancel := context.WithCancel(t.Context())
 	asked := make(chan error, 1)
 	go func() {
-		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(6500 * time.Millisecond)}, quiet)
+		_, err := d.Stop(ctx, &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(6500 * time.Millisecond)}, ignoreEvents)
 		asked <- err
 	}()
 	eventually(t, "the shutdown is at work", func() bool {
@@ -226,8 +226,8 @@ func TestAProxmoxThatCannotOverruleWaitsForTheShutdown(t *testing.T) {
 		t.Errorf("the one that was left: %v", err)
 	}
 
-	h.wrap("qm", `if [ "$3" = --overrule-shutdown ]; then echo "Unknown option: overrule-shutdown" >&2; echo "400 unable to parse option" >&2; exit 255; fi`)
-	vm, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, quiet)
+	h.wrapProgram("qm", `if [ "$3" = --overrule-shutdown ]; then echo "Unknown option: overrule-shutdown" >&2; echo "400 unable to parse option" >&2; exit 255; fi`)
+	vm, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("Stop: %v", err)
 	}
@@ -236,22 +236,22 @@ func TestAProxmoxThatCannotOverruleWaitsForTheShutdown(t *testing.T) {
 	}
 }
 
-func TestAKVMThatHangsIsStoppedByForce(t *testing.T) {
+func TestHungKVMIsStoppedByForce(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
+	d := startVM(t, h)
 	pid := h.pid()
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it hangs", func() bool { return only(t, h.driver()).GetPower() == homelabv1.Power_POWER_UNSPECIFIED })
-	vm := only(t, h.driver())
+	eventually(t, "it hangs", func() bool { return observeOnlyVM(t, h.driver()).GetPower() == homelabv1.Power_POWER_UNSPECIFIED })
+	vm := observeOnlyVM(t, h.driver())
 	if vm.GetProcess().GetTruth() != homelabv1.Truth_TRUTH_YES {
 		t.Errorf("while it hangs: %v", vm)
 	}
 
 	// The real one comes to this after seventy seconds.
-	h.wrap("qm", `if [ "$1" = stop ]; then echo "VM still running - terminating now with SIGKILL"; kill -9 $(cat $HOST/root/run/qemu-server/$2.pid); exit 0; fi`)
-	vm, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, quiet)
+	h.wrapProgram("qm", `if [ "$1" = stop ]; then echo "VM still running - terminating now with SIGKILL"; kill -9 $(cat $HOST/root/run/qemu-server/$2.pid); exit 0; fi`)
+	vm, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("Stop: %v", err)
 	}
@@ -260,7 +260,7 @@ func TestAKVMThatHangsIsStoppedByForce(t *testing.T) {
 	}
 }
 
-func TestADestroyThatWasCutOffAtItsLastStepIsEnded(t *testing.T) {
+func TestDestroyInterruptedAtLastStepIsFinished(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -270,15 +270,15 @@ func TestADestroyThatWasCutOffAtItsLastStepIsEnded(t *testing.T) {
 	}
 
 	// Proxmox frees the volumes, leaves this to keep the VMID taken, and then dies.
-	h.write(h.conf(201), "lock: destroyed\n")
-	if vm := only(t, d); !vm.GetHalfBuilt() {
+	h.write(h.configPath(201), "lock: destroyed\n")
+	if vm := observeOnlyVM(t, d); !vm.GetHalfBuilt() {
 		t.Error("half built = false, want true")
 	}
 	wantRefused(t, destroy(t, d), "roll it back first")
 
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, Keep: []string{seen.GetVolumes()[0].GetVolid()},
 		Deadline: durationpb.New(20 * time.Second)}
-	if _, err := d.Destroy(t.Context(), req, quiet); err != nil {
+	if _, err := d.Destroy(t.Context(), req, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	left, err := d.Inspect(t.Context(), 201)
@@ -293,11 +293,11 @@ func TestADestroyThatWasCutOffAtItsLastStepIsEnded(t *testing.T) {
 	}
 }
 
-// TestAVMWithoutAPidFileMayRun: Proxmox takes it for stopped.
-func TestAVMWithoutAPidFileMayRun(t *testing.T) {
+// TestVMWithoutPidFileMayBeRunning: Proxmox takes it for stopped.
+func TestVMWithoutPidFileMayBeRunning(t *testing.T) {
 	h := newHost(t)
-	d := started(t, h)
-	if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, quiet); err != nil {
+	d := startVM(t, h)
+	if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201"}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	pid := h.read("run/qemu-server/201.pid")
@@ -305,11 +305,11 @@ func TestAVMWithoutAPidFileMayRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { h.write("run/qemu-server/201.pid", pid) }) // by it the process is ended
-	before := h.read(h.conf(201))
+	before := h.read(h.configPath(201))
 	wantRefused(t, destroy(t, d), "pid file is gone", strings.TrimSpace(pid))
-	_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1"}, quiet)
+	_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1"}, ignoreEvents)
 	wantRefused(t, err, "runs")
-	if h.read(h.conf(201)) != before {
+	if h.read(h.configPath(201)) != before {
 		t.Error("it was changed")
 	}
 }
@@ -317,7 +317,7 @@ func TestAVMWithoutAPidFileMayRun(t *testing.T) {
 func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 	named := func(d *proxmox.Driver, keepSlots ...string) error {
 		_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, KeepSlots: keepSlots,
-			Deadline: durationpb.New(20 * time.Second)}, quiet)
+			Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 		return err
 	}
 
@@ -333,23 +333,23 @@ func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 		}, "300 (clone)"},
 		"another that names its disk": {func(h *host) {
 			h.qm("create", "300", "--name", "thief")
-			h.write(h.conf(300), h.read(h.conf(300))+"scsi1: local:201/vm-201-disk-1.raw,size=2G\n")
+			h.write(h.configPath(300), h.read(h.configPath(300))+"scsi1: local:201/vm-201-disk-1.raw,size=2G\n")
 		}, "also uses its volume local:201/vm-201-disk-1.raw"},
 		"a slot to keep in a snapshot": {func(h *host) {
-			h.write(h.conf(201), strings.Replace(h.read(h.conf(201)), "scsi1:", "unused0:", 1)+"\n[a]\nscsi5: local:201/vm-201-disk-1.raw,size=2G\n")
+			h.write(h.configPath(201), strings.Replace(h.read(h.configPath(201)), "scsi1:", "unused0:", 1)+"\n[a]\nscsi5: local:201/vm-201-disk-1.raw,size=2G\n")
 		}, "scsi5"},
 	} {
 		h := newHost(t)
 		d := h.driver()
 		create(t, h, d)
 		c.spoil(h)
-		before := h.read(h.conf(201))
+		before := h.read(h.configPath(201))
 		err := named(d, "scsi5")
 		expect.ErrorOf(t, name, err, errdefs.ErrRefused, c.says)
-		if got := h.read(h.conf(201)); got != before {
+		if got := h.read(h.configPath(201)); got != before {
 			t.Errorf("%s: configuration of VM 201 = %q, want %q", name, got, before)
 		}
-		if h.ran("qm destroy") {
+		if h.hasRun("qm destroy") {
 			t.Errorf("%s: qm destroy was run, want no such call", name)
 		}
 	}
@@ -357,13 +357,13 @@ func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
-	h.write(h.conf(201), h.read(h.conf(201))+"\n[PENDING]\nmemory: 300\n")
+	h.write(h.configPath(201), h.read(h.configPath(201))+"\n[PENDING]\nmemory: 300\n")
 	wantRefused(t, destroy(t, d), "memory")
 	err := named(d)
 	if err != nil {
 		t.Fatalf("with pending changes, named: %v", err)
 	}
-	if got := h.read(h.conf(201)); got != "" {
+	if got := h.read(h.configPath(201)); got != "" {
 		t.Errorf("with pending changes, named: configuration of VM 201 = %q, want none", got)
 	}
 }
@@ -372,8 +372,8 @@ func TestObserveReportsLastStopAndStartTime(t *testing.T) {
 	const rounding = 2 * time.Second
 	began := time.Now().Add(-rounding)
 	h := newHost(t)
-	d := started(t, h)
-	vm := only(t, d)
+	d := startVM(t, h)
+	vm := observeOnlyVM(t, d)
 	if got := vm.GetProcessStarted().AsTime(); got.Before(began) || got.After(time.Now().Add(rounding)) {
 		t.Errorf("process started = %v, want a time between %v and now", got, began)
 	}
@@ -387,12 +387,12 @@ func TestObserveReportsLastStopAndStartTime(t *testing.T) {
 	if _, err := d.Inspect(t.Context(), 201); err != nil {
 		t.Fatal(err)
 	}
-	if again := only(t, d); !again.GetProcessStarted().AsTime().Equal(vm.GetProcessStarted().AsTime()) {
+	if again := observeOnlyVM(t, d); !again.GetProcessStarted().AsTime().Equal(vm.GetProcessStarted().AsTime()) {
 		t.Errorf("the same process was started at %v and at %v", vm.GetProcessStarted(), again.GetProcessStarted())
 	}
 
 	h.qm("stop", "201")
-	vm = only(t, d)
+	vm = observeOnlyVM(t, d)
 	stop := vm.GetLastStop()
 	if got := stop.GetType(); got != "qmstop" {
 		t.Errorf("stop type = %q, want qmstop", got)
@@ -422,7 +422,7 @@ func TestObserveReportsLastStopAndStartTime(t *testing.T) {
 	if err := os.Rename(h.path("var/log/pve/tasks/index"), h.path("var/log/pve/tasks/index.1")); err != nil {
 		t.Fatal(err)
 	}
-	if vm := only(t, d); vm.GetLastStop().GetUpid() != stop.GetUpid() {
+	if vm := observeOnlyVM(t, d); vm.GetLastStop().GetUpid() != stop.GetUpid() {
 		t.Errorf("once the index was rotated: %v", vm.GetLastStop())
 	}
 
@@ -430,13 +430,13 @@ func TestObserveReportsLastStopAndStartTime(t *testing.T) {
 	if err := syscall.Kill(h.pid(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is seen to be stopped", func() bool { return only(t, d).GetPower() == homelabv1.Power_POWER_STOPPED })
-	if vm := only(t, d); vm.GetLastStop() != nil {
+	eventually(t, "it is seen to be stopped", func() bool { return observeOnlyVM(t, d).GetPower() == homelabv1.Power_POWER_STOPPED })
+	if vm := observeOnlyVM(t, d); vm.GetLastStop() != nil {
 		t.Errorf("killed, and not stopped by %v", vm.GetLastStop())
 	}
 }
 
-func TestATemplateNamesItsLinkedClones(t *testing.T) {
+func TestTemplateListsItsLinkedClones(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)

@@ -25,7 +25,7 @@ import (
 func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) error {
 	var content int64 // the size of a template's disk says nothing about its content
 	if req.GetTemplate() == nil {
-		content, _ = d.importable(req.GetImagePath()) // imageFault reports a fault
+		content, _ = d.inspectImage(req.GetImagePath()) // imageFault reports a fault
 	}
 	linked := req.GetTemplate() != nil && req.GetLinked()
 	needed := func(of func(string) homelabv1.Provisioning) map[string]int64 {
@@ -90,16 +90,16 @@ func (d *Driver) storageCheck(ctx context.Context, needed func(of func(string) h
 // imageFault returns what is wrong with the image, or "". Proxmox cannot make a disk smaller than
 // its image.
 func (d *Driver) imageFault(req *driverv1.CreateRequest) string {
-	size, fault := d.importable(req.GetImagePath())
+	size, fault := d.inspectImage(req.GetImagePath())
 	if want := req.GetHardware().GetSystemDisk().GetSizeBytes(); fault == "" && size > want {
 		return fmt.Sprintf("the system disk (%s) is smaller than the image %s (%s)", human.Size(want), req.GetImagePath(), human.Size(size))
 	}
 	return fault
 }
 
-// importable returns the virtual size of an image, or what is wrong with the file. Proxmox would
+// inspectImage returns the virtual size of an image, or what is wrong with the file. Proxmox would
 // import any file, even an empty one.
-func (d *Driver) importable(path string) (size int64, fault string) {
+func (d *Driver) inspectImage(path string) (size int64, fault string) {
 	size, err := files.ImageSize(d.host.Path(path))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -169,7 +169,7 @@ func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []parse.St
 		if err != nil {
 			return fmt.Sprintf("storage %s cannot be checked: %v", s.Name, err)
 		}
-		for _, v := range append(all, d.inactiveOf(s, vmid)...) {
+		for _, v := range append(all, d.inactiveVolumesOf(s, vmid)...) {
 			if strings.HasPrefix(parse.VolumeName(v.Volid), fmt.Sprintf("vm-%d-cloudinit", v.VMID)) {
 				return fmt.Sprintf("a cloud-init volume of an earlier VM %d is left over; remove it first: pvesm free %s", v.VMID, v.Volid)
 			}

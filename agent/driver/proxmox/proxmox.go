@@ -72,9 +72,9 @@ type Driver struct {
 	// archives has the *homelabv1.Archive of each parse.ListedBackup that was read.
 	archives sync.Map
 
-	mu      sync.Mutex
-	turns   map[int32]chan struct{} // allows one mutating call per VMID at a time
-	looking time.Time               // start of the observation in progress, or zero
+	mu             sync.Mutex
+	vmLocks        map[int32]chan struct{} // allows one mutating call per VMID at a time
+	observingSince time.Time               // start of the observation in progress, or zero
 
 	execWait time.Duration // the constant execWait, except in tests
 }
@@ -89,8 +89,8 @@ var (
 const (
 	// defaultDeadline is the timeout of a mutating call if the request sets none.
 	defaultDeadline = 5 * time.Minute
-	// lookAgain is the polling interval during a wait.
-	lookAgain = 200 * time.Millisecond
+	// pollInterval is the polling interval during a wait.
+	pollInterval = 200 * time.Millisecond
 	// tellAgain is the interval between progress messages about the same wait.
 	tellAgain = 5 * time.Second
 )
@@ -109,7 +109,7 @@ func New(c Config) *Driver {
 	host := files.New(c.Root, c.Proc)
 	return &Driver{
 		host: host, qemu: qemu.New(host), programs: programs.New(host, c.State, c.Log), state: c.State,
-		turns: map[int32]chan struct{}{}, execWait: execWait, space: recentSpace{turn: make(chan struct{}, 1)},
+		vmLocks: map[int32]chan struct{}{}, execWait: execWait, space: recentSpace{semaphore: make(chan struct{}, 1)},
 	}
 }
 

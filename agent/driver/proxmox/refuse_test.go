@@ -22,9 +22,9 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// wrap puts a shell script before a program: REAL is the program itself. It stands
+// wrapProgram puts a shell script before a program: REAL is the program itself. It stands
 // in for failures that the simulated one has no setting for.
-func (h *host) wrap(program, script string) {
+func (h *host) wrapProgram(program, script string) {
 	h.t.Helper()
 	path := h.path("usr/sbin", program)
 	dir := filepath.Join(h.lab, "hosts", h.name)
@@ -48,13 +48,13 @@ func (h *host) wrap(program, script string) {
 
 func create(t *testing.T, h *host, d *proxmox.Driver) {
 	t.Helper()
-	if _, err := d.Create(t.Context(), request(h), quiet); err != nil {
+	if _, err := d.Create(t.Context(), request(h), ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func destroy(t *testing.T, d *proxmox.Driver) error {
-	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(20 * time.Second)}, quiet)
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 	return err
 }
 
@@ -70,41 +70,41 @@ func wantRefused(t *testing.T, err error, says ...string) {
 	}
 }
 
-func TestAResizeThatFailsWithExitCodeZeroIsAFailure(t *testing.T) {
+func TestResizeFailureWithExitCodeZeroIsDetected(t *testing.T) {
 	h := newHost(t)
-	h.wrap("qm", `if [ "$1 $2" = "disk resize" ]; then echo "qemu-img: Could not resize image: No space left on device" >&2; exit 0; fi`)
-	_, err := h.driver().Create(t.Context(), request(h), quiet)
+	h.wrapProgram("qm", `if [ "$1 $2" = "disk resize" ]; then echo "qemu-img: Could not resize image: No space left on device" >&2; exit 0; fi`)
+	_, err := h.driver().Create(t.Context(), request(h), ignoreEvents)
 	wantRefused(t, err, "scsi0", "64 MiB", "1 GiB", "No space left on device")
 }
 
 // The host loses power after the volume grew, and before its size is in the configuration.
-func TestAnInterruptedResizeIsFinished(t *testing.T) {
+func TestInterruptedResizeIsFinished(t *testing.T) {
 	for _, volume := range []string{"2G", "3G"} {
 		h := newHost(t)
 		d := h.driver()
 		create(t, h, d)
-		before := h.read(h.conf(201))
+		before := h.read(h.configPath(201))
 		h.qm("disk", "resize", "201", "scsi0", volume)
-		h.write(h.conf(201), before)
+		h.write(h.configPath(201), before)
 		hw := request(h).GetHardware()
 		hw.SystemDisk.SizeBytes = 2 << 30
-		if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi0"}}, quiet); err != nil {
+		if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi0"}}, ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
-		if conf := h.read(h.conf(201)); !strings.Contains(conf, "size="+volume) {
+		if conf := h.read(h.configPath(201)); !strings.Contains(conf, "size="+volume) {
 			t.Errorf("a volume of %s:\n%s", volume, conf)
 		}
 	}
 }
 
-func TestACreateThatIsFoundUnfinishedIsFinished(t *testing.T) {
+func TestUnfinishedCreateIsFinished(t *testing.T) {
 	h := newHost(t)
-	h.wrap("qm", `if [ "$1 $2" = "disk resize" ] && [ ! -e $HOST/again ]; then touch $HOST/again; kill -9 $$; fi`)
+	h.wrapProgram("qm", `if [ "$1 $2" = "disk resize" ] && [ ! -e $HOST/again ]; then touch $HOST/again; kill -9 $$; fi`)
 	d := h.driver()
-	if _, err := d.Create(t.Context(), request(h), quiet); err == nil {
+	if _, err := d.Create(t.Context(), request(h), ignoreEvents); err == nil {
 		t.Fatal("the resize was killed")
 	}
-	vm, err := d.Create(t.Context(), request(h), quiet)
+	vm, err := d.Create(t.Context(), request(h), ignoreEvents)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,12 +113,12 @@ func TestACreateThatIsFoundUnfinishedIsFinished(t *testing.T) {
 			t.Errorf("disk %v", disk)
 		}
 	}
-	if n := h.creates(); n != 1 {
+	if n := h.countCreates(); n != 1 {
 		t.Errorf("%d creates were run", n)
 	}
 }
 
-func TestACreateKilledInTheMiddleIsRolledBackWhereverItStopped(t *testing.T) {
+func TestKilledCreateIsRolledBackFromAnyPoint(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	old := h.alloc("local", 201)
@@ -133,13 +133,13 @@ func TestACreateKilledInTheMiddleIsRolledBackWhereverItStopped(t *testing.T) {
 	back := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, VolumesBefore: []string{old}, Deadline: durationpb.New(20 * time.Second)}
 	for name, leave := range map[string]func(){
 		"nothing but the volume": func() {},
-		"the lock":               func() { h.write(h.conf(201), "lock: create\n") },
-		"an empty configuration": func() { h.write(h.conf(201), "") },
+		"the lock":               func() { h.write(h.configPath(201), "lock: create\n") },
+		"an empty configuration": func() { h.write(h.configPath(201), "") },
 	} {
 		h.alloc("local", 201)
 		leave()
-		h.program("pvesm", "status")
-		if _, err := d.Destroy(t.Context(), back, quiet); err != nil {
+		h.runProgram("pvesm", "status")
+		if _, err := d.Destroy(t.Context(), back, ignoreEvents); err != nil {
 			t.Fatalf("%s: Destroy: %v", name, err)
 		}
 
@@ -159,21 +159,21 @@ func TestACreateKilledInTheMiddleIsRolledBackWhereverItStopped(t *testing.T) {
 	}
 }
 
-func TestAHalfBuiltVMWithALiveWorkerIsBusy(t *testing.T) {
+func TestHalfBuiltVMWithLiveWorkerIsBusy(t *testing.T) {
 	h := newHost(t)
-	h.write(h.conf(201), "lock: create\n")
+	h.write(h.configPath(201), "lock: create\n")
 	h.flock(201)
 	d := h.driver()
 	for _, call := range []func() error{
 		func() error {
 			req := request(h)
 			req.Deadline = durationpb.New(300 * time.Millisecond)
-			_, err := d.Create(t.Context(), req, quiet)
+			_, err := d.Create(t.Context(), req, ignoreEvents)
 			return err
 		},
 		func() error {
 			_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true,
-				Deadline: durationpb.New(300 * time.Millisecond)}, quiet)
+				Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 			return err
 		},
 	} {
@@ -183,18 +183,18 @@ func TestAHalfBuiltVMWithALiveWorkerIsBusy(t *testing.T) {
 	}
 }
 
-func TestARollBackLeavesVolumesOfTheVMIDsNewOwnerAlone(t *testing.T) {
+func TestRollbackLeavesVolumesOfNewVMIDOwner(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	back := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, Deadline: durationpb.New(20 * time.Second)}
 	h.qm("create", "201", "--name", "theirs", "--scsi0", "local:1")
-	_, err := d.Destroy(t.Context(), back, quiet)
+	_, err := d.Destroy(t.Context(), back, ignoreEvents)
 	wantRefused(t, err, "theirs")
 	h.qm("destroy", "201")
 	h.alloc("local", 201)
 	h.write("etc/pve/nodes/other/qemu-server/201.conf", "name: theirs\n")
-	h.program("pvesm", "status")
-	_, err = d.Destroy(t.Context(), back, quiet)
+	h.runProgram("pvesm", "status")
+	_, err = d.Destroy(t.Context(), back, ignoreEvents)
 	wantRefused(t, err, "theirs", "other")
 	if slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, "pvesm free") }) {
 		t.Error("volumes were freed")
@@ -207,15 +207,15 @@ func TestDestroyIsRefused(t *testing.T) {
 		says []string
 	}{
 		"with snapshots": {func(h *host) {
-			h.write(h.conf(201), h.read(h.conf(201))+"\n[before]\nmemory: 256\nsnaptime: 1795374472\n")
+			h.write(h.configPath(201), h.read(h.configPath(201))+"\n[before]\nmemory: 256\nsnaptime: 1795374472\n")
 		}, []string{"snapshots", "before"}},
-		"with pending changes": {func(h *host) { h.write(h.conf(201), h.read(h.conf(201))+"\n[PENDING]\nmemory: 300\n") }, []string{"memory"}},
+		"with pending changes": {func(h *host) { h.write(h.configPath(201), h.read(h.configPath(201))+"\n[PENDING]\nmemory: 300\n") }, []string{"memory"}},
 		"under HA":             {func(h *host) { h.write("etc/pve/ha/resources.cfg", "vm: 201\n") }, []string{"HA"}},
 		"with linked clones": {func(h *host) {
 			h.qm("template", "201")
 			h.qm("clone", "201", "300", "--name", "clone")
 		}, []string{"300 (clone)"}},
-		"with its storage disabled": {func(h *host) { h.program("pvesm", "set", "second", "--disable", "1") }, []string{"second", "disabled"}},
+		"with its storage disabled": {func(h *host) { h.runProgram("pvesm", "set", "second", "--disable", "1") }, []string{"second", "disabled"}},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
 			h := newHost(t, func(cfg *node.Config) {
@@ -224,14 +224,14 @@ func TestDestroyIsRefused(t *testing.T) {
 			d := h.driver()
 			req := request(h)
 			req.Hardware.DataDisks[0].Storage = "second"
-			if _, err := d.Create(t.Context(), req, quiet); err != nil {
+			if _, err := d.Create(t.Context(), req, ignoreEvents); err != nil {
 				t.Fatal(err)
 			}
 
 			c.make(h)
-			before := h.read(h.conf(201))
+			before := h.read(h.configPath(201))
 			wantRefused(t, destroy(t, d), append(c.says, "201")...)
-			if h.read(h.conf(201)) != before {
+			if h.read(h.configPath(201)) != before {
 				t.Error("the configuration was changed")
 			}
 			if slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, "qm destroy") }) {
@@ -241,11 +241,11 @@ func TestDestroyIsRefused(t *testing.T) {
 	}
 }
 
-func TestADestroyThatLeavesAVolumeFreesItByName(t *testing.T) {
+func TestDestroyFreesRemainingVolumeByName(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
-	h.wrap("qm", `if [ "$1" = destroy ]; then echo "WARN: Could not remove disk 'local:201/vm-201-disk-0.raw', check manually: busy"; echo "Task finished with 1 warning(s)!" >&2; rm $HOST/root/etc/pve/qemu-server/$2.conf; exit 0; fi`)
+	h.wrapProgram("qm", `if [ "$1" = destroy ]; then echo "WARN: Could not remove disk 'local:201/vm-201-disk-0.raw', check manually: busy"; echo "Task finished with 1 warning(s)!" >&2; rm $HOST/root/etc/pve/qemu-server/$2.conf; exit 0; fi`)
 	if err := destroy(t, d); err != nil {
 		t.Fatal(err)
 	}
@@ -258,14 +258,14 @@ func TestADestroyThatLeavesAVolumeFreesItByName(t *testing.T) {
 	}
 }
 
-func TestAVMThatChangedSinceItWasLookedAtIsNotDestroyed(t *testing.T) {
+func TestDestroyRefusesVMThatChangedSinceCheck(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
 	// Somebody attaches a disk between the claim and the destroy.
-	h.wrap("qm", fmt.Sprintf(`if [ "$1" = set ]; then $REAL "$@" || exit $?; echo "unused0: local:201/vm-201-disk-9.raw" >> %s; exit 0; fi`, h.path(h.conf(201))))
+	h.wrapProgram("qm", fmt.Sprintf(`if [ "$1" = set ]; then $REAL "$@" || exit $?; echo "unused0: local:201/vm-201-disk-9.raw" >> %s; exit 0; fi`, h.path(h.configPath(201))))
 	wantRefused(t, destroy(t, d), "changed")
-	if h.read(h.conf(201)) == "" {
+	if h.read(h.configPath(201)) == "" {
 		t.Error("it was destroyed")
 	}
 
@@ -276,11 +276,11 @@ func TestAVMThatChangedSinceItWasLookedAtIsNotDestroyed(t *testing.T) {
 	if err := os.Rename(h.path("usr/real/qm"), h.path("usr/sbin/qm")); err != nil {
 		t.Fatal(err)
 	}
-	h.wrap("qm", fmt.Sprintf(`if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; echo "onboot: 1" >> %s; fi`, h.path(h.conf(201))))
+	h.wrapProgram("qm", fmt.Sprintf(`if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; echo "onboot: 1" >> %s; fi`, h.path(h.configPath(201))))
 	if err := destroy(t, d); err != nil {
 		t.Fatal(err)
 	}
-	if h.read(h.conf(201)) != "" {
+	if h.read(h.configPath(201)) != "" {
 		t.Error("it is still there")
 	}
 }
@@ -296,7 +296,7 @@ func TestCreateIsRefusedWithAllReasonsBeforeAnyChange(t *testing.T) {
 	req.Hardware.DataDisks[0].Storage = "full"
 	req.ImagePath = "/var/lib/vz/none.raw"
 	req.UserData = "local:snippets/none.yaml"
-	_, err := h.driver().Create(t.Context(), req, quiet)
+	_, err := h.driver().Create(t.Context(), req, ignoreEvents)
 	wantRefused(t, err, "storage isos does not allow disk images", "storage full: 2 GiB needed, 1 GiB available", "none.raw", "none.yaml", "pve1")
 	calls := h.calls()
 	if want := []string{"pvesm status"}; !slices.Equal(calls, want) {
@@ -304,14 +304,14 @@ func TestCreateIsRefusedWithAllReasonsBeforeAnyChange(t *testing.T) {
 	}
 	req = request(h)
 	req.Hardware.SystemDisk.SizeBytes = 32 << 20
-	_, err = h.driver().Create(t.Context(), req, quiet)
+	_, err = h.driver().Create(t.Context(), req, ignoreEvents)
 	wantRefused(t, err, "32 MiB", "64 MiB")
 	h.write("var/lib/vz/images/201/vm-201-cloudinit.qcow2", "")
-	_, err = h.driver().Create(t.Context(), request(h), quiet)
+	_, err = h.driver().Create(t.Context(), request(h), ignoreEvents)
 	wantRefused(t, err, "pvesm free local:201/vm-201-cloudinit.qcow2")
 }
 
-func TestWithoutQuorumNothingIsChanged(t *testing.T) {
+func TestChangesAreRefusedWithoutQuorum(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) { cfg.Cluster = "lab" })
 	d := h.driver()
 	create(t, h, d)
@@ -319,32 +319,32 @@ func TestWithoutQuorumNothingIsChanged(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, err := d.Create(t.Context(), drivertest.Request(h.world(nil, "local"), 202), quiet)
+	_, err := d.Create(t.Context(), drivertest.Request(h.world(nil, "local"), 202), ignoreEvents)
 	expect.ErrorOf(t, "create", err, errdefs.ErrUnavailable, "quorum")
-	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
+	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	expect.ErrorOf(t, "start", err, errdefs.ErrUnavailable, "quorum")
 	err = destroy(t, d)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("destroy: got %v, want ErrUnavailable", err)
 	}
-	if h.read(h.conf(201)) == "" {
+	if h.read(h.configPath(201)) == "" {
 		t.Error("destroy: configuration of VM 201 is missing")
 	}
 }
 
-func TestAFailedStartSaysWhy(t *testing.T) {
+func TestFailedStartReportsCause(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	req := request(h)
 	req.Hardware.Nics[0].Bridge = "vmbr9"
-	if _, err := d.Create(t.Context(), req, quiet); err != nil {
+	if _, err := d.Create(t.Context(), req, ignoreEvents); err != nil {
 		t.Fatal(err) // a missing bridge is noticed at the start only
 	}
-	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
+	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	wantRefused(t, err, "bridge 'vmbr9' does not exist")
 }
 
-func TestAPausedVMIsNotStarted(t *testing.T) {
+func TestPausedVMIsNotStarted(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -352,13 +352,13 @@ func TestAPausedVMIsNotStarted(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(h.lab, "hosts", h.name, "status-201"), []byte("io-error"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
+	_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	wantRefused(t, err, "io-error", "qm resume 201")
 }
 
-func TestACopyTellsItsProgress(t *testing.T) {
+func TestCopyReportsProgress(t *testing.T) {
 	h := newHost(t)
-	h.wrap("qm", `if [ "$1" = create ]; then echo "transferred 8.3 MiB of 64.0 MiB (12.93%)"; while [ ! -e $HOST/told ]; do sleep 0.02; done; fi`)
+	h.wrapProgram("qm", `if [ "$1" = create ]; then echo "transferred 8.3 MiB of 64.0 MiB (12.93%)"; while [ ! -e $HOST/told ]; do sleep 0.02; done; fi`)
 	var texts []string
 	_, err := h.driver().Create(t.Context(), request(h), func(e *homelabv1.Event) {
 		texts = append(texts, e.GetText())
@@ -381,7 +381,7 @@ func TestOVMFGetsItsEFIDisk(t *testing.T) {
 	req := request(h)
 	req.Hardware.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
 	req.Hardware.Machine = "q35"
-	vm, err := h.driver().Create(t.Context(), req, quiet)
+	vm, err := h.driver().Create(t.Context(), req, ignoreEvents)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -408,11 +408,11 @@ func TestStartAndUpdateRefuseAVMThatBecameProtected(t *testing.T) {
 			tc.protect(h)
 			before := len(h.calls())
 
-			_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet)
+			_, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 			wantRefused(t, err, tc.says)
 			larger := request(h).GetHardware()
 			larger.SystemDisk.SizeBytes += 1 << 30
-			_, err = d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: larger}, quiet)
+			_, err = d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: larger}, ignoreEvents)
 			wantRefused(t, err, tc.says)
 			if calls := h.calls()[before:]; len(calls) != 0 {
 				t.Errorf("calls = %v, want none", calls)

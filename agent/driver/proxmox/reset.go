@@ -13,11 +13,11 @@ import (
 // Reset implements driver.Optional with qm reset. The guest need not answer, but QEMU must. Each
 // call resets the VM again. A paused VM stays paused.
 func (d *Driver) Reset(ctx context.Context, req *driverv1.ResetRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "resetting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
+	return d.changeVM(ctx, "resetting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			vmid := s.id.GetVmid()
 			if _, err := s.attempt(ctx, func() (*args.Call, error) {
-				if _, err := s.changeable(); err != nil {
+				if _, err := s.readChangeableConfig(); err != nil {
 					return nil, err
 				}
 				pid, err := d.qemu.PID(vmid)
@@ -36,6 +36,6 @@ func (d *Driver) Reset(ctx context.Context, req *driverv1.ResetRequest, report d
 			if pid, err := d.qemu.PID(vmid); err != nil || pid == 0 {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not running after its reset (qm start %d)", vmid, vmid)
 			}
-			return d.lookKnown(ctx, vmid)
+			return d.waitForKnownState(ctx, vmid)
 		})
 }

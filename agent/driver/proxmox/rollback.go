@@ -24,18 +24,18 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 	}
 
 	// Remove nothing unless the VM and all its volumes can be read.
-	c, err := s.remains(req)
+	c, err := s.readHalfBuiltConfig(req)
 	if err != nil {
 		return err
 	}
-	if _, err := s.listed(ctx, req); err != nil {
+	if _, err := s.listVolumes(ctx, req); err != nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "cannot roll back incomplete VM %d until all its volumes can be listed: %w", vmid, err)
 	}
 
 	if c != nil && c.Lock() != "" {
 		s.progressf(ctx, "rolling back incomplete VM %d", vmid)
 		if _, err := s.attempt(ctx, func() (*args.Call, error) {
-			c, err := s.remains(req)
+			c, err := s.readHalfBuiltConfig(req)
 			if c == nil || err != nil || c.Lock() == "" {
 				return nil, err
 			}
@@ -46,7 +46,7 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 	}
 
 	_, err = s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.remains(req)
+		c, err := s.readHalfBuiltConfig(req)
 		if c == nil || err != nil {
 			return nil, err
 		}
@@ -56,7 +56,7 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 		return err
 	}
 
-	c, lookErr := s.remains(req)
+	c, lookErr := s.readHalfBuiltConfig(req)
 	switch {
 	case lookErr != nil:
 		return lookErr
@@ -65,12 +65,12 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 	case c != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "incomplete VM %d still exists after qm destroy", vmid)
 	}
-	return s.freeNew(ctx, req)
+	return s.freeNewVolumes(ctx, req)
 }
 
-// remains returns the configuration of a half-built VM, or nil if there is none. It refuses a
+// readHalfBuiltConfig returns the configuration of a half-built VM, or nil if there is none. It refuses a
 // complete VM, and a VMID that another guest uses.
-func (s *session) remains(req *driverv1.DestroyRequest) (*parse.Config, error) {
+func (s *session) readHalfBuiltConfig(req *driverv1.DestroyRequest) (*parse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.d.host.Config(vmid)
 	switch {
@@ -87,11 +87,11 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*parse.Config, error) {
 		return nil, err
 	case c.HalfBuilt():
 		return c, nil
-	case s.from != nil && halfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c):
-		return c, s.removable(c, req)
+	case s.from != nil && isHalfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c):
+		return c, s.checkRemovable(c, req)
 	}
 
-	if err := ours(s.id, c); err != nil {
+	if err := checkOurs(s.id, c); err != nil {
 		return nil, err
 	}
 	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is not rolled back, because the whole VM exists; repeat the creation to finish it", vmid)
@@ -100,20 +100,20 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*parse.Config, error) {
 // isHalfTemplate reports whether a VM was left by a killed qm template: it is marked as a template, but its
 // configuration has no base volume yet.
 func isHalfTemplate(id *homelabv1.Identity, c *parse.Config) bool {
-	return ours(id, c) == nil && c.Template() && !slices.ContainsFunc(c.Volumes(), isBase)
+	return checkOurs(id, c) == nil && c.Template() && !slices.ContainsFunc(c.Volumes(), isBaseVolume)
 }
 
-// removable refuses a half-built VM if qm destroy would remove a volume that the interrupted create
+// checkRemovable refuses a half-built VM if qm destroy would remove a volume that the interrupted create
 // did not make.
-func (s *session) removable(c *parse.Config, req *driverv1.DestroyRequest) error {
+func (s *session) checkRemovable(c *parse.Config, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
 	switch pid, _, err := s.d.qemu.AnyPID(vmid); {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 	case pid != 0:
-		return s.refuse(c, "the VM is incomplete, but still runs; stop it first")
+		return s.destroyRefusal(c, "the VM is incomplete, but still runs; stop it first")
 	case c.Protection():
-		return s.refuse(c, "its protection is on (qm set %d --protection 0)", vmid)
+		return s.destroyRefusal(c, "its protection is on (qm set %d --protection 0)", vmid)
 	}
 
 	others, err := s.d.host.References(vmid)
@@ -124,21 +124,21 @@ func (s *session) removable(c *parse.Config, req *driverv1.DestroyRequest) error
 		switch {
 		case parse.Owner(v) != vmid:
 		case slices.Contains(req.GetVolumesBefore(), v), slices.Contains(req.GetKeep(), v):
-			return s.refuse(c, "volume %s existed before the VM was created (qm config %d)", v, vmid)
-		case isBase(v), others.Has(v):
-			return s.refuse(c, "other VMs use its volume %s", v)
+			return s.destroyRefusal(c, "volume %s existed before the VM was created (qm config %d)", v, vmid)
+		case isBaseVolume(v), others.Has(v):
+			return s.destroyRefusal(c, "other VMs use its volume %s", v)
 		}
 	}
 	return nil
 }
 
-// listed lists the VMID's volumes on the request's storages, or on all storages if it names none.
-func (s *session) listed(ctx context.Context, req *driverv1.DestroyRequest) ([]parse.ListedVolume, error) {
-	all, unlisted, err := s.d.volumes(ctx, s.id.GetVmid(), s.report)
+// listVolumes lists the VMID's volumes on the request's storages, or on all storages if it names none.
+func (s *session) listVolumes(ctx context.Context, req *driverv1.DestroyRequest) ([]parse.ListedVolume, error) {
+	all, unlisted, err := s.d.listVolumes(ctx, s.id.GetVmid(), s.report)
 	if err != nil {
 		return nil, err
 	}
-	if why := reasons(unlisted, req.GetStorages()...); why != "" {
+	if why := joinUnlistedReasons(unlisted, req.GetStorages()...); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s", why)
 	}
 	return slices.DeleteFunc(all, func(v parse.ListedVolume) bool {
@@ -146,10 +146,10 @@ func (s *session) listed(ctx context.Context, req *driverv1.DestroyRequest) ([]p
 	}), nil
 }
 
-// freeNew frees the volumes of the VMID that did not exist before the create.
-func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) error {
+// freeNewVolumes frees the volumes of the VMID that did not exist before the create.
+func (s *session) freeNewVolumes(ctx context.Context, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
-	listed, err := s.listed(ctx, req)
+	listed, err := s.listVolumes(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 			continue
 		}
 		// Linked clones may depend on a base volume, so only a template's rollback frees it.
-		if isBase(v.Volid) && !req.GetTemplate() {
+		if isBaseVolume(v.Volid) && !req.GetTemplate() {
 			continue
 		}
 		free = append(free, v.Volid)
@@ -176,7 +176,7 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 	failures := map[string]string{}
 	for _, v := range free {
 		out, err := s.attempt(ctx, func() (*args.Call, error) {
-			_, err := s.remains(req)
+			_, err := s.readHalfBuiltConfig(req)
 			if err != nil {
 				return nil, err
 			}

@@ -34,8 +34,8 @@ type session struct {
 	overrule bool
 }
 
-// change runs a mutating call with its deadline, while holding the lock on its VMID.
-func (d *Driver) change(ctx context.Context, phase string, id *homelabv1.Identity, deadline time.Duration, report driver.Report,
+// changeVM runs a mutating call with its deadline, while holding the lock on its VMID.
+func (d *Driver) changeVM(ctx context.Context, phase string, id *homelabv1.Identity, deadline time.Duration, report driver.Report,
 	call func(context.Context, *session) (*homelabv1.VirtualMachine, error),
 ) (*homelabv1.VirtualMachine, error) {
 	if err := checkIdentity(id); err != nil {
@@ -52,16 +52,16 @@ type vmRequest interface {
 	GetDeadline() *durationpb.Duration
 }
 
-// changeAndLook runs a mutating call like change, and returns the VM as the call has left it.
-func (d *Driver) changeAndLook(ctx context.Context, phase string, req vmRequest, report driver.Report,
+// changeAndReadVM runs a mutating call like change, and returns the VM as the call has left it.
+func (d *Driver) changeAndReadVM(ctx context.Context, phase string, req vmRequest, report driver.Report,
 	call func(context.Context, *session) error,
 ) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, phase, req.GetIdentity(), req.GetDeadline().AsDuration(), report,
+	return d.changeVM(ctx, phase, req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			if err := call(ctx, s); err != nil {
 				return nil, err
 			}
-			return d.look(ctx, s.id.GetVmid())
+			return d.readVM(ctx, s.id.GetVmid())
 		})
 }
 
@@ -91,10 +91,10 @@ func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.D
 
 	for _, vmid := range slices.Compact(locked) {
 		d.mu.Lock()
-		turn, ok := d.turns[vmid]
+		turn, ok := d.vmLocks[vmid]
 		if !ok {
 			turn = make(chan struct{}, 1)
-			d.turns[vmid] = turn
+			d.vmLocks[vmid] = turn
 		}
 		d.mu.Unlock()
 
@@ -131,20 +131,20 @@ func (s *session) awaitIdle(ctx context.Context) error {
 	var told time.Time
 	var why, toldWhy string
 	var err error
-	ended := wait.Until(ctx, lookAgain, wait.Forever, func() bool {
+	ended := wait.Until(ctx, pollInterval, wait.Forever, func() bool {
 		if why, err = s.whyBusy(vmid); why == "" {
 			return true
 		}
 		if why != toldWhy || time.Since(told) >= tellAgain {
 			told = time.Now()
 			toldWhy = why
-			s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", vmid, why), remaining(ctx)))
+			s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", vmid, why), timeLeft(ctx)))
 		}
 		return false
 	})
 
 	if !ended {
-		return s.busy(ctx, "VM %d: %s", vmid, why)
+		return s.busyError(ctx, "VM %d: %s", vmid, why)
 	}
 	return err
 }
@@ -164,15 +164,15 @@ func (s *session) whyBusy(vmid int32) (string, error) {
 	case errors.Is(err, errdefs.ErrNotFound):
 	case err != nil:
 		return "", err
-	case c.Lock() != "" && !s.unfinished(c):
+	case c.Lock() != "" && !s.isHalfBuilt(c):
 		return fmt.Sprintf("it is locked (%s)", c.Lock()), nil
 	}
 	return "", nil
 }
 
-// busy returns the error for a wait that was cut short by its deadline, its caller, or the agent's
+// busyError returns the error for a wait that was cut short by its deadline, its caller, or the agent's
 // shutdown.
-func (s *session) busy(ctx context.Context, format string, a ...any) error {
+func (s *session) busyError(ctx context.Context, format string, a ...any) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, programs.ErrEnding):
 		return errdefs.Errorf(errdefs.ErrUnavailable, format+": %w", append(a, cause)...)
@@ -182,7 +182,7 @@ func (s *session) busy(ctx context.Context, format string, a ...any) error {
 	return errdefs.Errorf(errdefs.ErrBusy, format+" (timed out)", a...)
 }
 
-func remaining(ctx context.Context) time.Duration {
+func timeLeft(ctx context.Context) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		return time.Until(end)
 	}
@@ -203,21 +203,21 @@ func (s *session) attempt(ctx context.Context, next func() (*args.Call, error)) 
 		}
 
 		out, err := s.runAndBlank(ctx, *call)
-		if !busyText(out, err) {
+		if !isLockFailure(out, err) {
 			return out, err
 		}
 
 		why := out.Reason()
-		s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", s.id.GetVmid(), why), remaining(ctx)))
-		if !sleep.For(ctx, lookAgain) {
-			return out, s.busy(ctx, "%s: %s", call.Command(), why)
+		s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", s.id.GetVmid(), why), timeLeft(ctx)))
+		if !sleep.For(ctx, pollInterval) {
+			return out, s.busyError(ctx, "%s: %s", call.Command(), why)
 		}
 	}
 }
 
-// busyText reports whether a program failed to get a lock. A resize prints that error but exits
+// isLockFailure reports whether a program failed to get a lock. A resize prints that error but exits
 // with 0.
-func busyText(out programs.Output, err error) bool {
+func isLockFailure(out programs.Output, err error) bool {
 	if err != nil {
 		return errors.Is(err, errdefs.ErrBusy)
 	}
@@ -238,9 +238,9 @@ func (s *session) attemptOnce(ctx context.Context, next func() (*args.Call, erro
 	return err
 }
 
-// ours compares a VM's uuid and mark with the identity. If they differ, it returns ErrRefused with
+// checkOurs compares a VM's uuid and mark with the identity. If they differ, it returns ErrRefused with
 // a description of the VM it found.
-func ours(id *homelabv1.Identity, c *parse.Config) error {
+func checkOurs(id *homelabv1.Identity, c *parse.Config) error {
 	var differs []string
 	if c.UUID() != strings.ToLower(id.GetUuid()) {
 		differs = append(differs, fmt.Sprintf("its uuid is %s, not %s", orNone(c.UUID()), id.GetUuid()))
@@ -264,9 +264,9 @@ func orNone(s string) string {
 	return cmp.Or(s, "none")
 }
 
-// unfinished reports whether a configuration is that of a half-built VM, or of this session's unfinished clone.
-func (s *session) unfinished(c *parse.Config) bool {
-	return c.HalfBuilt() || (s.from != nil && halfCloned(s.id, c))
+// isHalfBuilt reports whether a configuration is that of a half-built VM, or of this session's unfinished clone.
+func (s *session) isHalfBuilt(c *parse.Config) bool {
+	return c.HalfBuilt() || (s.from != nil && isHalfCloned(s.id, c))
 }
 
 // ownConfig reads the VM's current configuration, and returns an error unless the VM is complete and
@@ -276,14 +276,14 @@ func (s *session) ownConfig() (*parse.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.unfinished(c) {
-		return nil, s.halfBuilt()
+	if s.isHalfBuilt(c) {
+		return nil, s.halfBuiltError()
 	}
-	return c, ours(s.id, c)
+	return c, checkOurs(s.id, c)
 }
 
-// changeable is like mine, but also refuses an HA-managed VM, a protected VM and a template.
-func (s *session) changeable() (*parse.Config, error) {
+// readChangeableConfig is like mine, but also refuses an HA-managed VM, a protected VM and a template.
+func (s *session) readChangeableConfig() (*parse.Config, error) {
 	c, err := s.ownConfig()
 	if err != nil {
 		return nil, err
@@ -308,14 +308,14 @@ func (s *session) checkUnprotected(c *parse.Config) error {
 	return nil
 }
 
-func (s *session) halfBuilt() error {
+func (s *session) halfBuiltError() error {
 	return errdefs.Errorf(errdefs.ErrRefused, "VM %d is incomplete (half-built), because its creation or deletion was interrupted; %v",
 		s.id.GetVmid(), remediation.Apply.To("to roll it back first"))
 }
 
 // progressf reports what the call does now, and how much time it has left.
 func (s *session) progressf(ctx context.Context, format string, a ...any) {
-	s.report(programs.Progress(s.phase, fmt.Sprintf(format, a...), remaining(ctx)))
+	s.report(programs.Progress(s.phase, fmt.Sprintf(format, a...), timeLeft(ctx)))
 }
 
 // discardEvent is the driver.Report of calls that report nothing.

@@ -14,9 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// settings applies the settings that the request names, and grows the VM's disks. It verifies the
+// applySettings applies the settings that the request names, and grows the VM's disks. It verifies the
 // result in the configuration instead of trusting qm's exit code.
-func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) error {
+func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest) error {
 	hw := req.GetHardware()
 	vmid := s.id.GetVmid()
 	set := func(c *parse.Config) (args.Call, error) {
@@ -30,7 +30,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 
 	var keys, waited []string // the keys that the call changed, and those that were pending before it
 	out, err := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.changeable()
+		c, err := s.readChangeableConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -43,7 +43,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 
 		call, err := set(c)
 		keys = call.Keys()
-		waited = waiting(c)
+		waited = pendingSettings(c)
 		if len(call.Args) == 0 {
 			return nil, err
 		}
@@ -59,7 +59,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	}
 	why := out.Reason()
 	// A key that already waits for the next start takes a further change along. A revert would discard both.
-	stuck := slices.DeleteFunc(waiting(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
+	stuck := slices.DeleteFunc(pendingSettings(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
 	if req.GetAtOnce() && len(stuck) > 0 {
 		if _, err := s.d.programs.Run(ctx, args.Revert(vmid, stuck, c.Digest), nil, s.report); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 
 	for _, disk := range diskslot.AllDisks(hw) {
 		if slices.Contains(req.GetSettings(), disk.GetSlot()) {
-			if err := s.grow(ctx, disk); err != nil {
+			if err := s.growDisk(ctx, disk); err != nil {
 				return err
 			}
 		}
@@ -101,7 +101,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest) error {
 	vmid := s.id.GetVmid()
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.changeable()
+		c, err := s.readChangeableConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest
 		if slices.Contains(req.GetSettings(), "cpus") && c.CPUs() == req.GetHardware().GetCpus() {
 			differing = append(differing, "cores", "sockets", "vcpus") // each of them changes the number
 		}
-		keys := slices.DeleteFunc(waiting(c), func(key string) bool {
+		keys := slices.DeleteFunc(pendingSettings(c), func(key string) bool {
 			return !slices.Contains(differing, key) || slices.Contains(forRunning.Keys(), key)
 		})
 		if len(keys) == 0 || runningErr != nil {
@@ -130,6 +130,6 @@ func (s *session) renewCloudInit(ctx context.Context, c *parse.Config) {
 		return
 	}
 	if _, err := s.d.programs.Run(ctx, args.RenewCloudInit(s.id.GetVmid()), nil, s.report); err != nil {
-		s.tell("the cloud-init drive of VM %d names the removed interface until its next start: %v", s.id.GetVmid(), err)
+		s.notef("the cloud-init drive of VM %d names the removed interface until its next start: %v", s.id.GetVmid(), err)
 	}
 }

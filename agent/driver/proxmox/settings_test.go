@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestASettingIsChangedAndAllElseStays: what somebody set in Proxmox beside it too.
-func TestASettingIsChangedAndAllElseStays(t *testing.T) {
+// TestUpdateChangesOnlyNamedSetting: what somebody set in Proxmox beside it too.
+func TestUpdateChangesOnlyNamedSetting(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -28,14 +28,14 @@ func TestASettingIsChangedAndAllElseStays(t *testing.T) {
 	hw.Options = map[string]string{"balloon": "0"}
 
 	update := func(settings ...string) (*homelabv1.VirtualMachine, error) {
-		return d.Update(t.Context(), &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: settings}, quiet)
+		return d.Update(t.Context(), &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: settings}, ignoreEvents)
 	}
 	all := []string{"net0", "tags", "onboot", "scsi9", "scsi0", "options.balloon"}
 	vm, err := update(all...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf := h.read(h.conf(201))
+	conf := h.read(h.configPath(201))
 	for _, want := range []string{"bridge=vmbr0,firewall=1,tag=7\n", "numa: 1\n", "tags: a;b\n", "balloon: 0\n", "scsi9: local:201/vm-201-disk-"} {
 		if !strings.Contains(conf, want) {
 			t.Errorf("%q is not in\n%s", want, conf)
@@ -56,12 +56,12 @@ func TestASettingIsChangedAndAllElseStays(t *testing.T) {
 		t.Errorf("system disk size bytes = %v, want %v", got, want)
 	}
 
-	before := h.read(h.conf(201))
+	before := h.read(h.configPath(201))
 	_, err = update(all...)
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
-	if got := h.read(h.conf(201)); got != before {
+	if got := h.read(h.configPath(201)); got != before {
 		t.Errorf("again: configuration of VM 201 = %q, want %q", got, before)
 	}
 
@@ -93,13 +93,13 @@ func TestSettingsThatShareAKey(t *testing.T) {
 	hw := request(h).GetHardware()
 	update := func(settings ...string) {
 		t.Helper()
-		if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: settings}, quiet); err != nil {
+		if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: settings}, ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	}
 	count := func(text string, want int) {
 		t.Helper()
-		if conf := h.read(h.conf(201)); strings.Count(conf, text) != want {
+		if conf := h.read(h.configPath(201)); strings.Count(conf, text) != want {
 			t.Errorf("%q is not there %d times:\n%s", text, want, conf)
 		}
 	}
@@ -130,7 +130,7 @@ func TestSettingsThatShareAKey(t *testing.T) {
 	count(second+":", 0)
 }
 
-func TestALiveChangeJoinsAPendingOneOfItsDisk(t *testing.T) {
+func TestLiveDiskChangeMergesWithPendingChange(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	create(t, h, d)
@@ -139,10 +139,10 @@ func TestALiveChangeJoinsAPendingOneOfItsDisk(t *testing.T) {
 	hw.SystemDisk.Options = map[string]string{"ssd": "1", "mbps": "50"}
 	for i, setting := range []string{"scsi0.ssd", "scsi0.mbps"} {
 		req := &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: []string{setting}, AtOnce: i > 0}
-		if _, err := d.Update(t.Context(), req, quiet); err != nil {
+		if _, err := d.Update(t.Context(), req, ignoreEvents); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, pending, _ := strings.Cut(h.read(h.conf(201)), "[PENDING]")
+	_, pending, _ := strings.Cut(h.read(h.configPath(201)), "[PENDING]")
 	expect.Contains(t, pending, "ssd=1", "mbps=50")
 }

@@ -27,11 +27,11 @@ func (d *Driver) routeClone(clone args.Call) (call args.Call, node string, err e
 func (s *session) remoteFailure(node string, out programs.Output, failed error) error {
 	vmid := s.id.GetVmid()
 	switch c, on, err := s.d.host.ClusterConfig(vmid); {
-	case err == nil && on == node && halfCloned(s.id, c):
+	case err == nil && on == node && isHalfCloned(s.id, c):
 		// The error has no kind, so that the step is not tried again.
 		return fmt.Errorf("the clone of VM %d did not finish on host %s, which has its template; when the VM has no running task, run on that host: qm unlock %[1]d; qm destroy %[1]d", vmid, node)
 	case errors.Is(err, errdefs.ErrNotFound) && !errors.Is(failed, errdefs.ErrRefused):
-		return errdefs.Errorf(errdefs.ErrUnavailable, "%s", noClone(node, s.from, out))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s", remoteCloneFailureText(node, s.from, out))
 	}
 	return failed
 }
@@ -49,10 +49,10 @@ func (d *Driver) checkTemplateNode(ctx context.Context, template *homelabv1.Iden
 	if err == nil || out.Exit == 0 {
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "the VM was not destroyed, because recreating it would fail: %s", noClone(node, template, out))
+	return errdefs.Errorf(errdefs.ErrRefused, "the VM was not destroyed, because recreating it would fail: %s", remoteCloneFailureText(node, template, out))
 }
 
-func noClone(node string, template *homelabv1.Identity, out programs.Output) string {
+func remoteCloneFailureText(node string, template *homelabv1.Identity, out programs.Output) string {
 	return fmt.Sprintf("host %s cannot clone its template %d for this host: %s; repair SSH between the hosts of the PVE cluster (pvecm updatecerts), or set clone: off for the guest",
 		node, template.GetVmid(), out.Reason())
 }

@@ -20,22 +20,22 @@ const spaceLasts = 10 * time.Second
 
 // recentSpace is the latest answer of pvesm status, and what creations have claimed since.
 type recentSpace struct {
-	turn    chan struct{} // a lock that a context can give up on
-	at      time.Time
-	status  []parse.StorageStatus
-	claimed map[string]int64 // bytes by storage
+	semaphore chan struct{} // a lock that a context can give up on
+	at        time.Time
+	status    []parse.StorageStatus
+	claimed   map[string]int64 // bytes by storage
 }
 
 func (r *recentSpace) lock(ctx context.Context) error {
 	select {
-	case r.turn <- struct{}{}:
+	case r.semaphore <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return errdefs.Errorf(errdefs.ErrUnavailable, "pvesm status is still running for another VM: %w", context.Cause(ctx))
 	}
 }
 
-func (r *recentSpace) unlock() { <-r.turn }
+func (r *recentSpace) unlock() { <-r.semaphore }
 
 // measure runs pvesm status, and keeps its answer. The caller holds the lock. It returns the program's standard error.
 func (r *recentSpace) measure(ctx context.Context, d *Driver, report driver.Report) (string, error) {
@@ -113,7 +113,7 @@ func storageFaults(needed map[string]int64, storages []parse.StorageConfig, stat
 		st := slices.IndexFunc(status, func(s parse.StorageStatus) bool { return s.Name == name })
 		switch {
 		case c < 0, st < 0 && storages[c].Allows("images"):
-			faults = append(faults, fmt.Sprintf("there is no storage %q for this host (there are %s)", name, names(storages)))
+			faults = append(faults, fmt.Sprintf("there is no storage %q for this host (there are %s)", name, storageNames(storages)))
 		case !storages[c].Allows("images"):
 			faults = append(faults, fmt.Sprintf("storage %s does not allow disk images (only %s)", name, strings.Join(storages[c].Content, ", ")))
 		case status[st].Status != "active":
@@ -129,7 +129,7 @@ func storageFaults(needed map[string]int64, storages []parse.StorageConfig, stat
 	return faults
 }
 
-func names(storages []parse.StorageConfig) string {
+func storageNames(storages []parse.StorageConfig) string {
 	var all []string
 	for _, s := range storages {
 		all = append(all, s.Name)

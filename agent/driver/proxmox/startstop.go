@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// settleLimit is how long to wait for the VM's new state after a start or stop. failedLimit
+	// powerTimeout is how long to wait for the VM's new state after a start or stop. powerTimeoutAfterFailure
 	// applies instead if qm reported an error.
-	settleLimit = 10 * time.Second
-	failedLimit = time.Second
+	powerTimeout             = 10 * time.Second
+	powerTimeoutAfterFailure = time.Second
 	// steadyFor is how long a resumed VM must keep running.
 	steadyFor = time.Second
 )
@@ -28,12 +28,12 @@ const (
 // Start implements driver.Driver. It resumes a paused VM only if the request asks for it, because
 // the driver cannot judge why the VM was paused (an I/O error, or a user).
 func (d *Driver) Start(ctx context.Context, req *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.change(ctx, "starting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
+	return d.changeVM(ctx, "starting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			if err := s.start(ctx, req.GetResume()); err != nil {
 				return nil, err
 			}
-			return d.lookKnown(ctx, s.id.GetVmid())
+			return d.waitForKnownState(ctx, s.id.GetVmid())
 		})
 }
 
@@ -54,7 +54,7 @@ func (s *session) start(ctx context.Context, resume bool) error {
 		case now.Power != homelabv1.Power_POWER_STOPPED && now.Power != homelabv1.Power_POWER_PAUSED:
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %s", vmid, now.Reason)
 		}
-		if _, err := s.changeable(); err != nil {
+		if _, err := s.readChangeableConfig(); err != nil {
 			return nil, err
 		}
 
@@ -76,9 +76,9 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	}
 
 	// The VM's state decides whether this succeeded, not qm's exit code.
-	now, lookErr := s.settled(ctx, homelabv1.Power_POWER_RUNNING, err)
+	now, lookErr := s.waitForPower(ctx, homelabv1.Power_POWER_RUNNING, err)
 	if now.Power == homelabv1.Power_POWER_RUNNING && paused != "" {
-		now = s.steady(ctx, now)
+		now = s.confirmStillRunning(ctx, now)
 	}
 	switch {
 	case now.Power == homelabv1.Power_POWER_RUNNING:
@@ -99,20 +99,20 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not running after its start: %s (%s)", vmid, why, ran.Command())
 }
 
-// lookKnown polls a running VM until QEMU reports its state. On a busy host, a single query may
+// waitForKnownState polls a running VM until QEMU reports its state. On a busy host, a single query may
 // time out.
-func (d *Driver) lookKnown(ctx context.Context, vmid int32) (vm *homelabv1.VirtualMachine, err error) {
-	wait.Until(ctx, lookAgain, settleLimit, func() bool {
-		vm, err = d.look(ctx, vmid)
+func (d *Driver) waitForKnownState(ctx context.Context, vmid int32) (vm *homelabv1.VirtualMachine, err error) {
+	wait.Until(ctx, pollInterval, powerTimeout, func() bool {
+		vm, err = d.readVM(ctx, vmid)
 		return err != nil || vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
 	})
 	return vm, err
 }
 
-// steady watches a resumed VM for steadyFor. A VM that was paused by a write error runs only until
+// confirmStillRunning watches a resumed VM for steadyFor. A VM that was paused by a write error runs only until
 // its next write.
-func (s *session) steady(ctx context.Context, now qemu.State) qemu.State {
-	wait.Until(ctx, lookAgain, steadyFor, func() bool {
+func (s *session) confirmStillRunning(ctx context.Context, now qemu.State) qemu.State {
+	wait.Until(ctx, pollInterval, steadyFor, func() bool {
 		if now.Power == homelabv1.Power_POWER_RUNNING {
 			now = s.d.qemu.State(ctx, s.id.GetVmid())
 		}
@@ -121,16 +121,16 @@ func (s *session) steady(ctx context.Context, now qemu.State) qemu.State {
 	return now
 }
 
-// settled polls the VM until it has the wanted power state. failed is the error of the preceding
+// waitForPower polls the VM until it has the wanted power state. failed is the error of the preceding
 // program; if it is set, settled gives up sooner.
-func (s *session) settled(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
-	limit := settleLimit
+func (s *session) waitForPower(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
+	limit := powerTimeout
 	if failed != nil {
-		limit = failedLimit
+		limit = powerTimeoutAfterFailure
 	}
 
 	var now qemu.State
-	ended := wait.Until(ctx, lookAgain, limit, func() bool {
+	ended := wait.Until(ctx, pollInterval, limit, func() bool {
 		now = s.d.qemu.State(ctx, s.id.GetVmid())
 		// An exited QEMU process does not restart by itself.
 		exited := want == homelabv1.Power_POWER_RUNNING && now.Power == homelabv1.Power_POWER_STOPPED
@@ -145,7 +145,7 @@ func (s *session) settled(ctx context.Context, want homelabv1.Power, failed erro
 // Stop implements driver.Driver. A guest that does not shut down in time keeps running. Only a
 // forced stop cuts its power.
 func (d *Driver) Stop(ctx context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.changeAndLook(ctx, "stopping", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "stopping", req, report, func(ctx context.Context, s *session) error {
 		// An earlier shutdown holds the VM's lock until its timeout.
 		s.overrule = req.GetForce()
 		return s.stop(ctx, req.GetForce())
@@ -170,10 +170,10 @@ func (s *session) stop(ctx context.Context, force bool) error {
 			return nil, nil
 		}
 
-		if _, err := s.changeable(); err != nil {
+		if _, err := s.readChangeableConfig(); err != nil {
 			return nil, err
 		}
-		call, err := s.stopping(ctx, force)
+		call, err := s.stopCommand(ctx, force)
 		ran = err == nil
 		return &call, err
 	}
@@ -190,7 +190,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 		return err
 	}
 
-	now, lookErr := s.settled(ctx, homelabv1.Power_POWER_STOPPED, err)
+	now, lookErr := s.waitForPower(ctx, homelabv1.Power_POWER_STOPPED, err)
 	unexplained := err != nil && errdefs.KindOf(err) == ""
 	switch {
 	case now.Power == homelabv1.Power_POWER_STOPPED:
@@ -205,8 +205,8 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still running (process %d): %s", vmid, now.PID, out.Reason())
 }
 
-// stopping returns the call that stops a VM whose QEMU process is alive.
-func (s *session) stopping(ctx context.Context, force bool) (args.Call, error) {
+// stopCommand returns the call that stops a VM whose QEMU process is alive.
+func (s *session) stopCommand(ctx context.Context, force bool) (args.Call, error) {
 	vmid := s.id.GetVmid()
 	if !force {
 		if now := s.d.qemu.State(ctx, vmid); now.Power == homelabv1.Power_POWER_PAUSED {
@@ -214,7 +214,7 @@ func (s *session) stopping(ctx context.Context, force bool) (args.Call, error) {
 		}
 		// qm shutdown holds the VM's lock until its timeout, so make that end shortly before our
 		// deadline.
-		seconds := int((remaining(ctx) - 5*time.Second) / time.Second)
+		seconds := int((timeLeft(ctx) - 5*time.Second) / time.Second)
 		s.progressf(ctx, "shutting down VM %d", vmid)
 		return args.Shutdown(vmid, seconds), nil
 	}

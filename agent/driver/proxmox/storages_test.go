@@ -21,20 +21,20 @@ func (h *host) check(_ any, err error) {
 	}
 }
 
-func (h *host) observed(d *proxmox.Driver) *driverv1.ObserveResponse {
+func (h *host) mustObserve(d *proxmox.Driver) *driverv1.ObserveResponse {
 	seen, err := d.Observe(h.t.Context(), false)
 	h.check(seen, err)
 	return seen
 }
 
-func TestAPoolWithFullMetadataIsSeenAndFailsItsTrial(t *testing.T) {
+func TestPoolWithFullMetadataIsObservedAndFailsTrial(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	h.check(nil, h.pve.Storages().FillMetadata("local-lvm", true))
-	readOnly := func() bool { return h.observed(d).GetThinPools()["local-lvm"].GetReadOnly() }
+	readOnly := func() bool { return h.mustObserve(d).GetThinPools()["local-lvm"].GetReadOnly() }
 	eventually(t, "the pool's state", readOnly)
 	req := &driverv1.TryStoragesRequest{Identity: drivertest.Identity(201), Storages: []string{"local", "local-zfs", "local-lvm"}}
-	_, err := d.TryStorages(t.Context(), req, quiet)
+	_, err := d.TryStorages(t.Context(), req, ignoreEvents)
 	wantRefused(t, err, "cannot create a test volume on storage local-lvm: lvcreate")
 
 	h.check(nil, h.pve.Storages().FillMetadata("local-lvm", false))
@@ -46,10 +46,10 @@ func TestAPoolWithFullMetadataIsSeenAndFailsItsTrial(t *testing.T) {
 		}
 	}))
 	for _, argv := range allocs { // what an interrupted trial leaves
-		h.program("pvesm", argv...)
+		h.runProgram("pvesm", argv...)
 	}
-	h.check(d.TryStorages(t.Context(), req, quiet))
-	left := h.observed(d).GetLeftoverVmids()
+	h.check(d.TryStorages(t.Context(), req, ignoreEvents))
+	left := h.mustObserve(d).GetLeftoverVmids()
 	if len(allocs) != 3 {
 		t.Errorf("allocs = %v, want 3 of them", allocs)
 	}
@@ -62,19 +62,19 @@ func TestLeftoversWithoutADeviceAreFound(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	h.qm("create", "300", "--scsi0", "local-lvm:1")
-	h.program("pvesm", "alloc", "local-lvm", "201", "vm-201-cloudinit", "4M")
+	h.runProgram("pvesm", "alloc", "local-lvm", "201", "vm-201-cloudinit", "4M")
 	h.check(nil, h.pve.Storages().Deactivate())
-	eventually(t, "the leftover", func() bool { return slices.Equal(h.observed(d).GetLeftoverVmids(), []int32{201}) })
-	_, err := d.Create(t.Context(), drivertest.Request(h.world(d, "local-lvm"), 201), quiet)
+	eventually(t, "the leftover", func() bool { return slices.Equal(h.mustObserve(d).GetLeftoverVmids(), []int32{201}) })
+	_, err := d.Create(t.Context(), drivertest.Request(h.world(d, "local-lvm"), 201), ignoreEvents)
 	wantRefused(t, err, "pvesm free local-lvm:vm-201-cloudinit")
-	h.program("pvesm", "free", "local-lvm:vm-201-cloudinit")
-	eventually(t, "its end", func() bool { return len(h.observed(d).GetLeftoverVmids()) == 0 })
+	h.runProgram("pvesm", "free", "local-lvm:vm-201-cloudinit")
+	eventually(t, "its end", func() bool { return len(h.mustObserve(d).GetLeftoverVmids()) == 0 })
 }
 
 func TestObservationsShareOneLVS(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
-	eventually(t, "the pool", func() bool { return len(h.observed(d).GetThinPools()) == 1 })
+	eventually(t, "the pool", func() bool { return len(h.mustObserve(d).GetThinPools()) == 1 })
 	h.check(nil, os.Remove(h.path("usr/sbin/lvs")))
 	seen, err := d.Observe(t.Context(), true)
 	if err != nil {
@@ -85,28 +85,28 @@ func TestObservationsShareOneLVS(t *testing.T) {
 	}
 }
 
-func TestAHoldOfZFSIsFoundBeforeTheDestruction(t *testing.T) {
+func TestZFSHoldIsFoundBeforeDestroy(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
 	id := drivertest.Identity(201)
-	h.check(d.Create(t.Context(), drivertest.Request(h.world(d, "local-zfs"), 201), quiet))
-	h.program("zfs", "hold", "keep", "rpool/data/vm-201-disk-0@repl")
+	h.check(d.Create(t.Context(), drivertest.Request(h.world(d, "local-zfs"), 201), ignoreEvents))
+	h.runProgram("zfs", "hold", "keep", "rpool/data/vm-201-disk-0@repl")
 	wantRefused(t, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id}), "zfs holds rpool/data/vm-201-disk-0@repl")
 	wantRefused(t, destroy(t, d), "zfs release")
 	h.check(nil, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id, MoveSlots: []string{"scsi0"}}))
 
 	h.qm("destroy", "201")
-	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, HalfBuilt: true}, quiet)
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, HalfBuilt: true}, ignoreEvents)
 	expect.ErrorText(t, "rollback", err, "it's being held")
 }
 
-func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {
+func TestBlankingAppliesOnlyToNewDiskOnThickLVM(t *testing.T) {
 	h := newHost(t, func(c *node.Config) {
 		c.Storages = append(c.Storages, node.StorageConfig{Name: "thick", Type: "lvm", VG: "thick", TotalBytes: freeBytes})
 	})
 	d := h.driver()
 	req := request(h)
-	h.program("pvesm", "free", h.alloc("thick", 150))
+	h.runProgram("pvesm", "free", h.alloc("thick", 150))
 	blank := func(name string) bool {
 		f, err := os.Open(h.path("dev/thick", name))
 		h.check(f, err)
@@ -122,10 +122,10 @@ func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {
 		one.SizeBytes = 1 << 30
 	}
 	req.Hardware.DataDisks = data[:1]
-	h.check(d.Create(t.Context(), req, quiet))
+	h.check(d.Create(t.Context(), req, ignoreEvents))
 	h.qm("set", "201", "--scsi2", "thick:1")
 	req.Hardware.DataDisks = data
-	h.check(d.Update(t.Context(), &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware(), Settings: []string{"scsi2", "scsi3"}}, quiet))
+	h.check(d.Update(t.Context(), &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware(), Settings: []string{"scsi2", "scsi3"}}, ignoreEvents))
 	created, byHand, added := blank("vm-201-disk-0"), blank("vm-201-disk-1"), blank("vm-201-disk-2")
 	if !created {
 		t.Error("blank: created = false, want true")

@@ -22,8 +22,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// creates counts the creates that were run, by the lab's own log.
-func (h *host) creates() int {
+// countCreates counts the creates that were run, by the lab's own log.
+func (h *host) countCreates() int {
 	n := 0
 	for _, c := range h.calls() {
 		if strings.HasPrefix(c, "qm create ") {
@@ -33,17 +33,17 @@ func (h *host) creates() int {
 	return n
 }
 
-func quiet(*homelabv1.Event) {}
+func ignoreEvents(*homelabv1.Event) {}
 
 func request(h *host) *driverv1.CreateRequest {
 	return drivertest.Request(h.world(nil, "local"), 201)
 }
 
-func TestACancelledCallLeavesQMAlone(t *testing.T) {
-	eachWay(t, aCancelledCallLeavesQMAlone)
+func TestCancelledCallLeavesQMRunning(t *testing.T) {
+	withAndWithoutForkServer(t, cancelledCallLeavesQMRunning)
 }
 
-func aCancelledCallLeavesQMAlone(t *testing.T, h *host) {
+func cancelledCallLeavesQMRunning(t *testing.T, h *host) {
 	d := h.driver()
 	paused, release := h.pause("create")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -82,18 +82,18 @@ func aCancelledCallLeavesQMAlone(t *testing.T, h *host) {
 	// Another call finds it and waits.
 	req := request(h)
 	req.Deadline = durationpb.New(time.Second)
-	_, err = d.Create(t.Context(), req, quiet)
+	_, err = d.Create(t.Context(), req, ignoreEvents)
 	expect.ErrorOf(t, "a call meanwhile", err, errdefs.ErrBusy, "qm create 201")
 
 	release()
-	vm, err := d.Create(t.Context(), request(h), quiet)
+	vm, err := d.Create(t.Context(), request(h), ignoreEvents)
 	if err != nil {
 		t.Fatalf("a call afterwards: %v", err)
 	}
 	if got, want := vm.GetUuid(), drivertest.Identity(201).GetUuid(); got != want {
 		t.Fatalf("a call afterwards: uuid = %v, want %v", got, want)
 	}
-	if n := h.creates(); n != 1 {
+	if n := h.countCreates(); n != 1 {
 		t.Errorf("%d creates were run", n)
 	}
 	eventually(t, "nothing is left in the state folder", func() bool {
@@ -110,16 +110,16 @@ func sessionOf(pid int) (int, error) {
 	return int(sid), nil
 }
 
-func TestAKilledPluginLeavesQMAliveAndItIsFoundAgain(t *testing.T) {
-	eachWay(t, aKilledPluginLeavesQMAliveAndItIsFoundAgain)
+func TestQMSurvivesKilledPluginAndIsFoundAgain(t *testing.T) {
+	withAndWithoutForkServer(t, qmSurvivesKilledPluginAndIsFoundAgain)
 }
 
-func aKilledPluginLeavesQMAliveAndItIsFoundAgain(t *testing.T, h *host) {
-	p := h.plugin()
+func qmSurvivesKilledPluginAndIsFoundAgain(t *testing.T, h *host) {
+	p := h.startPlugin()
 	paused, release := h.pause("create")
 	ended := make(chan error, 1)
 	go func() {
-		_, err := p.Create(t.Context(), request(h), quiet)
+		_, err := p.Create(t.Context(), request(h), ignoreEvents)
 		ended <- err
 	}()
 
@@ -175,14 +175,14 @@ func aKilledPluginLeavesQMAliveAndItIsFoundAgain(t *testing.T, h *host) {
 	if err := <-created; err != nil {
 		t.Fatal(err)
 	}
-	if n := h.creates(); n != 1 {
+	if n := h.countCreates(); n != 1 {
 		t.Errorf("%d creates were run", n)
 	}
 }
 
-func TestATaskOfProxmoxIsWaitedForOnlyWhileItsWorkerLives(t *testing.T) {
+func TestProxmoxTaskIsAwaitedOnlyWhileWorkerLives(t *testing.T) {
 	h := newHost(t)
-	h.guests(1, 0)
+	h.createGuests(1, 0)
 	stat, err := os.ReadFile("/proc/self/stat")
 	if err != nil {
 		t.Fatal(err)
@@ -197,33 +197,33 @@ func TestATaskOfProxmoxIsWaitedForOnlyWhileItsWorkerLives(t *testing.T) {
 
 	d := h.driver()
 	h.write("var/log/pve/tasks/active", task(start))
-	if vm := only(t, d); len(vm.GetTasks()) != 1 {
+	if vm := observeOnlyVM(t, d); len(vm.GetTasks()) != 1 {
 		t.Errorf("tasks = %v, want 1", vm.GetTasks())
 	}
 
 	// The identity is not even looked at before the task has ended.
-	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}, quiet)
+	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}, ignoreEvents)
 	expect.ErrorOf(t, "with a live worker", err, errdefs.ErrBusy, "vzdump")
 
 	h.write("var/log/pve/tasks/active", task(start+1))
-	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(5 * time.Second)}, quiet)
+	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(5 * time.Second)}, ignoreEvents)
 	if !errors.Is(err, errdefs.ErrRefused) { // it is not ours
 		t.Errorf("with a dead worker: %v", err)
 	}
-	if vm := only(t, d); len(vm.GetTasks()) != 0 {
+	if vm := observeOnlyVM(t, d); len(vm.GetTasks()) != 0 {
 		t.Errorf("tasks = %v, want none", vm.GetTasks())
 	}
 }
 
-func TestAHeldLockFileIsWaitedFor(t *testing.T) {
+func TestHeldLockFileIsAwaited(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
-	if _, err := d.Create(t.Context(), request(h), quiet); err != nil {
+	if _, err := d.Create(t.Context(), request(h), ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	unlock := h.flock(201)
 	req := &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}
-	_, err := d.Start(t.Context(), req, quiet)
+	_, err := d.Start(t.Context(), req, ignoreEvents)
 	expect.ErrorOf(t, "while it is held", err, errdefs.ErrBusy, "lock file")
 	if slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, "qm start") }) {
 		t.Error("qm was run although the lock was held")
@@ -246,11 +246,11 @@ func TestAHeldLockFileIsWaitedFor(t *testing.T) {
 func TestProgramsGetACleanEnvironment(t *testing.T) {
 	t.Setenv("LC_ALL", "de_DE.bogus")
 	t.Setenv("SECRET_TOKEN", "x")
-	eachWay(t, programsGetACleanEnvironment)
+	withAndWithoutForkServer(t, programsGetACleanEnvironment)
 }
 
 func programsGetACleanEnvironment(t *testing.T, h *host) {
-	if _, err := h.driver().Create(t.Context(), request(h), quiet); err != nil {
+	if _, err := h.driver().Create(t.Context(), request(h), ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(filepath.Join(h.lab, "calls.jsonl"))
@@ -276,11 +276,11 @@ func programsGetACleanEnvironment(t *testing.T, h *host) {
 	}
 }
 
-func TestEveryCallIsReportedAsTheHostSawIt(t *testing.T) {
-	eachWay(t, everyCallIsReportedAsTheHostSawIt)
+func TestCallsAreReportedAsHostSawThem(t *testing.T) {
+	withAndWithoutForkServer(t, callsAreReportedAsHostSawThem)
 }
 
-func everyCallIsReportedAsTheHostSawIt(t *testing.T, h *host) {
+func callsAreReportedAsHostSawThem(t *testing.T, h *host) {
 	d := h.driver()
 	var told []string
 	report := func(e *homelabv1.Event) {
@@ -327,12 +327,12 @@ func everyCallIsReportedAsTheHostSawIt(t *testing.T, h *host) {
 	}
 }
 
-// TestAConfigurationThatIsNotUTF8DoesNotBlindTheHost: anybody may edit one by hand.
-func TestAConfigurationThatIsNotUTF8DoesNotBlindTheHost(t *testing.T) {
+// TestNonUTF8ConfigDoesNotBreakObservation: anybody may edit one by hand.
+func TestNonUTF8ConfigDoesNotBreakObservation(t *testing.T) {
 	h := newHost(t)
 	h.qm("create", "300", "--name", "other", "--memory", "512")
-	h.write(h.conf(300), "#hl1%3Acaf%E9\nname: caf\xe9\nscsi0: local:300/vm-300-disk-0.raw,size=1G\n")
-	p := h.plugin()
+	h.write(h.configPath(300), "#hl1%3Acaf%E9\nname: caf\xe9\nscsi0: local:300/vm-300-disk-0.raw,size=1G\n")
+	p := h.startPlugin()
 	seen, err := p.Observe(t.Context(), false)
 	if err != nil {
 		t.Fatalf("Observe: %v", err)
@@ -345,18 +345,18 @@ func TestAConfigurationThatIsNotUTF8DoesNotBlindTheHost(t *testing.T) {
 	}
 }
 
-func TestADriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T) {
-	eachWay(t, aDriverThatIsToEndWaitsForItsQMAndForNothingElse)
+func TestStoppingDriverWaitsOnlyForItsQM(t *testing.T) {
+	withAndWithoutForkServer(t, stoppingDriverWaitsOnlyForItsQM)
 }
 
-func aDriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T, h *host) {
+func stoppingDriverWaitsOnlyForItsQM(t *testing.T, h *host) {
 	d := h.driver()
 	paused, release := h.pause("create")
 	first := make(chan error, 1)
 	second := make(chan error, 1)
 	waits := make(chan struct{})
 	go func() {
-		_, err := d.Create(t.Context(), request(h), quiet)
+		_, err := d.Create(t.Context(), request(h), ignoreEvents)
 		first <- err
 	}()
 	paused()
@@ -391,7 +391,7 @@ func aDriverThatIsToEndWaitsForItsQMAndForNothingElse(t *testing.T, h *host) {
 	if err := <-first; err != nil && (!errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "the host agent is shutting down")) {
 		t.Errorf("the call with a qm at work: %v", err)
 	}
-	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, quiet); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("a call afterwards: %v", err)
 	}
 

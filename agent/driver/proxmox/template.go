@@ -23,15 +23,15 @@ func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplat
 		return nil, err
 	}
 
-	return d.changeAndLook(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
-		_, err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
+	return d.changeAndReadVM(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
+		_, err := s.createIfMissing(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
 		if err != nil {
 			return err
 		}
 		if err := s.growTemplate(ctx, req); err != nil {
 			return err
 		}
-		return s.convert(ctx)
+		return s.convertToTemplate(ctx)
 	})
 }
 
@@ -43,17 +43,17 @@ func (s *session) growTemplate(ctx context.Context, req *driverv1.CreateTemplate
 		return err
 	}
 	thin := slices.ContainsFunc(storages, func(st parse.StorageConfig) bool { return st.Name == req.GetStorage() && st.Thin })
-	if c, err := s.convertible(); err != nil || c.Template() || !thin {
+	if c, err := s.readConvertibleConfig(); err != nil || c.Template() || !thin {
 		return nil //nolint:nilerr // convert reports it
 	}
-	return s.grow(ctx, &homelabv1.Disk{Slot: args.SystemSlot, SizeBytes: req.GetSizeBytes()})
+	return s.growDisk(ctx, &homelabv1.Disk{Slot: args.SystemSlot, SizeBytes: req.GetSizeBytes()})
 }
 
-// convert turns the VM into a template, and verifies that its disk is a base volume.
-func (s *session) convert(ctx context.Context) error {
+// convertToTemplate turns the VM into a template, and verifies that its disk is a base volume.
+func (s *session) convertToTemplate(ctx context.Context) error {
 	vmid := s.id.GetVmid()
 	out, failed := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.convertible()
+		c, err := s.readConvertibleConfig()
 		switch {
 		case err != nil:
 			return nil, err
@@ -84,8 +84,8 @@ func (s *session) convert(ctx context.Context) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not a template after qm template: %s", vmid, out.Reason())
 }
 
-// convertible reads the VM's configuration, and refuses a VM that runs or has no system disk.
-func (s *session) convertible() (*parse.Config, error) {
+// readConvertibleConfig reads the VM's configuration, and refuses a VM that runs or has no system disk.
+func (s *session) readConvertibleConfig() (*parse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.ownConfig()
 	if err != nil {
@@ -108,12 +108,12 @@ func (s *session) convertible() (*parse.Config, error) {
 // recorded its new name.
 func hasBaseDisk(c *parse.Config) bool {
 	drive, ok := c.Drive(args.SystemSlot)
-	return ok && isBase(drive.Volid)
+	return ok && isBaseVolume(drive.Volid)
 }
 
-// isBase reports whether a volume is a base volume, which linked clones use. Only its template's
+// isBaseVolume reports whether a volume is a base volume, which linked clones use. Only its template's
 // rollback frees a base volume by name.
-func isBase(volid string) bool {
+func isBaseVolume(volid string) bool {
 	name := parse.VolumeName(volid)
 	return strings.HasPrefix(name, "base-") || strings.HasPrefix(name, "basevol-")
 }
@@ -121,7 +121,7 @@ func isBase(volid string) bool {
 // templatePreflight checks the image and the storage before a template is created, and lists all
 // faults at once.
 func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) error {
-	size, fault := d.importable(req.GetImagePath())
+	size, fault := d.inspectImage(req.GetImagePath())
 	node, faults, storages, err := d.storageCheck(ctx, func(func(string) homelabv1.Provisioning) map[string]int64 {
 		return map[string]int64{req.GetStorage(): size}
 	}, report)

@@ -11,13 +11,13 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// unlink replaces the linked clone in a slot with a full copy on the same storage. qm disk move stays on a storage
+// unlinkClone replaces the linked clone in a slot with a full copy on the same storage. qm disk move stays on a storage
 // only if the format changes, which works for files. Any other volume is imported again, while the VM is stopped.
-func (s *session) unlink(ctx context.Context, slot string) error {
+func (s *session) unlinkClone(ctx context.Context, slot string) error {
 	vmid := s.id.GetVmid()
 	var clone parse.Drive
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
-		c, err := s.changeable()
+		c, err := s.readChangeableConfig()
 		if errors.Is(err, errdefs.ErrNotFound) { // an earlier attempt has moved the VM
 			return nil, nil
 		}

@@ -19,21 +19,21 @@ import (
 // memory and disk sizes. On a running VM, some changes stay pending until the next start; the
 // returned VM lists them.
 func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	return d.changeAndLook(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
+	return d.changeAndReadVM(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
 		if len(req.GetSettings()) > 0 {
-			return s.settings(ctx, req)
+			return s.applySettings(ctx, req)
 		}
 
 		hw := req.GetHardware()
 		_, err := s.attempt(ctx, func() (*args.Call, error) {
-			c, err := s.changeable()
+			c, err := s.readChangeableConfig()
 			if err != nil {
 				return nil, err
 			}
-			if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
+			if cannot := unsupportedChanges(s.id.GetVmid(), c, hw); cannot != "" {
 				return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was not changed: %s", s.id.GetVmid(), cannot)
 			}
-			cpus, memory := increases(c, hw)
+			cpus, memory := neededIncreases(c, hw)
 			if cpus == (args.CPUs{}) && memory == 0 {
 				return nil, nil
 			}
@@ -44,7 +44,7 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 		}
 
 		for _, disk := range diskslot.AllDisks(hw) {
-			if err := s.grow(ctx, disk); err != nil {
+			if err := s.growDisk(ctx, disk); err != nil {
 				return err
 			}
 		}
@@ -53,16 +53,16 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 		if err != nil {
 			return err
 		}
-		if cpus, memory := increases(c, hw); cpus != (args.CPUs{}) || memory != 0 {
+		if cpus, memory := neededIncreases(c, hw); cpus != (args.CPUs{}) || memory != 0 {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d has %d cores and %s after the change", s.id.GetVmid(), c.CPUs(), human.Size(c.MemoryBytes()))
 		}
 		return nil
 	})
 }
 
-// increases returns the CPU and memory values that must be raised, taking pending changes into account.
+// neededIncreases returns the CPU and memory values that must be raised, taking pending changes into account.
 // Zero means no change.
-func increases(c *parse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory int64) {
+func neededIncreases(c *parse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory int64) {
 	next := c.AtNextStart()
 	if want := hw.GetCpus(); want > next.CPUs() {
 		// cores is a per-socket value. Use one socket if the CPUs do not divide evenly.
@@ -83,8 +83,8 @@ func increases(c *parse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory 
 	return cpus, memory
 }
 
-// unchangeable lists the requested hardware changes that this driver does not make, or returns "".
-func unchangeable(vmid int32, c *parse.Config, hw *homelabv1.Hardware) string {
+// unsupportedChanges lists the requested hardware changes that this driver does not make, or returns "".
+func unsupportedChanges(vmid int32, c *parse.Config, hw *homelabv1.Hardware) string {
 	var cannot []string
 	add := func(bad bool, format string, a ...any) {
 		if bad {

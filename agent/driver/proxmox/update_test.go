@@ -24,7 +24,7 @@ func TestMoreCPUsAreSpreadOverTheSockets(t *testing.T) {
 		{7, []string{"cores: 7\n", "sockets: 1\n"}},
 	} {
 		req.Hardware.Cpus = c.cpus
-		vm, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware()}, quiet)
+		vm, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware()}, ignoreEvents)
 		if err != nil {
 			t.Fatalf("%d CPUs: %v", c.cpus, err)
 		}
@@ -32,7 +32,7 @@ func TestMoreCPUsAreSpreadOverTheSockets(t *testing.T) {
 			t.Fatalf("%d CPUs: CPUs = %v, want %v", c.cpus, got, c.cpus)
 		}
 		for _, line := range c.want {
-			if got := h.read(h.conf(201)); !strings.Contains(got, line) {
+			if got := h.read(h.configPath(201)); !strings.Contains(got, line) {
 				t.Errorf("%d CPUs: %q is not in\n%s", c.cpus, line, got)
 			}
 		}

@@ -17,20 +17,20 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// absent returns the description of a VM that does not exist on this host.
-func absent(vmid int32) *homelabv1.VirtualMachine {
+// absentVM returns the description of a VM that does not exist on this host.
+func absentVM(vmid int32) *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{Vmid: vmid, Power: homelabv1.Power_POWER_ABSENT, Process: fact.Nof("there is no such VM"), Readable: fact.Yes("")}
 }
 
-// describe builds a VirtualMachine from a VM's configuration and probe.
-func describe(vmid int32, c *parse.Config, p qemu.Probe, ha parse.HAState, tasks []string) *homelabv1.VirtualMachine {
+// describeVM builds a VirtualMachine from a VM's configuration and probe.
+func describeVM(vmid int32, c *parse.Config, p qemu.Probe, ha parse.HAState, tasks []string) *homelabv1.VirtualMachine {
 	vm := &homelabv1.VirtualMachine{
 		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Mark: c.Mark(), Digest: c.Digest,
 		Power: p.State.Power, PowerReason: p.State.Reason, Lock: c.Lock(), Template: c.Template(),
 		Protection: c.Protection(), HaManaged: ha != parse.NotInHA, HaIgnored: ha == parse.IgnoredByHA, MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(),
 		HalfBuilt: c.HalfBuilt() || c.CloneBegun(), PendingChanges: len(c.Pending.Keys) > 0, Snapshots: c.SnapshotNames(),
 		GuestAgent: p.Agent, Addresses: p.Addresses, Onboot: c.OnBoot(), Tags: c.Tags(), Tasks: tasks, Readable: fact.Yes(""),
-		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware.Of(vmid, c), Pending: waiting(c),
+		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware.Of(vmid, c), Pending: pendingSettings(c),
 	}
 	if vm.GetPendingChanges() {
 		vm.RunningHardware = hardware.Of(vmid, &parse.Config{Main: c.Main})
@@ -111,14 +111,14 @@ func allDrives(c *parse.Config) []*homelabv1.Drive {
 }
 
 func addReplication(vm *homelabv1.VirtualMachine, jobs []parse.ReplicationJob) {
-	vm.Bound = bound(jobs)
+	vm.Bound = whyReplicationBlocksDestroy(jobs)
 	for _, job := range jobs {
 		vm.Replications = append(vm.Replications, &homelabv1.Replication{Node: job.Target, Removing: job.Removing})
 	}
 }
 
-// bound says why Proxmox does not destroy a VM with these jobs, or returns "" if there are none.
-func bound(jobs []parse.ReplicationJob) string {
+// whyReplicationBlocksDestroy says why Proxmox does not destroy a VM with these jobs, or returns "" if there are none.
+func whyReplicationBlocksDestroy(jobs []parse.ReplicationJob) string {
 	var why []string
 	for _, job := range jobs {
 		why = append(why, fmt.Sprintf("Proxmox cannot destroy the VM while it is replicated to %[1]s; delete the replication job and wait a minute: pvesr delete %[2]s; to recreate the job afterwards: pvesr create-local-job %[2]s %[1]s",
@@ -127,11 +127,11 @@ func bound(jobs []parse.ReplicationJob) string {
 	return strings.Join(why, "; ")
 }
 
-// look reads a VM's current state, bypassing the caches.
-func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, error) {
+// readVM reads a VM's current state, bypassing the caches.
+func (d *Driver) readVM(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, error) {
 	c, err := d.host.Config(vmid)
 	if errors.Is(err, errdefs.ErrNotFound) {
-		return absent(vmid), nil
+		return absentVM(vmid), nil
 	}
 	if err != nil {
 		return nil, err
@@ -154,7 +154,7 @@ func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachin
 		return nil, err
 	}
 
-	vm := describe(vmid, showing(shown, vmid, c), d.qemu.Probe(ctx, vmid, c, true), ha[vmid], atWork[vmid].Names)
+	vm := describeVM(vmid, configAsObserved(shown, vmid, c), d.qemu.Probe(ctx, vmid, c, true), ha[vmid], atWork[vmid].Names)
 	addReplication(vm, replicated[vmid])
 	if vm.LinkedClones, err = d.host.LinkedClones(vmid, c, false); err != nil {
 		return nil, err
@@ -164,8 +164,8 @@ func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachin
 	return vm, nil
 }
 
-// waiting returns the names of the settings that are pending until the VM's next start.
-func waiting(c *parse.Config) []string {
+// pendingSettings returns the names of the settings that are pending until the VM's next start.
+func pendingSettings(c *parse.Config) []string {
 	keys := c.Deleting()
 	for key := range c.Pending.Keys {
 		if key != "delete" {

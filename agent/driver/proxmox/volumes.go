@@ -16,10 +16,10 @@ import (
 	"github.com/homeiac/homelab/internal/sys/stall"
 )
 
-// volumes lists the volumes of a VMID (or all, if vmid is 0) on this node's storages for disk
+// listVolumes lists the volumes of a VMID (or all, if vmid is 0) on this node's storages for disk
 // images. unlisted maps each storage that could not be listed to the reason. All nodes share
 // storage.cfg and a node often lacks some storages, so the caller decides which failures matter.
-func (d *Driver) volumes(ctx context.Context, vmid int32, report driver.Report) (all []parse.ListedVolume, unlisted map[string]string, err error) {
+func (d *Driver) listVolumes(ctx context.Context, vmid int32, report driver.Report) (all []parse.ListedVolume, unlisted map[string]string, err error) {
 	storages, err := d.ownStorages()
 	if err != nil {
 		return nil, nil, err
@@ -44,9 +44,9 @@ func (d *Driver) volumes(ctx context.Context, vmid int32, report driver.Report) 
 	return all, unlisted, nil
 }
 
-// reasons joins the reasons why storages could not be listed. If matter is given, only those
+// joinUnlistedReasons joins the reasons why storages could not be listed. If matter is given, only those
 // storages count.
-func reasons(unlisted map[string]string, matter ...string) string {
+func joinUnlistedReasons(unlisted map[string]string, matter ...string) string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
 		if len(matter) == 0 || slices.Contains(matter, name) {
@@ -112,7 +112,7 @@ func (d *Driver) storage(name string) (parse.StorageConfig, error) {
 	}
 	i := slices.IndexFunc(storages, func(s parse.StorageConfig) bool { return s.Name == name })
 	if i < 0 {
-		return parse.StorageConfig{}, errdefs.Errorf(errdefs.ErrRefused, "there is no storage %q for this host (there are %s)", name, names(storages))
+		return parse.StorageConfig{}, errdefs.Errorf(errdefs.ErrRefused, "there is no storage %q for this host (there are %s)", name, storageNames(storages))
 	}
 	return storages[i], nil
 }

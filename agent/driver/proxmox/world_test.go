@@ -100,9 +100,9 @@ func newHost(t testing.TB, change ...func(*node.Config)) *host {
 	return h
 }
 
-// eachWay runs a test with programs that the driver starts, and with programs in Perl, whose
+// withAndWithoutForkServer runs a test with programs that the driver starts, and with programs in Perl, whose
 // modules the fork server has loaded.
-func eachWay(t *testing.T, test func(t *testing.T, h *host)) {
+func withAndWithoutForkServer(t *testing.T, test func(t *testing.T, h *host)) {
 	t.Run("programs", func(t *testing.T) { test(t, newHost(t)) })
 	t.Run("fork server", func(t *testing.T) {
 		test(t, newHost(t, inPerl(t)))
@@ -151,15 +151,15 @@ func (h *host) read(name string) string {
 	return string(data)
 }
 
-func (h *host) conf(vmid int32) string { return fmt.Sprintf("etc/pve/qemu-server/%d.conf", vmid) }
+func (h *host) configPath(vmid int32) string { return fmt.Sprintf("etc/pve/qemu-server/%d.conf", vmid) }
 
 // qm is an administrator's hand.
 func (h *host) qm(args ...string) {
 	h.t.Helper()
-	h.program("qm", args...)
+	h.runProgram("qm", args...)
 }
 
-func (h *host) program(name string, args ...string) {
+func (h *host) runProgram(name string, args ...string) {
 	h.t.Helper()
 	var out strings.Builder
 	argv := append([]string{h.path("usr/sbin", name)}, args...)
@@ -276,8 +276,8 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 		},
 		BreakOff: func(vmid int32) string {
 			volume := h.alloc(storage, vmid)
-			h.write(h.conf(vmid), "lock: create\n")
-			h.program("pvesm", "status") // whatever runs brings .vmlist up to date
+			h.write(h.configPath(vmid), "lock: create\n")
+			h.runProgram("pvesm", "status") // whatever runs brings .vmlist up to date
 			return volume
 		},
 		AddVolume: func(vmid int32) string { return h.alloc(storage, vmid) },
@@ -289,7 +289,7 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 		Pause:   func(vmid int32) { h.qm("suspend", fmt.Sprint(vmid)) },
 		Snapshot: func(vmid int32, name string) {
 			// Raw images cannot have real ones.
-			h.write(h.conf(vmid), h.read(h.conf(vmid))+"\n["+name+"]\nmemory: 256\nsnaptime: 1795374472\n")
+			h.write(h.configPath(vmid), h.read(h.configPath(vmid))+"\n["+name+"]\nmemory: 256\nsnaptime: 1795374472\n")
 		},
 		Fill: func() {
 			err := h.pve.Update(func(c *node.Config) {
@@ -311,7 +311,7 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 				}
 			}
 		},
-		Digest: func(vmid int32) string { return h.read(h.conf(vmid)) },
+		Digest: func(vmid int32) string { return h.read(h.configPath(vmid)) },
 	}
 }
 

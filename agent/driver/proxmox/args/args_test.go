@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 const gib = int64(1) << 30
 
-func whole() *driverv1.CreateRequest {
+func fullRequest() *driverv1.CreateRequest {
 	return &driverv1.CreateRequest{
 		Identity: &homelabv1.Identity{Fleet: "home", Guest: "k3s-1", Generation: 1, Vmid: 201,
 			Uuid: "0c5a1c9e-5b0a-4a51-9d8e-3a3d5a9f7f10", Mark: "hl1:home:k3s-1:1:00112233445566778899aabbccddeeff"},
@@ -49,8 +49,8 @@ func whole() *driverv1.CreateRequest {
 	}
 }
 
-func least() *driverv1.CreateRequest {
-	r := whole()
+func minimalRequest() *driverv1.CreateRequest {
+	r := fullRequest()
 	r.UserData = ""
 	r.MetaData = ""
 	r.User = ""
@@ -61,7 +61,7 @@ func least() *driverv1.CreateRequest {
 
 func TestCreateSetsEverythingInOneCall(t *testing.T) {
 	var b strings.Builder
-	for _, r := range []*driverv1.CreateRequest{whole(), least()} {
+	for _, r := range []*driverv1.CreateRequest{fullRequest(), minimalRequest()} {
 		call, err := args.Create(r)
 		if err != nil {
 			t.Fatal(err)
@@ -96,7 +96,7 @@ func TestCreateSetsEverythingInOneCall(t *testing.T) {
 func TestValuesThatProxmoxTakesInOneFormOnly(t *testing.T) {
 	value := func(change func(*homelabv1.Hardware), option string) string {
 		t.Helper()
-		r := whole()
+		r := fullRequest()
 		change(r.GetHardware())
 		call, err := args.Create(r)
 		if err != nil {
@@ -142,7 +142,7 @@ func TestValuesThatProxmoxTakesInOneFormOnly(t *testing.T) {
 }
 
 func TestCreateReportsAllInvalidFieldsAtOnce(t *testing.T) {
-	r := whole()
+	r := fullRequest()
 	r.ImagePath = "noble.img"
 	r.Identity.Uuid = "UPPER"
 	r.Hardware.Nics[0].Mac = "bc:24:11:00:00:01"
@@ -167,7 +167,7 @@ func TestCreateReportsAllInvalidFieldsAtOnce(t *testing.T) {
 		"a comma in image":   func(r *driverv1.CreateRequest) { r.ImagePath = "/x,y" },
 		"a bad name":         func(r *driverv1.CreateRequest) { r.Hardware.Name = "a_b" },
 	} {
-		r := proto.Clone(whole()).(*driverv1.CreateRequest)
+		r := proto.Clone(fullRequest()).(*driverv1.CreateRequest)
 		spoil(r)
 		if _, err := args.Create(r); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrInvalid", name, err)
@@ -175,8 +175,8 @@ func TestCreateReportsAllInvalidFieldsAtOnce(t *testing.T) {
 	}
 }
 
-// calls makes every call this package can build, from drawn values.
-func calls(t *rapid.T) []args.Call {
+// drawCalls makes every call this package can build, from drawn values.
+func drawCalls(t *rapid.T) []args.Call {
 	id := rapid.Int32Range(100, 999999999).Draw(t, "vmid")
 	text := rapid.String().Draw(t, "text")
 	n := rapid.Int64Range(0, 1<<50).Draw(t, "n")
@@ -187,7 +187,7 @@ func calls(t *rapid.T) []args.Call {
 		args.Storages(), args.Volumes("local", id), args.Free("local:"+text, id), args.GuestExec(id, 5, true, []string{"sh", "-c", "x"}),
 	}
 
-	r := whole()
+	r := fullRequest()
 	r.Identity.Vmid = max(id, 102)
 	create, err := args.Create(r)
 	if err != nil {
@@ -213,8 +213,8 @@ func calls(t *rapid.T) []args.Call {
 	return append(all, create, placeholder, template, clone, args.Template(id), args.TemplateDisk(id, "scsi0"), args.Configure(r, "local:1/x.raw", "d"))
 }
 
-func cloned(linked bool) *driverv1.CreateRequest {
-	r := whole()
+func cloneRequest(linked bool) *driverv1.CreateRequest {
+	r := fullRequest()
 	r.ImagePath = ""
 	r.Linked = linked
 	r.Cdrom = "local:iso/tools.iso"
@@ -222,11 +222,11 @@ func cloned(linked bool) *driverv1.CreateRequest {
 	return r
 }
 
-// TestACloneGetsAllThatACreateGives, in two calls: what qm create is told qm clone and
+// TestCloneGetsSameSettingsAsCreate, in two calls: what qm create is told qm clone and
 // qm set are told too, but for what the system disk is made of.
-func TestACloneGetsAllThatACreateGives(t *testing.T) {
+func TestCloneGetsSameSettingsAsCreate(t *testing.T) {
 	for _, linked := range []bool{true, false} {
-		r := cloned(linked)
+		r := cloneRequest(linked)
 		clone, err := args.Clone(r, "hdd")
 		if err != nil {
 			t.Fatal(err)
@@ -292,7 +292,7 @@ func TestCloneRejectsInvalidRequests(t *testing.T) {
 		"two ISO files":          func(r *driverv1.CreateRequest) { r.Cdrom = "local:iso/a.iso,file=/etc/shadow" },
 		"without a network":      func(r *driverv1.CreateRequest) { r.Hardware.Nics = nil },
 	} {
-		r := cloned(true)
+		r := cloneRequest(true)
 		spoil(r)
 		if _, err := args.Clone(r, ""); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrInvalid", name, err)
@@ -300,8 +300,8 @@ func TestCloneRejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-func TestATemplateHasOneDiskAndNoNetwork(t *testing.T) {
-	id := cloned(true).GetTemplate()
+func TestTemplateHasOneDiskAndNoNetwork(t *testing.T) {
+	id := cloneRequest(true).GetTemplate()
 	req := &driverv1.CreateTemplateRequest{Identity: id, Name: "hl-template-noble", ImagePath: "/i.img", Storage: "local"}
 	call, err := args.CreateTemplate(req)
 	if err != nil {
@@ -325,7 +325,7 @@ func TestATemplateHasOneDiskAndNoNetwork(t *testing.T) {
 }
 
 func TestPlaceholderVMHasNeitherDisksNorNetwork(t *testing.T) {
-	id := whole().GetIdentity()
+	id := fullRequest().GetIdentity()
 	id.Mark = "hl1:home:holder@k3s-1:2:00ff"
 	call, err := args.CreateHolder(&driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-k3s-1"})
 	if err != nil {
@@ -345,7 +345,7 @@ func TestPlaceholderVMHasNeitherDisksNorNetwork(t *testing.T) {
 	}
 }
 
-func TestAMoveNamesBothVMsAndTheirDigests(t *testing.T) {
+func TestMoveNamesBothVMsAndDigests(t *testing.T) {
 	call := args.MoveDisk(201, "scsi1", "aa", 203, "scsi1", "bb")
 	got := strings.Join(call.Args, " ")
 	if want := "disk move 201 scsi1 --target-vmid 203 --target-disk scsi1 --digest aa --target-digest bb"; got != want {
@@ -373,7 +373,7 @@ func TestAMoveNamesBothVMsAndTheirDigests(t *testing.T) {
 
 func TestDestroyUnreferencedDisksIsNeverBuilt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for _, c := range append(calls(t), args.Destroy(100, true)) {
+		for _, c := range append(drawCalls(t), args.Destroy(100, true)) {
 			for _, a := range c.Args {
 				// A text given as a value may say anything; as an option it may not.
 				if strings.HasPrefix(a, "--destroy-unreferenced") || strings.HasPrefix(a, "-destroy-unreferenced") {
@@ -389,7 +389,7 @@ func TestDestroyUnreferencedDisksIsNeverBuilt(t *testing.T) {
 
 func TestPurgeOnlyWhenAsked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		for _, c := range calls(t) {
+		for _, c := range drawCalls(t) {
 			if i := slices.Index(c.Args, "--purge"); i > 0 && c.Args[i-1] != "--description" {
 				t.Fatalf("arguments = %q, want no option --purge", c.Args)
 			}

@@ -27,7 +27,7 @@ type change struct {
 func Change(vmid int32, hw *homelabv1.Hardware, settings []string, have map[string]string, digest string) (Call, error) {
 	c := &change{hw: hw, have: have, next: maps.Clone(have)}
 	for _, setting := range settings {
-		if err := c.add(setting); err != nil {
+		if err := c.addSetting(setting); err != nil {
 			return Call{}, err
 		}
 	}
@@ -81,18 +81,18 @@ func (c Call) Values() map[string]string {
 	return values
 }
 
-func (c *change) add(setting string) error {
+func (c *change) addSetting(setting string) error {
 	hw := c.hw
 	switch name, part, _ := strings.Cut(setting, "."); {
 	case name == "options":
-		return c.option(part)
+		return c.setOption(part)
 	case diskSlot.MatchString(name):
-		return c.disk(name, part)
+		return c.setDisk(name, part)
 	case netKey.MatchString(name):
 		position, _ := strconv.Atoi(strings.TrimPrefix(name, "net"))
-		return c.nic(position, part)
+		return c.setNIC(position, part)
 	case setting == "cpus":
-		c.cpus()
+		c.setCPUs()
 	case setting == "memory":
 		c.put("memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10))
 	case setting == "machine":
@@ -100,21 +100,21 @@ func (c *change) add(setting string) error {
 	case setting == "hookscript":
 		c.put("hookscript", hw.GetHookscript())
 	case setting == "startup":
-		c.put("startup", startup(hw.GetStartup()))
+		c.put("startup", startupValue(hw.GetStartup()))
 	case setting == "tags":
-		c.put("tags", tags(hw.GetTags()))
+		c.put("tags", tagsValue(hw.GetTags()))
 	case setting == "onboot":
 		c.put("onboot", map[bool]string{true: "1"}[hw.GetOnboot()])
 	case setting == "backup":
 		for _, d := range diskslot.AllDisks(hw) {
-			if err := c.disk(d.GetSlot(), "backup"); err != nil {
+			if err := c.setDisk(d.GetSlot(), "backup"); err != nil {
 				return err
 			}
 		}
 	case setting == "pci":
-		c.devices("hostpci", hw.GetPci())
+		c.setDevices("hostpci", hw.GetPci())
 	case setting == "usb":
-		c.devices("usb", hw.GetUsb())
+		c.setDevices("usb", hw.GetUsb())
 	default:
 		return errdefs.Errorf(errdefs.ErrUnsupported, "this driver cannot change %q", setting)
 	}
@@ -130,8 +130,8 @@ func (c *change) put(key, value string) {
 	}
 }
 
-// cpus divides the CPUs among the VM's sockets. It uses one socket if they do not divide evenly.
-func (c *change) cpus() {
+// setCPUs divides the CPUs among the VM's sockets. It uses one socket if they do not divide evenly.
+func (c *change) setCPUs() {
 	want := int(c.hw.GetCpus())
 	number := func(key string) int {
 		n, _ := strconv.Atoi(c.have[key])
@@ -156,13 +156,13 @@ func (c *change) cpus() {
 
 var netKey = regexp.MustCompile(`^net\d+$`)
 
-// nic changes the interface at a position, or one of its properties. The position may differ from
+// setNIC changes the interface at a position, or one of its properties. The position may differ from
 // the N in an existing netN key.
-func (c *change) nic(position int, part string) error {
+func (c *change) setNIC(position int, part string) error {
 	numbers := c.nicNumbers()
 
 	wanted := position < len(c.hw.GetNics())
-	if wanted && !parts(c.hw.GetNics()[position].GetOptions()) {
+	if wanted && !areValidProperties(c.hw.GetNics()[position].GetOptions()) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "options %v of net%d", c.hw.GetNics()[position].GetOptions(), position)
 	}
 
@@ -172,8 +172,8 @@ func (c *change) nic(position int, part string) error {
 			n++
 		}
 		if wanted {
-			c.put(fmt.Sprintf("net%d", n), nic(c.hw.GetNics()[position]))
-			c.put(fmt.Sprintf("ipconfig%d", n), ipconfig(c.hw.GetNics()[position]))
+			c.put(fmt.Sprintf("net%d", n), nicValue(c.hw.GetNics()[position]))
+			c.put(fmt.Sprintf("ipconfig%d", n), ipconfigValue(c.hw.GetNics()[position]))
 		}
 		return nil
 	}
@@ -192,7 +192,7 @@ func (c *change) nic(position int, part string) error {
 		for _, name := range []string{"", "ip", "gw"} { // keep ip6 and gw6, which somebody else may have set
 			value.put(name, "")
 		}
-		given := newProperties(ipconfig(want))
+		given := newProperties(ipconfigValue(want))
 		for _, name := range given.names {
 			value.put(name, given.values[name])
 		}
@@ -205,8 +205,8 @@ func (c *change) nic(position int, part string) error {
 		value.put(part, want.GetOptions()[part])
 	} else {
 		value.put("bridge", want.GetBridge())
-		value.number("tag", int64(want.GetVlan()))
-		value.number("mtu", int64(want.GetMtu()))
+		value.putNumber("tag", int64(want.GetVlan()))
+		value.putNumber("mtu", int64(want.GetMtu()))
 	}
 	c.put(key, value.String())
 	return nil
@@ -225,9 +225,9 @@ func (c *change) nicNumbers() []int {
 	return numbers
 }
 
-// disk adds or removes a disk, or changes one of its options. A removed disk stays in the
+// setDisk adds or removes a disk, or changes one of its options. A removed disk stays in the
 // configuration as unused.
-func (c *change) disk(slot, part string) error {
+func (c *change) setDisk(slot, part string) error {
 	disks := diskslot.AllDisks(c.hw)
 	i := slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 	if i < 0 {
@@ -238,7 +238,7 @@ func (c *change) disk(slot, part string) error {
 	}
 
 	want := disks[i]
-	if !parts(want.GetOptions()) {
+	if !areValidProperties(want.GetOptions()) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "options %v of disk %s", want.GetOptions(), slot)
 	}
 
@@ -247,7 +247,7 @@ func (c *change) disk(slot, part string) error {
 		if !storageID.MatchString(want.GetStorage()) || want.GetSizeBytes() <= 0 {
 			return errdefs.Errorf(errdefs.ErrInvalid, "disk %s of %d bytes on %q", slot, want.GetSizeBytes(), want.GetStorage())
 		}
-		have = fmt.Sprintf("%s:%d%s", want.GetStorage(), gibibytes(want.GetSizeBytes()), drive(c.hw, want))
+		have = fmt.Sprintf("%s:%d%s", want.GetStorage(), gibibytes(want.GetSizeBytes()), driveProperties(c.hw, want))
 	}
 
 	value := newProperties(have)
@@ -255,7 +255,7 @@ func (c *change) disk(slot, part string) error {
 	case part != "" && !there:
 		return nil // changing an option never adds a disk
 	case part == "backup":
-		value.put("backup", backup(c.hw, want))
+		value.put("backup", backupProperty(c.hw, want))
 	case part != "":
 		value.put(part, want.GetOptions()[part])
 	}
@@ -263,7 +263,7 @@ func (c *change) disk(slot, part string) error {
 	return nil
 }
 
-func (c *change) devices(key string, want []string) {
+func (c *change) setDevices(key string, want []string) {
 	for i, d := range want {
 		if value, ok := c.next[fmt.Sprintf("%s%d", key, i)]; !ok || strings.TrimPrefix(value, "host=") != strings.TrimPrefix(d, "host=") {
 			c.put(fmt.Sprintf("%s%d", key, i), d)
@@ -277,7 +277,7 @@ func (c *change) devices(key string, want []string) {
 // maxDevices is Proxmox's limit on the number of devices of one kind.
 const maxDevices = 16
 
-func (c *change) option(name string) error {
+func (c *change) setOption(name string) error {
 	value := c.hw.GetOptions()[name]
 	if err := checkOption(name, value); err != nil || name == Pool {
 		return err
@@ -325,7 +325,7 @@ func newProperties(text string) *properties {
 	return p
 }
 
-func (p *properties) number(name string, value int64) {
+func (p *properties) putNumber(name string, value int64) {
 	text := ""
 	if value != 0 {
 		text = strconv.FormatInt(value, 10)
@@ -380,8 +380,8 @@ func withOptions(argv []string, options map[string]string) []string {
 	return argv
 }
 
-// parts reports whether the options are valid properties of a disk or an interface.
-func parts(options map[string]string) bool {
+// areValidProperties reports whether the options are valid properties of a disk or an interface.
+func areValidProperties(options map[string]string) bool {
 	for name, value := range options {
 		namesVolume := name == "file" || name == "import-from"
 		if !optionName.MatchString(name) || value == "" || strings.ContainsAny(value, ",\r\n\x00") || namesVolume {

@@ -20,7 +20,7 @@ const SystemSlot = "scsi0"
 func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	id := req.GetIdentity()
 	faults := namedVMFaults(id, req.GetName())
-	if !imagePath(req.GetImagePath()) {
+	if !isImagePath(req.GetImagePath()) {
 		faults = append(faults, fmt.Sprintf("image path %q", req.GetImagePath()))
 	}
 	if !storageID.MatchString(req.GetStorage()) {
@@ -95,7 +95,7 @@ func ConfigOn(node string, vmid int32) Call {
 // Configure gives a clone its identity and all the settings that Create would, in one qm set
 // guarded by the digest. system is the clone's existing system volume.
 func Configure(req *driverv1.CreateRequest, system, digest string) Call {
-	return qm(req.GetIdentity().GetVmid(), "set", append(settings(req, system), "--digest", digest)...)
+	return qm(req.GetIdentity().GetVmid(), "set", append(newVMArgs(req, system), "--digest", digest)...)
 }
 
 // templateFaults lists what is wrong with the template's identity.
@@ -107,6 +107,6 @@ func templateFaults(id, template *homelabv1.Identity) []string {
 	return faults
 }
 
-func imagePath(path string) bool {
+func isImagePath(path string) bool {
 	return strings.HasPrefix(path, "/") && !strings.Contains(path, "/../") && strings.IndexFunc(path, func(r rune) bool { return r == ',' || unicode.IsControl(r) }) < 0
 }

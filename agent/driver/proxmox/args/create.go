@@ -63,13 +63,13 @@ func Create(req *driverv1.CreateRequest) (Call, error) {
 		return Call{}, err
 	}
 	system := fmt.Sprintf("%s:0,import-from=%s", hw.GetSystemDisk().GetStorage(), req.GetImagePath())
-	argv := append([]string{"--name", hw.GetName(), "--description", id.GetMark()}, settings(req, system)...)
+	argv := append([]string{"--name", hw.GetName(), "--description", id.GetMark()}, newVMArgs(req, system)...)
 	return qm(id.GetVmid(), "create", argv...), nil
 }
 
-// settings returns a new VM's arguments, apart from its name and mark. system is the volume or
+// newVMArgs returns a new VM's arguments, apart from its name and mark. system is the volume or
 // import source of its system disk.
-func settings(req *driverv1.CreateRequest, system string) []string {
+func newVMArgs(req *driverv1.CreateRequest, system string) []string {
 	id := req.GetIdentity()
 	hw := req.GetHardware()
 	slot := hw.GetSystemDisk().GetSlot()
@@ -83,11 +83,11 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 		"--cores", strconv.Itoa(int(hw.GetCpus())),
 		"--memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10),
 		"--scsihw", controller,
-		"--" + slot, system + drive(hw, hw.GetSystemDisk()),
+		"--" + slot, system + driveProperties(hw, hw.GetSystemDisk()),
 	}
 
 	for _, d := range hw.GetDataDisks() {
-		argv = append(argv, "--"+d.GetSlot(), fmt.Sprintf("%s:%d%s", d.GetStorage(), gibibytes(d.GetSizeBytes()), drive(hw, d)))
+		argv = append(argv, "--"+d.GetSlot(), fmt.Sprintf("%s:%d%s", d.GetStorage(), gibibytes(d.GetSizeBytes()), driveProperties(hw, d)))
 	}
 	argv = append(argv, "--"+CloudInitSlot(hw), storage+":cloudinit")
 	if req.GetCdrom() != "" {
@@ -97,7 +97,7 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	argv = append(argv,
 		"--boot", "order="+slot,
 		"--serial0", "socket",
-		"--agent", guestAgent(hw),
+		"--agent", guestAgentValue(hw),
 	)
 	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
 		argv = append(argv, "--bios", "ovmf", "--efidisk0", storage+":1,efitype=4m,pre-enrolled-keys=0")
@@ -107,7 +107,7 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	}
 
 	for i, n := range hw.GetNics() {
-		argv = append(argv, fmt.Sprintf("--net%d", i), nic(n), fmt.Sprintf("--ipconfig%d", i), ipconfig(n))
+		argv = append(argv, fmt.Sprintf("--net%d", i), nicValue(n), fmt.Sprintf("--ipconfig%d", i), ipconfigValue(n))
 	}
 	if len(hw.GetDns()) > 0 {
 		argv = append(argv, "--nameserver", strings.Join(hw.GetDns(), " "))
@@ -140,11 +140,11 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	if hw.GetHookscript() != "" {
 		argv = append(argv, "--hookscript", hw.GetHookscript())
 	}
-	if s := startup(hw.GetStartup()); s != "" {
+	if s := startupValue(hw.GetStartup()); s != "" {
 		argv = append(argv, "--startup", s)
 	}
 	if len(hw.GetTags()) > 0 {
-		argv = append(argv, "--tags", tags(hw.GetTags()))
+		argv = append(argv, "--tags", tagsValue(hw.GetTags()))
 	}
 	if hw.GetOnboot() {
 		argv = append(argv, "--onboot", "1")
@@ -152,22 +152,22 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	return withOptions(argv, hw.GetOptions())
 }
 
-func guestAgent(hw *homelabv1.Hardware) string {
+func guestAgentValue(hw *homelabv1.Hardware) string {
 	p := newProperties("enabled=1")
 	p.putAll(hw.GetAgentOptions())
 	return p.String()
 }
 
-// drive returns the properties that follow the volume of a new disk.
-func drive(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
+// driveProperties returns the properties that follow the volume of a new disk.
+func driveProperties(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
 	p := newProperties("discard=on")
-	p.put("backup", backup(hw, d))
+	p.put("backup", backupProperty(hw, d))
 	p.putAll(d.GetOptions())
 	return "," + p.String()
 }
 
-// backup returns a disk's property backup: 0, or nothing for a disk that backups have.
-func backup(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
+// backupProperty returns a disk's property backup: 0, or nothing for a disk that backups have.
+func backupProperty(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
 	excludedWithVM := d.GetBackup() == homelabv1.Backup_BACKUP_UNSPECIFIED && hw.GetExcludeFromBackup()
 	if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE || excludedWithVM {
 		return "0"
@@ -175,7 +175,7 @@ func backup(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
 	return ""
 }
 
-func tags(list []string) string {
+func tagsValue(list []string) string {
 	tags := strings.Split(strings.ToLower(strings.Join(list, ";")), ";")
 	slices.Sort(tags)
 	return strings.Join(slices.Compact(tags), ";")
@@ -241,18 +241,18 @@ func Slot(text string) bool { return diskSlot.MatchString(text) }
 // UnusedSlot reports whether text is the slot of a detached disk, such as unused0.
 func UnusedSlot(text string) bool { return unusedSlot.MatchString(text) }
 
-func nic(n *homelabv1.Nic) string {
+func nicValue(n *homelabv1.Nic) string {
 	p := newProperties("virtio=" + n.GetMac() + ",bridge=" + n.GetBridge())
-	p.number("tag", int64(n.GetVlan()))
-	p.number("mtu", int64(n.GetMtu()))
+	p.putNumber("tag", int64(n.GetVlan()))
+	p.putNumber("mtu", int64(n.GetMtu()))
 	p.put("firewall", map[bool]string{true: "1"}[n.GetFirewall()])
 	p.putAll(n.GetOptions())
 	return p.String()
 }
 
-// ipconfig returns a NIC's ipconfigN value for cloud-init, with IPv4 in ip and gw, and IPv6 in ip6
+// ipconfigValue returns a NIC's ipconfigN value for cloud-init, with IPv4 in ip and gw, and IPv6 in ip6
 // and gw6.
-func ipconfig(n *homelabv1.Nic) string {
+func ipconfigValue(n *homelabv1.Nic) string {
 	var parts []string
 	if n.GetAddress() == "" {
 		parts = append(parts, "ip=dhcp")
@@ -273,7 +273,7 @@ func ipconfig(n *homelabv1.Nic) string {
 	return strings.Join(parts, ",")
 }
 
-func startup(s *homelabv1.Startup) string {
+func startupValue(s *homelabv1.Startup) string {
 	var parts []string
 	for _, p := range []struct {
 		key   string
@@ -287,10 +287,10 @@ func startup(s *homelabv1.Startup) string {
 	return strings.Join(parts, ",")
 }
 
-// bad reports whether text is set and does not match form.
-func bad(form *regexp.Regexp, text string) bool { return text != "" && !form.MatchString(text) }
+// isMalformed reports whether text is set and does not match form.
+func isMalformed(form *regexp.Regexp, text string) bool { return text != "" && !form.MatchString(text) }
 
-func addressText(s string) bool {
+func isAddress(s string) bool {
 	a, err := netip.ParseAddr(s)
 	return err == nil && a.Zone() == ""
 }
@@ -309,18 +309,18 @@ func checkCreate(req *driverv1.CreateRequest) error {
 	fault(hw.GetCpus() < 1, "%d cores", hw.GetCpus())
 	fault(hw.GetMemoryBytes() < 16<<20, "%d bytes of memory", hw.GetMemoryBytes())
 	if req.GetTemplate() == nil {
-		fault(!imagePath(req.GetImagePath()), "image path %q", req.GetImagePath())
+		fault(!isImagePath(req.GetImagePath()), "image path %q", req.GetImagePath())
 	} else {
 		faults = append(faults, templateFaults(id, req.GetTemplate())...)
 	}
 
-	fault(bad(volumeID, req.GetCdrom()), "ISO file %q", req.GetCdrom())
-	fault(bad(volumeID, req.GetUserData()), "user-data %q", req.GetUserData())
-	fault(bad(volumeID, req.GetMetaData()), "meta-data %q", req.GetMetaData())
-	fault(bad(volumeID, req.GetNetworkData()), "network data %q", req.GetNetworkData())
-	fault(bad(volumeID, hw.GetHookscript()), "hook script %q", hw.GetHookscript())
-	fault(bad(userName, req.GetUser()), "user %q", req.GetUser())
-	fault(bad(machineText, hw.GetMachine()), "machine %q", hw.GetMachine())
+	fault(isMalformed(volumeID, req.GetCdrom()), "ISO file %q", req.GetCdrom())
+	fault(isMalformed(volumeID, req.GetUserData()), "user-data %q", req.GetUserData())
+	fault(isMalformed(volumeID, req.GetMetaData()), "meta-data %q", req.GetMetaData())
+	fault(isMalformed(volumeID, req.GetNetworkData()), "network data %q", req.GetNetworkData())
+	fault(isMalformed(volumeID, hw.GetHookscript()), "hook script %q", hw.GetHookscript())
+	fault(isMalformed(userName, req.GetUser()), "user %q", req.GetUser())
+	fault(isMalformed(machineText, hw.GetMachine()), "machine %q", hw.GetMachine())
 
 	for _, d := range slices.Concat(hw.GetPci(), hw.GetUsb()) {
 		fault(!deviceText.MatchString(d), "device %q", d)
@@ -332,7 +332,7 @@ func checkCreate(req *driverv1.CreateRequest) error {
 		fault(!tagName.MatchString(tag), "tag %q", tag)
 	}
 	for _, server := range hw.GetDns() {
-		fault(!addressText(server), "DNS server %q", server)
+		fault(!isAddress(server), "DNS server %q", server)
 	}
 	for _, domain := range hw.GetSearch() {
 		fault(!domainName.MatchString(domain), "search domain %q", domain)
@@ -345,7 +345,7 @@ func checkCreate(req *driverv1.CreateRequest) error {
 		fault(slots[d.GetSlot()], "two disks at %s", d.GetSlot())
 		fault(!storageID.MatchString(d.GetStorage()), "storage %q of disk %s", d.GetStorage(), d.GetSlot())
 		fault(d.GetSizeBytes() <= 0, "disk %s of %d bytes", d.GetSlot(), d.GetSizeBytes())
-		fault(!parts(d.GetOptions()), "options %v of disk %s", d.GetOptions(), d.GetSlot())
+		fault(!areValidProperties(d.GetOptions()), "options %v of disk %s", d.GetOptions(), d.GetSlot())
 		slots[d.GetSlot()] = true
 	}
 
@@ -353,14 +353,14 @@ func checkCreate(req *driverv1.CreateRequest) error {
 		// A NIC without a fixed MAC address would get a new one at each create.
 		fault(!macText.MatchString(n.GetMac()), "net%d: hardware address %q (upper case, with colons)", i, n.GetMac())
 		fault(!bridgeID.MatchString(n.GetBridge()), "net%d: bridge %q", i, n.GetBridge())
-		fault(!parts(n.GetOptions()), "net%d: options %v", i, n.GetOptions())
+		fault(!areValidProperties(n.GetOptions()), "net%d: options %v", i, n.GetOptions())
 		fault(n.GetVlan() < 0 || n.GetVlan() > 4094, "net%d: VLAN %d", i, n.GetVlan())
 		for _, address := range []string{n.GetAddress(), n.GetAddress6()} {
 			_, err := netip.ParsePrefix(address)
 			fault(address != "" && err != nil, "net%d: address %q with its prefix length", i, address)
 		}
 		for _, gateway := range []string{n.GetGateway(), n.GetGateway6()} {
-			fault(gateway != "" && !addressText(gateway), "net%d: gateway %q", i, gateway)
+			fault(gateway != "" && !isAddress(gateway), "net%d: gateway %q", i, gateway)
 		}
 		hasBoth := n.GetAddress() != "" && n.GetAddress6() != ""
 		sameFamily := strings.Contains(n.GetAddress(), ":") == strings.Contains(n.GetAddress6(), ":")

@@ -21,7 +21,7 @@ var hostile = []string{
 	"local:snippets/../../x", "local:snippets/a/b", "local:100/vm-100-disk-0.raw", "a\x1b[2J",
 }
 
-func TestAHostileTextIsNoArgument(t *testing.T) {
+func TestHostileTextNeverBecomesArgument(t *testing.T) {
 	for name, put := range map[string]func(*driverv1.CreateRequest, string){
 		"name":         func(r *driverv1.CreateRequest, s string) { r.Hardware.Name = s },
 		"machine":      func(r *driverv1.CreateRequest, s string) { r.Hardware.Machine = s },
@@ -46,14 +46,14 @@ func TestAHostileTextIsNoArgument(t *testing.T) {
 		"mark":         func(r *driverv1.CreateRequest, s string) { r.Identity.Mark = s },
 	} {
 		for _, text := range hostile {
-			r := whole()
+			r := fullRequest()
 			put(r, text)
 			call, err := args.Create(r)
 			if !errors.Is(err, errdefs.ErrInvalid) {
 				t.Errorf("create with %s %q: got %v and %v, want ErrInvalid", name, text, call.Args, err)
 			}
 
-			clone := cloned(true)
+			clone := cloneRequest(true)
 			put(clone, text)
 			if _, err := args.Clone(clone, ""); !errors.Is(err, errdefs.ErrInvalid) {
 				t.Errorf("clone with %s %q: %v", name, text, err)
@@ -62,7 +62,7 @@ func TestAHostileTextIsNoArgument(t *testing.T) {
 	}
 
 	for _, path := range []string{"x,y", "/a,b", "/a\nb", "/a\x00b", "/a/../../etc/shadow", "x.img", "--x"} {
-		r := whole()
+		r := fullRequest()
 		r.ImagePath = path
 		if _, err := args.Create(r); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("image path %q: %v", path, err)
@@ -79,7 +79,7 @@ func FuzzCreate(f *testing.F) {
 	f.Add("k3s-1", "mapping=gpu", "local:snippets/hook.sh")
 
 	f.Fuzz(func(t *testing.T, one, two, three string) {
-		r := proto.Clone(whole()).(*driverv1.CreateRequest)
+		r := proto.Clone(fullRequest()).(*driverv1.CreateRequest)
 		r.Hardware.Pci = []string{two}
 		r.Hardware.Usb = []string{one}
 		r.Hardware.Hookscript = three

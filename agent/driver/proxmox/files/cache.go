@@ -61,9 +61,9 @@ func (c *cache[T]) read(path string) (T, error) {
 	return p.value, nil
 }
 
-// fresh reads and parses a file without the cache. Use it before deleting anything, because the
+// readUncached reads and parses a file without the cache. Use it before deleting anything, because the
 // cache can miss a file that was replaced within one clock tick.
-func fresh[T any](parse func([]byte) T, path string) (T, error) {
+func readUncached[T any](parse func([]byte) T, path string) (T, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		var none T
@@ -72,8 +72,8 @@ func fresh[T any](parse func([]byte) T, path string) (T, error) {
 	return parse(text), nil
 }
 
-// freshVM reads a VM's configuration without the cache.
-func freshVM(path string) (*parse.Config, error) { return fresh(parse.VM, path) }
+// readVMUncached reads a VM's configuration without the cache.
+func readVMUncached(path string) (*parse.Config, error) { return readUncached(parse.VM, path) }
 
 // sweep evicts the files that were not read since the last sweep.
 func (c *cache[T]) sweep() {

@@ -146,7 +146,7 @@ func (h *Host) ClusterConfig(vmid int32) (c *parse.Config, node string, err erro
 		if g.VMID != vmid || g.Type != "qemu" {
 			continue
 		}
-		switch c, err := freshVM(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", vmid))); {
+		switch c, err := readVMUncached(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", vmid))); {
 		case err == nil:
 			return c, g.Node, nil
 		case !errors.Is(err, fs.ErrNotExist):

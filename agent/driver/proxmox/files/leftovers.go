@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/stall"
 )
 
-// listLimit is how long an observation waits for a storage's folder to be listed.
-const listLimit = 500 * time.Millisecond
+// listTimeout is how long an observation waits for a storage's folder to be listed.
+const listTimeout = 500 * time.Millisecond
 
 // AllVisible lists the volumes that appear as files or devices. For a folder that hangs, it repeats the last answer.
 func (h *Host) AllVisible(storages []parse.StorageConfig) (all []parse.ListedVolume) {
@@ -17,7 +17,7 @@ func (h *Host) AllVisible(storages []parse.StorageConfig) (all []parse.ListedVol
 		if path == "" || !s.Allows("images") {
 			continue
 		}
-		_ = stall.Do(h.Path(path), listLimit, func() error {
+		_ = stall.Do(h.Path(path), listTimeout, func() error {
 			volumes, err := h.Visible(s, 0)
 			h.visible.Store(s.Name, volumes)
 			return err

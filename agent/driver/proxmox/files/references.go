@@ -26,17 +26,17 @@ type References struct {
 // References reads all configurations of the PVE cluster without the cache, except that of the VMID
 // except (0 skips none). It fails if any configuration cannot be read.
 func (h *Host) References(except int32) (*References, error) {
-	return h.references(except, freshVM, func(path string) (parse.Container, error) { return fresh(parse.LXC, path) })
+	return h.references(except, readVMUncached, func(path string) (parse.Container, error) { return readUncached(parse.LXC, path) })
 }
 
 // references implements References with the given read functions, which may use the cache.
 func (h *Host) references(except int32, readVM func(path string) (*parse.Config, error), readContainer func(path string) (parse.Container, error)) (*References, error) {
-	return steadily(func() (*References, error) { return h.readReferences(except, readVM, readContainer) })
+	return retryIfGuestVanishes(func() (*References, error) { return h.readReferences(except, readVM, readContainer) })
 }
 
-// steadily reads the configurations of all guests. A guest can be destroyed or migrated after the list was read. A missing file
+// retryIfGuestVanishes reads the configurations of all guests. A guest can be destroyed or migrated after the list was read. A missing file
 // does not show which happened, so it starts over.
-func steadily[T any](readAll func() (T, error)) (all T, err error) {
+func retryIfGuestVanishes[T any](readAll func() (T, error)) (all T, err error) {
 	const poll, listLag = 10 * time.Millisecond, 500 * time.Millisecond
 	wait.Until(context.Background(), poll, listLag, func() bool {
 		all, err = readAll()
@@ -97,12 +97,12 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*parse.Con
 // Has reports whether any configuration references the volume: by its id, by its longer name as a
 // linked clone, through another storage with the same folder, pool or volume group, or by its path.
 func (r *References) Has(volid string) bool {
-	if r.volumes[volid] || NamedAs(r.volumes, volid) || r.atPath(volid) {
+	if r.volumes[volid] || NamedAs(r.volumes, volid) || r.hasPathOf(volid) {
 		return true
 	}
 	here, name, _ := strings.Cut(volid, ":")
 	for other := range r.storages {
-		if other == here || !samePlace(r.storages[here], r.storages[other]) {
+		if other == here || !mayShareVolumes(r.storages[here], r.storages[other]) {
 			continue
 		}
 		if same := other + ":" + name; r.volumes[same] || NamedAs(r.volumes, same) {
@@ -112,8 +112,8 @@ func (r *References) Has(volid string) bool {
 	return false
 }
 
-// atPath reports whether a configuration references the volume's file or device by path.
-func (r *References) atPath(volid string) bool {
+// hasPathOf reports whether a configuration references the volume's file or device by path.
+func (r *References) hasPathOf(volid string) bool {
 	storage, name, _ := strings.Cut(volid, ":")
 	s := r.storages[storage]
 	base, _ := Folder(s)
@@ -125,9 +125,9 @@ func (r *References) atPath(volid string) bool {
 	return r.paths[filepath.Join(base, name)] || byMapper
 }
 
-// samePlace reports whether two storages may contain the same volumes. If it cannot compare their
+// mayShareVolumes reports whether two storages may contain the same volumes. If it cannot compare their
 // locations, it assumes so for any two of the same type.
-func samePlace(a, b parse.StorageConfig) bool {
+func mayShareVolumes(a, b parse.StorageConfig) bool {
 	switch {
 	case a.Path != "" && b.Path != "":
 		maybeOneShare := a.Shared && b.Shared && a.Type == b.Type
@@ -165,7 +165,7 @@ func (h *Host) LinkedClones(vmid int32, c *parse.Config, cached bool) ([]string,
 	if len(bases) == 0 {
 		return nil, nil
 	}
-	read := freshVM
+	read := readVMUncached
 	if cached {
 		read = h.configs.read
 	}
@@ -173,7 +173,7 @@ func (h *Host) LinkedClones(vmid int32, c *parse.Config, cached bool) ([]string,
 }
 
 func (h *Host) clonesOf(vmid int32, bases map[string]bool, read func(path string) (*parse.Config, error)) ([]string, error) {
-	return steadily(func() ([]string, error) { return h.readClones(vmid, bases, read) })
+	return retryIfGuestVanishes(func() ([]string, error) { return h.readClones(vmid, bases, read) })
 }
 
 func (h *Host) readClones(vmid int32, bases map[string]bool, read func(path string) (*parse.Config, error)) ([]string, error) {

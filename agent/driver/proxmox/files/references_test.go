@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-func TestAVMThatMovesWhileReferencesAreReadStillCounts(t *testing.T) {
+func TestReferencesIncludeVMThatMovesDuringRead(t *testing.T) {
 	h := New(t.TempDir(), "")
 	write := func(name, text string) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(h.PVE(name)), 0o700), os.WriteFile(h.PVE(name), []byte(text), 0o600)); err != nil {
@@ -26,7 +26,7 @@ func TestAVMThatMovesWhileReferencesAreReadStillCounts(t *testing.T) {
 	}
 	all, err := h.references(0, func(path string) (*parse.Config, error) {
 		listOn("pve2")
-		return freshVM(path)
+		return readVMUncached(path)
 	}, nil)
 	if err != nil {
 		t.Fatalf("references: %v", err)
@@ -39,7 +39,7 @@ func TestAVMThatMovesWhileReferencesAreReadStillCounts(t *testing.T) {
 	listOn("pve1")
 	clones, err := h.clonesOf(9000, map[string]bool{parse.VolumeName("nas:9000/base-9000-disk-0.raw"): true}, func(path string) (*parse.Config, error) {
 		listOn("pve2")
-		return freshVM(path)
+		return readVMUncached(path)
 	})
 	if err != nil {
 		t.Fatalf("linked clones: %v", err)

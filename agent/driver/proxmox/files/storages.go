@@ -67,11 +67,11 @@ func (h *Host) Stat(s parse.StorageConfig, content, name string) (os.FileInfo, e
 func (h *Host) Visible(s parse.StorageConfig, vmid int32) ([]parse.ListedVolume, error) {
 	path, nested := Folder(s)
 	if !nested {
-		return h.visibleIn(s, path, "", vmid)
+		return h.listVolumesIn(s, path, "", vmid)
 	}
 	if vmid != 0 {
 		id := strconv.Itoa(int(vmid))
-		return h.visibleIn(s, filepath.Join(path, id), id+"/", vmid)
+		return h.listVolumesIn(s, filepath.Join(path, id), id+"/", vmid)
 	}
 
 	entries, err := os.ReadDir(h.Path(path))
@@ -88,7 +88,7 @@ func (h *Host) Visible(s parse.StorageConfig, vmid int32) ([]parse.ListedVolume,
 		if err != nil || !e.IsDir() {
 			continue
 		}
-		some, err := h.visibleIn(s, filepath.Join(path, e.Name()), e.Name()+"/", int32(id))
+		some, err := h.listVolumesIn(s, filepath.Join(path, e.Name()), e.Name()+"/", int32(id))
 		if err != nil {
 			return nil, err
 		}
@@ -100,9 +100,9 @@ func (h *Host) Visible(s parse.StorageConfig, vmid int32) ([]parse.ListedVolume,
 // partition matches the suffix of a partition's device, which appears next to its volume's device.
 var partition = regexp.MustCompile(`-part\d+$`)
 
-// visibleIn lists the volumes of a VMID (or all, if vmid is 0) in one folder. It skips files that
+// listVolumesIn lists the volumes of a VMID (or all, if vmid is 0) in one folder. It skips files that
 // Proxmox does not treat as disk images, such as the snapshot files that back a disk.
-func (h *Host) visibleIn(s parse.StorageConfig, path, prefix string, vmid int32) ([]parse.ListedVolume, error) {
+func (h *Host) listVolumesIn(s parse.StorageConfig, path, prefix string, vmid int32) ([]parse.ListedVolume, error) {
 	entries, err := os.ReadDir(h.Path(path))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil

@@ -35,9 +35,9 @@ var script string
 const (
 	// idle is how long the Perl process waits for a command before it exits.
 	idle = time.Minute
-	// readyLimit is the timeout for forking a command's process. Loading the modules was seen to
+	// readyTimeout is the timeout for forking a command's process. Loading the modules was seen to
 	// take up to 2 s.
-	readyLimit = 30 * time.Second
+	readyTimeout = 30 * time.Second
 	// pause is how long programs are started directly after the Perl process has failed.
 	pause = 10 * time.Minute
 )
@@ -97,22 +97,22 @@ func (s *Server) Start(program string, args []string, std [3]*os.File) *Command 
 }
 
 func (s *Server) start(program string, args []string, std [3]*os.File) (*Command, error) {
-	interpreter, err := s.interpreter(program)
+	interpreter, err := s.readInterpreter(program)
 	if err != nil {
 		return nil, err
 	}
 
 	for tries := 1; ; tries++ {
-		p, err := s.running(interpreter)
+		p, err := s.ensureRunning(interpreter)
 		if p == nil {
 			return nil, err
 		}
-		c, err := s.command(program, args, std)
+		c, err := s.startCommand(program, args, std)
 		if err == nil {
 			return c, nil
 		}
 
-		switch retired := p.retired(); {
+		switch retired := p.hasExitedNormally(); {
 		case retired && tries == 1:
 			continue // the Perl process had exited because it was idle
 		case retired:
@@ -120,7 +120,7 @@ func (s *Server) start(program string, args []string, std [3]*os.File) (*Command
 		default:
 			_ = p.cmd.Process.Kill()
 			<-p.done
-			if said := p.said(); said != "" {
+			if said := p.stderrText(); said != "" {
 				err = errors.New(said)
 			}
 		}
@@ -135,9 +135,9 @@ func (s *Server) start(program string, args []string, std [3]*os.File) (*Command
 	}
 }
 
-// interpreter returns the Perl path and options from a program's shebang line. It returns an error
+// readInterpreter returns the Perl path and options from a program's shebang line. It returns an error
 // if the program does more than call its module, as a wrapper script would.
-func (s *Server) interpreter(program string) (string, error) {
+func (s *Server) readInterpreter(program string) (string, error) {
 	f, err := os.Open(s.host.Path(program))
 	if err != nil {
 		return "", err
@@ -173,9 +173,9 @@ type perl struct {
 	done        chan struct{} // closed when the process has exited
 }
 
-// running returns the Perl process, and starts it if necessary. It returns nil after Close, and
+// ensureRunning returns the Perl process, and starts it if necessary. It returns nil after Close, and
 // during the pause after a failure.
-func (s *Server) running(interpreter string) (*perl, error) {
+func (s *Server) ensureRunning(interpreter string) (*perl, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.perl != nil {
@@ -209,7 +209,7 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 		return nil, err
 	}
 	var listener *os.File
-	if err := s.socket(func(name string) error {
+	if err := s.withSocketPath(func(name string) error {
 		_ = os.Remove(name)
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: name, Net: "unix"})
 		if err != nil {
@@ -262,9 +262,9 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 	return p, nil
 }
 
-// socket passes the socket's path to call. A socket path is limited to 107 characters, so it refers
+// withSocketPath passes the socket's path to call. A socket path is limited to 107 characters, so it refers
 // to the folder by file descriptor.
-func (s *Server) socket(call func(name string) error) error {
+func (s *Server) withSocketPath(call func(name string) error) error {
 	dir, err := os.Open(s.folder)
 	if err != nil {
 		return err
@@ -273,9 +273,9 @@ func (s *Server) socket(call func(name string) error) error {
 	return call(fmt.Sprintf("/proc/self/fd/%d/socket", dir.Fd()))
 }
 
-// retired reports whether the process exited normally, as it does when it is idle or Proxmox's
+// hasExitedNormally reports whether the process exited normally, as it does when it is idle or Proxmox's
 // packages change.
-func (p *perl) retired() bool {
+func (p *perl) hasExitedNormally() bool {
 	select {
 	case <-p.done:
 		return p.cmd.ProcessState.ExitCode() == 0
@@ -284,34 +284,34 @@ func (p *perl) retired() bool {
 	}
 }
 
-// said returns what the process wrote to stderr.
-func (p *perl) said() string {
+// stderrText returns what the process wrote to stderr.
+func (p *perl) stderrText() string {
 	text := make([]byte, 1000)
 	n, _ := p.stderr.ReadAt(text, 0)
 	return strings.TrimSpace(string(text[:n]))
 }
 
-// command starts one command. After an error, the command has not run and never will.
-func (s *Server) command(program string, args []string, std [3]*os.File) (*Command, error) {
+// startCommand starts one command. After an error, the command has not run and never will.
+func (s *Server) startCommand(program string, args []string, std [3]*os.File) (*Command, error) {
 	c := &Command{host: s.host}
-	if err := s.socket(func(name string) (err error) {
-		c.driver, err = net.DialTimeout("unix", name, readyLimit)
+	if err := s.withSocketPath(func(name string) (err error) {
+		c.driver, err = net.DialTimeout("unix", name, readyTimeout)
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	if err := c.begin(append([]string{filepath.Base(program), s.host.Path(program), path(std[0]), path(std[1]), path(std[2])}, args...)); err != nil {
+	if err := c.sendRequest(append([]string{filepath.Base(program), s.host.Path(program), procPath(std[0]), procPath(std[1]), procPath(std[2])}, args...)); err != nil {
 		_ = c.driver.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// path returns a /proc path through which another process can open f.
-func path(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
+// procPath returns a /proc path through which another process can open f.
+func procPath(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
 
-func (c *Command) begin(request []string) error {
-	if err := c.driver.SetDeadline(time.Now().Add(readyLimit)); err != nil {
+func (c *Command) sendRequest(request []string) error {
+	if err := c.driver.SetDeadline(time.Now().Add(readyTimeout)); err != nil {
 		return err
 	}
 	for i, field := range request {

@@ -109,7 +109,7 @@ func write(t *testing.T, path, text string) {
 
 var environment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/root", "TERM=dumb"}
 
-func server(t *testing.T, root string, log *bytes.Buffer) *Server {
+func newTestServer(t *testing.T, root string, log *bytes.Buffer) *Server {
 	s := New(files.New(root, "/proc"), filepath.Join(t.TempDir(), "forkserver"), environment, slog.New(slog.NewTextHandler(log, nil)))
 	t.Cleanup(func() {
 		s.Close()
@@ -126,8 +126,8 @@ type result struct {
 	stdout, stderr string
 }
 
-// std are files for a program's standard input, output and error.
-func std(t *testing.T, stdin string) [3]*os.File {
+// stdFiles are files for a program's standard input, output and error.
+func stdFiles(t *testing.T, stdin string) [3]*os.File {
 	t.Helper()
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "0"), stdin)
@@ -152,10 +152,10 @@ func read(t *testing.T, f *os.File) string {
 	return string(text)
 }
 
-// forked runs a program by the fork server.
-func forked(t *testing.T, s *Server, program, stdin string, args ...string) result {
+// runForked runs a program by the fork server.
+func runForked(t *testing.T, s *Server, program, stdin string, args ...string) result {
 	t.Helper()
-	files := std(t, stdin)
+	files := stdFiles(t, stdin)
 	c := s.Start(program, args, files)
 	if c == nil {
 		t.Fatalf("%s %v was not run", program, args)
@@ -167,10 +167,10 @@ func forked(t *testing.T, s *Server, program, stdin string, args ...string) resu
 	return result{status, read(t, files[1]), read(t, files[2])}
 }
 
-// alone runs a program as a shell does.
-func alone(t *testing.T, root, program, stdin string, args ...string) result {
+// runDirectly runs a program as a shell does.
+func runDirectly(t *testing.T, root, program, stdin string, args ...string) result {
 	t.Helper()
-	files := std(t, stdin)
+	files := stdFiles(t, stdin)
 	cmd := exec.Command(filepath.Join(root, program), args...)
 	cmd.Env = environment
 	cmd.Dir = "/"
@@ -182,10 +182,10 @@ func alone(t *testing.T, root, program, stdin string, args ...string) result {
 	return result{cmd.ProcessState.Sys().(syscall.WaitStatus), read(t, files[1]), read(t, files[2])}
 }
 
-func TestACommandFindsWhatAFreshProgramFinds(t *testing.T) {
+func TestCommandSeesSameStateAsFreshProgram(t *testing.T) {
 	root := fakeHost(t)
 	var log bytes.Buffer
-	s := server(t, root, &log)
+	s := newTestServer(t, root, &log)
 	for _, c := range []struct {
 		program, stdin string
 		args           []string
@@ -201,7 +201,7 @@ func TestACommandFindsWhatAFreshProgramFinds(t *testing.T) {
 		{"usr/sbin/qm", "", []string{"kill"}},
 	} {
 		for range 2 {
-			want, got := alone(t, root, c.program, c.stdin, c.args...), forked(t, s, c.program, c.stdin, c.args...)
+			want, got := runDirectly(t, root, c.program, c.stdin, c.args...), runForked(t, s, c.program, c.stdin, c.args...)
 			if got != want {
 				t.Errorf("%s %q:\n%+v\nalone:\n%+v", c.program, c.args, got, want)
 			}
@@ -213,10 +213,10 @@ func TestACommandFindsWhatAFreshProgramFinds(t *testing.T) {
 	}
 }
 
-func TestACommandEndsWithoutGlobalDestruction(t *testing.T) {
+func TestCommandExitsWithoutGlobalDestruction(t *testing.T) {
 	root := fakeHost(t)
 	file := filepath.Join(root, "file")
-	got := forked(t, server(t, root, &bytes.Buffer{}), "usr/sbin/qm", "", "end", file)
+	got := runForked(t, newTestServer(t, root, &bytes.Buffer{}), "usr/sbin/qm", "", "end", file)
 	if want := "ended\n"; got.stdout != want {
 		t.Errorf("END blocks must run, and no DESTROY: stdout = %q, want %q", got.stdout, want)
 	}
@@ -228,9 +228,9 @@ func TestACommandEndsWithoutGlobalDestruction(t *testing.T) {
 	}
 }
 
-func TestCommandsDrawNumbersOfTheirOwn(t *testing.T) {
-	s := server(t, fakeHost(t), new(bytes.Buffer))
-	a, b := forked(t, s, "usr/sbin/qm", "", "draw"), forked(t, s, "usr/sbin/qm", "", "draw")
+func TestCommandsGetDistinctRandomNumbers(t *testing.T) {
+	s := newTestServer(t, fakeHost(t), new(bytes.Buffer))
+	a, b := runForked(t, s, "usr/sbin/qm", "", "draw"), runForked(t, s, "usr/sbin/qm", "", "draw")
 	if a.stdout == "" {
 		t.Error("stdout is missing")
 	}
@@ -249,7 +249,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func (p *perl) ended() bool {
+func (p *perl) hasExited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -258,7 +258,7 @@ func (p *perl) ended() bool {
 	}
 }
 
-func TestThePerlProcessEndsAndIsReplaced(t *testing.T) {
+func TestPerlProcessExitsAndIsReplaced(t *testing.T) {
 	for name, end := range map[string]func(root string){
 		"a minute without work": func(string) {},
 		"a change of packages":  func(root string) { write(t, filepath.Join(root, "var/lib/dpkg/status"), "Package: qemu-server\n") },
@@ -270,21 +270,21 @@ func TestThePerlProcessEndsAndIsReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			root := fakeHost(t)
 			var log bytes.Buffer
-			s := server(t, root, &log)
+			s := newTestServer(t, root, &log)
 			if name == "a minute without work" {
 				s.idle = time.Second
 			}
 
-			forked(t, s, "usr/sbin/qm", "")
+			runForked(t, s, "usr/sbin/qm", "")
 			first := s.perl
-			forked(t, s, "usr/sbin/pvesm", "")
+			runForked(t, s, "usr/sbin/pvesm", "")
 			if s.perl != first {
 				t.Error("the second command has a Perl process of its own")
 			}
 
 			end(root)
-			eventually(t, "the process ends", first.ended)
-			got, want := forked(t, s, "usr/sbin/qm", ""), alone(t, root, "usr/sbin/qm", "")
+			eventually(t, "the process ends", first.hasExited)
+			got, want := runForked(t, s, "usr/sbin/qm", ""), runDirectly(t, root, "usr/sbin/qm", "")
 			if got != want {
 				t.Errorf("result = %v, want %v", got, want)
 			}
@@ -298,16 +298,16 @@ func TestThePerlProcessEndsAndIsReplaced(t *testing.T) {
 	}
 }
 
-func TestACommandOutlivesThePerlProcess(t *testing.T) {
+func TestCommandOutlivesPerlProcess(t *testing.T) {
 	root := fakeHost(t)
-	s := server(t, root, new(bytes.Buffer))
-	files := std(t, "")
+	s := newTestServer(t, root, new(bytes.Buffer))
+	files := stdFiles(t, "")
 	there := filepath.Join(root, "there")
 	c := s.Start("usr/sbin/qm", []string{"until", there}, files)
 
 	s.Close()
-	eventually(t, "the Perl process has ended", s.perl.ended)
-	if s.Start("usr/sbin/qm", nil, std(t, "")) != nil {
+	eventually(t, "the Perl process has ended", s.perl.hasExited)
+	if s.Start("usr/sbin/qm", nil, stdFiles(t, "")) != nil {
 		t.Error("a command was started after the end")
 	}
 	write(t, there, "")
@@ -323,11 +323,11 @@ func TestACommandOutlivesThePerlProcess(t *testing.T) {
 	}
 }
 
-func TestALostExitCodeIsToldAfterTheEnd(t *testing.T) {
+func TestLostExitCodeIsReportedAfterCommandEnds(t *testing.T) {
 	root := fakeHost(t)
-	s := server(t, root, new(bytes.Buffer))
+	s := newTestServer(t, root, new(bytes.Buffer))
 	there := filepath.Join(root, "there")
-	c := s.Start("usr/sbin/qm", []string{"until", there}, std(t, ""))
+	c := s.Start("usr/sbin/qm", []string{"until", there}, stdFiles(t, ""))
 
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.PID))
 	if err != nil {
@@ -362,21 +362,21 @@ func TestALostExitCodeIsToldAfterTheEnd(t *testing.T) {
 	}
 }
 
-// TestACommandThatTheDriverDoesNotKnowNeverBegins: else the driver would run it a second time.
-func TestACommandThatTheDriverDoesNotKnowNeverBegins(t *testing.T) {
+// TestCommandUnknownToDriverNeverStarts: else the driver would run it a second time.
+func TestCommandUnknownToDriverNeverStarts(t *testing.T) {
 	root := fakeHost(t)
-	s := server(t, root, new(bytes.Buffer))
-	forked(t, s, "usr/sbin/qm", "")
-	files := std(t, "")
+	s := newTestServer(t, root, new(bytes.Buffer))
+	runForked(t, s, "usr/sbin/qm", "")
+	files := stdFiles(t, "")
 	var driver net.Conn
-	if err := s.socket(func(name string) (err error) {
+	if err := s.withSocketPath(func(name string) (err error) {
 		driver, err = net.Dial("unix", name)
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
 
-	request := []string{"qm", "qm", path(files[0]), path(files[1]), path(files[2]), "create"}
+	request := []string{"qm", "qm", procPath(files[0]), procPath(files[1]), procPath(files[2]), "create"}
 	for i := range request {
 		request[i] = hex.EncodeToString([]byte(request[i]))
 	}
@@ -409,9 +409,9 @@ func TestStartLeavesUnexpectedProgramsToTheCaller(t *testing.T) {
 			root := fakeHost(t)
 			write(t, filepath.Join(root, c.file), c.text)
 			var log bytes.Buffer
-			s := server(t, root, &log)
+			s := newTestServer(t, root, &log)
 			for range 3 {
-				files := std(t, "")
+				files := stdFiles(t, "")
 				if got := s.Start("usr/sbin/qm", []string{"create"}, files); got != nil {
 					t.Errorf("started command = %v, want none", got)
 				}

@@ -50,15 +50,15 @@ func (p *process) writeRecord() {
 	}
 }
 
-// remove removes the record and the output files.
-func (p *process) remove() {
+// removeFiles removes the record and the output files.
+func (p *process) removeFiles() {
 	for _, suffix := range []string{".run", ".out", ".err"} {
 		_ = os.Remove(p.base + suffix)
 	}
 }
 
-// records returns the records of the programs that still run on a VMID (or on any, if vmid is 0).
-func (r *Runner) records(vmid int32) []record {
+// runningRecords returns the records of the programs that still run on a VMID (or on any, if vmid is 0).
+func (r *Runner) runningRecords(vmid int32) []record {
 	entries, err := os.ReadDir(r.calls)
 	if err != nil {
 		return nil
@@ -98,21 +98,21 @@ func (r *Runner) sweepCalls() {
 			data, err := os.ReadFile(path)
 			var rec record
 			if err == nil && json.Unmarshal(data, &rec) == nil && !r.host.Alive(rec.PID, rec.Start) {
-				(&process{base: base}).remove()
+				(&process{base: base}).removeFiles()
 			}
 			continue
 		}
 
 		info, err := e.Info()
-		if err == nil && (time.Since(info.ModTime()) > 24*time.Hour || !r.waitedFor(path)) {
+		if err == nil && (time.Since(info.ModTime()) > 24*time.Hour || !r.isOutputAwaited(path)) {
 			_ = os.Remove(path)
 		}
 	}
 }
 
-// waitedFor reports whether an output file may still be read. That is so if its program has a
+// isOutputAwaited reports whether an output file may still be read. That is so if its program has a
 // record, or if the driver that started it is alive. The driver's PID is in the file name.
-func (r *Runner) waitedFor(path string) bool {
+func (r *Runner) isOutputAwaited(path string) bool {
 	if there, err := files.Exists(strings.TrimSuffix(path, filepath.Ext(path)) + ".run"); there || err != nil {
 		return true
 	}

@@ -43,7 +43,7 @@ func TestOutputsThatNobodyWaitsForAreRemoved(t *testing.T) {
 }
 
 func TestStdinIsNeverWrittenToDisk(t *testing.T) {
-	f, err := nameless([]byte("secret"))
+	f, err := newMemoryFile([]byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}

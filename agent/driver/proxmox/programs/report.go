@@ -74,8 +74,8 @@ func lastProgress(path string) string {
 	return ""
 }
 
-// readTail returns at most the last outputLimit bytes of an output file.
-func readTail(path string) string { return readEnd(path, outputLimit) }
+// readTail returns at most the last maxOutputBytes bytes of an output file.
+func readTail(path string) string { return readEnd(path, maxOutputBytes) }
 
 func readEnd(path string, limit int64) string {
 	f, err := os.Open(path)

@@ -94,8 +94,8 @@ var programs = map[string]string{
 // the fork server that would leak to the other programs.
 var environment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/root", "TERM=dumb"}
 
-// outputLimit is the maximum number of bytes kept of stdout, and of stderr.
-const outputLimit = 1 << 20
+// maxOutputBytes is the maximum number of bytes kept of stdout, and of stderr.
+const maxOutputBytes = 1 << 20
 
 const (
 	// tailEvery is the interval for reading a running program's output.
@@ -149,7 +149,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 		case <-p.done:
 			var err error
 			if p.out.Exit != 0 {
-				err = failure(call, p.out)
+				err = exitError(call, p.out)
 			}
 			reportCall(call, p.out, err, report)
 			return p.out, err
@@ -192,7 +192,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 
 	var std [3]*os.File
 	var err error
-	if std[0], err = input(stdin); err != nil {
+	if std[0], err = stdinFile(stdin); err != nil {
 		return nil, err
 	}
 	defer std[0].Close()
@@ -206,7 +206,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 	began := time.Now()
 	wait, err := r.start(p, path, std)
 	if err != nil {
-		p.remove()
+		p.removeFiles()
 		return nil, err
 	}
 	p.start, _ = r.host.StartTime(p.pid)
@@ -232,7 +232,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 		r.log.Info("ran", "program", call.Program, "args", strings.Join(call.Masked(), " "), "exit", p.out.Exit,
 			"took", p.out.took.Round(time.Millisecond), "mutating", call.Mutating(), "error", errorText(p.out))
 
-		p.remove()
+		p.removeFiles()
 		r.mu.Lock()
 		for _, id := range call.VMIDs() {
 			if r.working[id] == p {
@@ -273,17 +273,17 @@ func (r *Runner) start(p *process, program string, std [3]*os.File) (wait func()
 	}, nil
 }
 
-// input returns the file to use as a program's stdin.
-func input(data []byte) (*os.File, error) {
+// stdinFile returns the file to use as a program's stdin.
+func stdinFile(data []byte) (*os.File, error) {
 	if data == nil {
 		return os.Open(os.DevNull)
 	}
-	return nameless(data)
+	return newMemoryFile(data)
 }
 
-// nameless returns an in-memory file with data. Input for a guest may be secret and must not be
+// newMemoryFile returns an in-memory file with data. Input for a guest may be secret and must not be
 // written to disk, and a pipe would close when the driver exits.
-func nameless(data []byte) (*os.File, error) {
+func newMemoryFile(data []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("stdin", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("standard input: %w", err)
@@ -307,8 +307,8 @@ func errorText(out Output) slog.Value {
 	return slog.StringValue(parse.Reason(out.Stdout, out.Stderr))
 }
 
-// failure builds the error for a program with a nonzero exit code.
-func failure(call args.Call, out Output) error {
+// exitError builds the error for a program with a nonzero exit code.
+func exitError(call args.Call, out Output) error {
 	reason := cmp.Or(out.Reason(), fmt.Sprintf("exit code %d without a message", out.Exit))
 	if kind := parse.Kind(out.Stdout, out.Stderr); kind != "" {
 		return errdefs.Errorf(kind, "%s: %s", call.Command(), reason)

@@ -34,10 +34,10 @@ func (r *Runner) Running() (map[int32]Workers, error) {
 			add(id, t.Text, t.Type == "qmcreate")
 		}
 	}
-	for _, rec := range r.records(0) {
+	for _, rec := range r.runningRecords(0) {
 		for _, id := range rec.vmids() {
 			if len(all[id].Names) == 0 {
-				isNewClone := clones(rec.Call) && id == rec.VMID
+				isNewClone := isCloneCall(rec.Call) && id == rec.VMID
 				creates := strings.HasPrefix(rec.Call, "qm create ") || isNewClone
 				add(id, fmt.Sprintf("%s (process %d)", rec.Call, rec.PID), creates)
 			}
@@ -58,10 +58,10 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 	p := r.working[vmid]
 	r.mu.Unlock()
 	if p != nil {
-		return Worker{fmt.Sprintf("%s (process %d) is running", p.call.Command(), p.pid), shutsDown(p.call.Command())}, nil
+		return Worker{fmt.Sprintf("%s (process %d) is running", p.call.Command(), p.pid), isShutdownCall(p.call.Command())}, nil
 	}
-	if rec := r.records(vmid); len(rec) > 0 {
-		return Worker{fmt.Sprintf("%s (process %d) is running", rec[0].Call, rec[0].PID), shutsDown(rec[0].Call)}, nil
+	if rec := r.runningRecords(vmid); len(rec) > 0 {
+		return Worker{fmt.Sprintf("%s (process %d) is running", rec[0].Call, rec[0].PID), isShutdownCall(rec[0].Call)}, nil
 	}
 
 	tasks, err := r.host.Tasks()
@@ -81,8 +81,8 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 	return Worker{}, nil
 }
 
-func shutsDown(call string) bool { return strings.HasPrefix(call, "qm shutdown ") }
+func isShutdownCall(call string) bool { return strings.HasPrefix(call, "qm shutdown ") }
 
-func clones(call string) bool {
+func isCloneCall(call string) bool {
 	return strings.HasPrefix(call, "qm clone ") || strings.HasSuffix(call, "/clone")
 }

@@ -57,7 +57,7 @@ type Probe struct {
 	at    time.Time
 	pid   int
 	ticks int64 // process start time in clock ticks since boot
-	// waited is when the guest agent last had all of socketLimit to answer.
+	// waited is when the guest agent last had all of socketTimeout to answer.
 	waited time.Time
 }
 
@@ -171,7 +171,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 	p := Probe{at: time.Now(), State: v.State(ctx, vmid)}
 	p.pid = p.State.PID
 	if p.pid != 0 {
-		p.ticks, p.Started = v.started(p.pid, last)
+		p.ticks, p.Started = v.startTime(p.pid, last)
 	}
 	switch {
 	case !config.Agent():
@@ -180,13 +180,13 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 	case p.State.Power == homelabv1.Power_POWER_PAUSED:
 		p.Agent = fact.Nof("the VM is paused")
 	case asked && last.pid == 0 && v.age(p.ticks) < agentStart:
-		p.Agent = fact.Nof("the VM was just started") // a query now would only wait for socketLimit
+		p.Agent = fact.Nof("the VM was just started") // a query now would only wait for socketTimeout
 	default:
-		patience := socketLimit
+		patience := socketTimeout
 		p.waited = p.at
 		// Each step of a guest would otherwise wait for a guest agent that is still being installed.
 		if !fresh && sameProcess && stillBoots && time.Since(last.waited) < probeAge {
-			patience = repeatLimit
+			patience = repeatTimeout
 			p.waited = last.waited
 		}
 
@@ -217,9 +217,9 @@ func (v *VMs) Forget(configs map[int32]*parse.Config) {
 	}
 }
 
-// started returns when a process started. It reuses the earlier value for the same process, which
+// startTime returns when a process started. It reuses the earlier value for the same process, which
 // would otherwise shift whenever the clock is set.
-func (v *VMs) started(pid int, last Probe) (ticks int64, at time.Time) {
+func (v *VMs) startTime(pid int, last Probe) (ticks int64, at time.Time) {
 	ticks, ok := v.host.StartTime(int64(pid))
 	if !ok {
 		return 0, time.Time{}

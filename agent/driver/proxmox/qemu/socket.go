@@ -17,22 +17,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketLimit is the timeout of one exchange with QEMU or the guest agent.
-const socketLimit = 300 * time.Millisecond
+// socketTimeout is the timeout of one exchange with QEMU or the guest agent.
+const socketTimeout = 300 * time.Millisecond
 
-// repeatLimit is how long a repeated query waits for a guest agent that has just failed to answer.
-const repeatLimit = 40 * time.Millisecond
+// repeatTimeout is how long a repeated query waits for a guest agent that has just failed to answer.
+const repeatTimeout = 40 * time.Millisecond
 
-// lateLimit is how long a connection stays open to drain a late answer from QEMU.
-const lateLimit = 5 * time.Second
+// lateAnswerTimeout is how long a connection stays open to drain a late answer from QEMU.
+const lateAnswerTimeout = 5 * time.Second
 
 // socketPath is the longest socket path that dial uses directly. The kernel's limit is 107
 // characters.
 const socketPath = 100
 
-// talkLimit is the maximum number of bytes read in one exchange. The guest controls its agent, and
+// maxConversationBytes is the maximum number of bytes read in one exchange. The guest controls its agent, and
 // must not be able to exhaust the host's memory.
-const talkLimit = 1 << 20
+const maxConversationBytes = 1 << 20
 
 // dial connects to a Unix socket. If the path is too long, it connects through a file descriptor of
 // the socket's folder.
@@ -49,16 +49,16 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	return d.DialContext(ctx, "unix", path)
 }
 
-// talk runs one exchange over a socket, with the timeout socketLimit. It closes the connection as
+// withConversation runs one exchange over a socket, with the timeout socketTimeout. It closes the connection as
 // early as possible, because Proxmox's sockets accept one client at a time.
-func talk(ctx context.Context, path string, what func(*conversation) error) error {
-	ctx, cancel := context.WithTimeout(ctx, socketLimit)
+func withConversation(ctx context.Context, path string, what func(*conversation) error) error {
+	ctx, cancel := context.WithTimeout(ctx, socketTimeout)
 	defer cancel()
 	conn, err := dial(ctx, path)
 	if err != nil {
 		return plainError(err)
 	}
-	c := &conversation{conn: conn, in: bufio.NewReaderSize(io.LimitReader(conn, talkLimit), 64<<10)}
+	c := &conversation{conn: conn, in: bufio.NewReaderSize(io.LimitReader(conn, maxConversationBytes), 64<<10)}
 	defer c.close()
 	end, _ := ctx.Deadline()
 	_ = conn.SetDeadline(end)
@@ -70,7 +70,7 @@ func plainError(err error) error {
 	var op *net.OpError
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no response in %d ms", socketLimit/time.Millisecond)
+		return fmt.Errorf("no response in %d ms", socketTimeout/time.Millisecond)
 	case errors.As(err, &op):
 		return op.Err
 	}
@@ -94,7 +94,7 @@ func (c *conversation) close() {
 		return
 	}
 	go func() {
-		_ = c.conn.SetDeadline(time.Now().Add(lateLimit))
+		_ = c.conn.SetDeadline(time.Now().Add(lateAnswerTimeout))
 		_, _ = c.receive()
 		_ = c.conn.Close()
 	}()
@@ -158,7 +158,7 @@ func (c *conversation) query(command string, answer any) error {
 
 // queryStatus asks QEMU for the VM's state: running, paused, io-error...
 func queryStatus(ctx context.Context, path string) (status string, err error) {
-	err = talk(ctx, path, func(c *conversation) error {
+	err = withConversation(ctx, path, func(c *conversation) error {
 		greeting, err := c.receive()
 		if err != nil {
 			return err
@@ -187,7 +187,7 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 // interface and link-local ones. It is not an error if the agent answers but reports no addresses.
 // patience limits the wait for the first answer.
 func queryAgent(ctx context.Context, path string, patience time.Duration) (addresses []string, err error) {
-	err = talk(ctx, path, func(c *conversation) error {
+	err = withConversation(ctx, path, func(c *conversation) error {
 		began := time.Now()
 		_ = c.conn.SetReadDeadline(began.Add(patience))
 
@@ -209,7 +209,7 @@ func queryAgent(ctx context.Context, path string, patience time.Duration) (addre
 			}
 		}
 
-		_ = c.conn.SetReadDeadline(began.Add(socketLimit))
+		_ = c.conn.SetReadDeadline(began.Add(socketTimeout))
 		if err := c.query("guest-ping", nil); err != nil {
 			return err
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAGuestAgentThatSendsWithoutEndDoesNotTakeTheHostsMemory(t *testing.T) {
+func TestEndlessGuestAgentOutputDoesNotExhaustMemory(t *testing.T) {
 	t.Chdir(t.TempDir()) // socket paths are short
 	l, err := net.Listen("unix", "201.qga")
 	if err != nil {
@@ -35,16 +35,16 @@ func TestAGuestAgentThatSendsWithoutEndDoesNotTakeTheHostsMemory(t *testing.T) {
 		}
 	}()
 
-	if _, err := queryAgent(t.Context(), filepath.Join(".", "201.qga"), socketLimit); err == nil {
+	if _, err := queryAgent(t.Context(), filepath.Join(".", "201.qga"), socketTimeout); err == nil {
 		t.Error("an agent that never finishes a line is said to answer")
 	}
-	if n := <-sent; n > talkLimit+(4<<20) { // what sockets hold in between
+	if n := <-sent; n > maxConversationBytes+(4<<20) { // what sockets hold in between
 		t.Errorf("%d bytes were read", n)
 	}
 }
 
-// qmp serves one client: it greets, and calls answer for each command.
-func qmp(t *testing.T, answer func(c net.Conn)) (path string) {
+// serveQMP serves one client: it greets, and calls answer for each command.
+func serveQMP(t *testing.T, answer func(c net.Conn)) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "qmp")
 	l, err := net.Listen("unix", path)
@@ -70,7 +70,7 @@ func qmp(t *testing.T, answer func(c net.Conn)) (path string) {
 func TestOurLateAnswerIsTaken(t *testing.T) {
 	givenUp := make(chan struct{})
 	written := make(chan error)
-	path := qmp(t, func(c net.Conn) {
+	path := serveQMP(t, func(c net.Conn) {
 		<-givenUp
 		_, err := fmt.Fprintln(c, `{"return": {}}`)
 		written <- err
@@ -85,7 +85,7 @@ func TestOurLateAnswerIsTaken(t *testing.T) {
 }
 
 func TestProxmoxsLateAnswerIsSkipped(t *testing.T) {
-	path := qmp(t, func(c net.Conn) {
+	path := serveQMP(t, func(c net.Conn) {
 		fmt.Fprintln(c, `{"return": {"status": "running"}}`+"\n"+`{"return": {"status": "prelaunch"}, "id": "4711:1"}`)
 	})
 	if status, err := queryStatus(t.Context(), path); status != "running" {
